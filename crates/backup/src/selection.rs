@@ -1,6 +1,6 @@
 //! The topics that a backup or a restore is about.
 
-use klamm_config::pattern::Pattern;
+use klamm_text::pattern::Pattern;
 
 use crate::Error;
 use crate::format::SCHEMAS_TOPIC;

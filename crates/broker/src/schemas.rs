@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use klamm_config::SubjectStrategy;
 use klamm_net::BoxFuture;
+use klamm_text::subject::SubjectStrategy;
 use parking_lot::Mutex;
 
 /// A schema registry.

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use crate::conflict::{Conflict, require};
-use crate::endpoint::HostCounts;
 use crate::layers::Layers;
 use crate::rack_subnets::RackSubnets;
 use crate::setting::Scope;
 use crate::snapshot::snapshot;
 use crate::table;
 use crate::value::{FromValue, Value};
+use klamm_text::endpoint::HostCounts;
 
 snapshot! {
     /// A broker's settings; immutable, built anew when one of them changes. What topics inherit is in

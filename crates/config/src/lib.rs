@@ -23,16 +23,10 @@ mod topic_config;
 
 pub mod alter;
 pub mod describe;
-pub mod endpoint;
 pub mod load;
-pub mod pattern;
-pub mod properties;
-pub mod providers;
 pub mod reference;
 pub mod setting;
-pub mod spelling;
 pub mod table;
-pub mod text;
 pub mod validity;
 pub mod value;
 
@@ -47,6 +41,5 @@ pub use remote_config::RemoteConfig;
 pub use secrets::SecretError;
 pub use security_config::SecurityConfig;
 pub use topic_config::{
-    CleanupPolicy, CompressionType, MessageTimestampType, SubjectStrategy, TopicConfig,
-    TopicConfigError,
+    CleanupPolicy, CompressionType, MessageTimestampType, TopicConfig, TopicConfigError,
 };

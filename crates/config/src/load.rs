@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 
 use crate::broker_config::BrokerConfig;
 use crate::conflict::Conflict;
-use crate::endpoint::HostPort;
 use crate::layers::{Layers, Values};
 use crate::names::{self, Name};
 use crate::node_config::NodeConfig;
-use crate::properties;
-use crate::providers::{OtherProviders, Providers, Unresolved};
 use crate::setting::{Setting, Status};
-use crate::text;
 use crate::topic_config::did_you_mean;
 use crate::value::InvalidValue;
+use klamm_text::encoding;
+use klamm_text::endpoint::HostPort;
+use klamm_text::properties;
+use klamm_text::providers::{OtherProviders, Providers, Unresolved};
 
 /// What a user gives `klamm start`.
 #[derive(Debug, Clone, Default)]
@@ -312,7 +312,7 @@ impl Made {
         let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
         for property in properties::parse(&bytes).map_err(|error| failed(error.to_string()))? {
             let origin = Origin::File(path.to_owned(), property.line);
-            if text::is_misread_utf_8(&property.value) {
+            if encoding::is_misread_utf_8(&property.value) {
                 let (origin, name) = (origin.clone(), property.key.clone());
                 self.warnings.push(Warning {
                     origin,
@@ -438,7 +438,7 @@ impl Made {
         };
         let client: HostPort = text
             .parse()
-            .map_err(|error: crate::endpoint::AddressError| failed(error.to_string()))?;
+            .map_err(|error: klamm_text::endpoint::AddressError| failed(error.to_string()))?;
         if listen.is_some() && self.entries.contains_key("listeners") {
             return Err(failed(
                 "listeners is set as well; use one of them".to_owned(),

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::conflict::{Conflict, require};
-use crate::endpoint::{HostPort, ListenerAddress, Voter};
 use crate::layers::Layers;
 use crate::snapshot::snapshot;
+use klamm_text::endpoint::{HostPort, ListenerAddress, Voter};
 
 /// How a listener's connections are secured; the numbers are Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use crate::layers::{Layers, Values};
 use crate::names;
-use crate::providers::Providers;
 use crate::security_config::TEXT_NAMES;
 use crate::setting::Setting;
+use klamm_text::providers::Providers;
 
 /// A variable of a security setting has no usable value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -24,7 +24,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use crate::setting::{Scope, Setting};
-use crate::spelling;
+use klamm_text::spelling;
 
 /// Settings that belong together, under the title they have in the documentation.
 pub struct Section {

@@ -1,5 +1,7 @@
 //! A topic's settings as the log and the request handlers read them.
 
+use klamm_text::subject::SubjectStrategy;
+
 use crate::conflict::Conflict;
 use crate::layers::{Layers, Values};
 use crate::setting::{Scope, Setting};
@@ -252,17 +254,6 @@ impl FromValue for MessageTimestampType {
             other => not_in_the_table(other),
         }
     }
-}
-
-/// How the subject of a key or value is named.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum SubjectStrategy {
-    /// The topic's name, and `-key` or `-value`.
-    TopicName,
-    /// The full name of the record's type.
-    RecordName,
-    /// The topic's name, a hyphen, and the full name of the record's type.
-    TopicRecordName,
 }
 
 impl FromValue for SubjectStrategy {

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use crate::endpoint::{HostCounts, HostPort, Voter};
 use crate::offset_reset::OffsetReset;
 pub use crate::offset_reset::duration_ms;
+use klamm_text::endpoint::{HostCounts, HostPort, Voter};
 
 /// What is asked of a value beyond its type. Null is never checked: only a default can be null.
 #[derive(Debug, Clone, Copy, PartialEq)]

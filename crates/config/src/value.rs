@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use crate::endpoint::HostCounts;
 use crate::setting::{Kind, Setting};
 use crate::validity::Validity;
+use klamm_text::endpoint::HostCounts;
 
 /// A value that is refused, and why.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,5 @@
 mod alter;
 mod describe;
 mod load;
-mod pattern;
-mod properties;
 mod reference;
 mod table;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use klamm_config::{properties, text};
+use klamm_text::{encoding, properties};
 use serde_json::{Map, Value};
 
 use crate::config::Settings;
@@ -26,7 +26,7 @@ impl NewConnector {
     pub fn read(path: &Path) -> Result<Self, Error> {
         let failed = || format!("Cannot read {}", path.display());
         let bytes = fs::read(path).context(failed())?;
-        let text = std::io::read_to_string(text::TextReader::new(&bytes[..]));
+        let text = std::io::read_to_string(encoding::TextReader::new(&bytes[..]));
         let is_json = path.extension().is_some_and(|it| it == "json")
             || text
                 .as_ref()

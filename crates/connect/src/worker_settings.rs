@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_client::{ConsumerConfig, NewTopic, ProducerConfig};
-use klamm_config::providers::Providers;
+use klamm_text::providers::Providers;
 
 use crate::config::{Config, ConfigDef, Setting, Settings};
 use crate::exposure::{self, Opened, TRUSTS_VARIABLES};

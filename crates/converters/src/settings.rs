@@ -1,9 +1,9 @@
 //! The settings that all three converters have. One of Confluent's that would change data, subjects or the
 //! way to the registry is either obeyed or refused.
 
-use klamm_config::spelling::nearest;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Importance, Setting};
+use klamm_text::spelling::nearest;
 
 const SERIALIZERS: &str = "io.confluent.kafka.serializers";
 const STRATEGIES: &[&str] = &[

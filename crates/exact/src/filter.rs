@@ -1,6 +1,6 @@
 //! Selects topics, groups and topic settings by lists of patterns.
 
-use klamm_config::pattern::{MatchError, Pattern};
+use klamm_text::pattern::{MatchError, Pattern};
 
 /// Lets a name pass if it matches the list to include and not the list to exclude.
 #[derive(Debug, Clone)]

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use klamm_config::pattern::{MatchError, Pattern};
+use klamm_text::pattern::{MatchError, Pattern};
 
 use crate::number::Number;
 use crate::{Json, Path, Record, moment};

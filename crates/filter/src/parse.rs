@@ -12,7 +12,7 @@
 use std::cmp::Ordering;
 use std::fmt::Display;
 
-use klamm_config::pattern::Pattern;
+use klamm_text::pattern::Pattern;
 
 use crate::condition::{Condition, Filter, Literal, Test};
 use crate::limits::{FILTER_DEPTH_MAX, PATTERNS_MAX};

@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use klamm_config::text::{TextReader, read_file};
 use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options, Plan};
+use klamm_text::encoding::{TextReader, read_file};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;

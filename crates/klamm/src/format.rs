@@ -150,7 +150,7 @@ pub(crate) fn initial_users(arguments: &[String]) -> Result<Vec<InitialUser>, Fa
     for argument in arguments {
         let lines = match argument.strip_prefix('@') {
             Some(path) => {
-                klamm_config::text::read_file(path.as_ref()).context(|| path.to_owned())?
+                klamm_text::encoding::read_file(path.as_ref()).context(|| path.to_owned())?
             }
             None => argument.clone(),
         };

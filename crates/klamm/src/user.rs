@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use klamm_broker::environment::{Random, SystemRandom};
 use klamm_client::{Admin, ScramCredentialInfo, ScramMechanism};
-use klamm_config::text::{TextReader, read_file};
 use klamm_security::sasl::scram::ITERATIONS_MIN;
+use klamm_text::encoding::{TextReader, read_file};
 use serde_json::json;
 
 use crate::connection::Connection;

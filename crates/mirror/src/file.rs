@@ -4,9 +4,9 @@
 
 use std::path::Path;
 
-use klamm_config::providers::Providers;
 use klamm_connect::config::{Config, ConfigDef, Settings};
 use klamm_connect::{Context, Error, read_properties};
+use klamm_text::providers::Providers;
 
 use crate::flow::is_connection_setting;
 use crate::limits::CLUSTERS_MAX;

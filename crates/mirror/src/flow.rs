@@ -6,9 +6,9 @@ use std::time::Duration;
 use klamm_client::{
     Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ProducerConfig,
 };
-use klamm_config::pattern::Pattern;
 use klamm_connect::config::{Config, Settings};
 use klamm_connect::{Context, Error};
+use klamm_text::pattern::Pattern;
 
 use crate::limits::{INTERVAL_MAX, INTERVAL_MIN};
 use crate::{Bandwidth, Filter, ReplicationPolicy, settings};

@@ -5,9 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use klamm_client::AdminConfig;
-use klamm_config::endpoint::HostPort;
 use klamm_net::SecuritySettings;
 use klamm_serdes::ConfigError;
+use klamm_text::endpoint::HostPort;
 
 pub(crate) const LEVELS: [&str; 7] = [
     "NONE",

@@ -303,7 +303,7 @@ fn options<'c, K: FromStr>(
 }
 
 fn read(path: &str) -> Result<String, OpenError> {
-    klamm_config::text::read_file(Path::new(path)).map_err(|error| failed(path, error))
+    klamm_text::encoding::read_file(Path::new(path)).map_err(|error| failed(path, error))
 }
 
 fn timeout(config: &RemoteConfig) -> Duration {

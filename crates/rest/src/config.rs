@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use klamm_client::{AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
-use klamm_config::endpoint::HostPort;
 use klamm_net::SecuritySettings;
+use klamm_text::endpoint::HostPort;
 
 use crate::limits;
 

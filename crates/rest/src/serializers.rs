@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use klamm_config::SubjectStrategy;
 use klamm_registry::Serializer;
+use klamm_text::subject::SubjectStrategy;
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
 use tokio::time::Instant;

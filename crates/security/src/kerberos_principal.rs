@@ -5,7 +5,7 @@
 //! `$1` and `$2` into the format, requires the filter to match all of that, substitutes, and changes the
 //! case. All parts after the brackets are optional. The first rule that applies counts.
 
-use klamm_config::pattern::{MatchError, Pattern};
+use klamm_text::pattern::{MatchError, Pattern};
 use regex::Regex;
 use thiserror::Error;
 

@@ -4,7 +4,7 @@
 //! `L` or `U` rewrites it. The first rule whose pattern matches the whole name counts; as in Kafka, the
 //! pattern is then replaced everywhere in it.
 
-use klamm_config::pattern::{MatchError, Pattern};
+use klamm_text::pattern::{MatchError, Pattern};
 use regex::{Captures, Regex};
 use thiserror::Error;
 

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use klamm_config::SubjectStrategy;
 use klamm_formats::avro::Form;
 use klamm_formats::footprint::check_json;
 use klamm_formats::json::digits::{self, LongAs};
+use klamm_text::subject::SubjectStrategy;
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage};
 use serde_json::Value;
 

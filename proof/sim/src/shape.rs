@@ -1,8 +1,8 @@
 //! The shape of a cluster: which nodes there are, what they do, where they are, and their settings.
 
 use klamm_broker::{InitialController, InitialControllers};
-use klamm_config::endpoint::HostPort;
 use klamm_protocol::Uuid;
+use klamm_text::endpoint::HostPort;
 
 /// Where nodes of a cluster keep their data, the metadata log in the first. A single node has the first
 /// alone.

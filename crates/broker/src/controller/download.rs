@@ -6,13 +6,13 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use klamm_config::endpoint::HostPort;
 use klamm_log::disk::{self, File};
 use klamm_metadata::snapshot::{Snapshot, SnapshotId};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::FetchSnapshotResponse;
 use klamm_quorum::ReplicaKey;
 use klamm_quorum::wire::{SnapshotPiece, SnapshotRequest};
+use klamm_text::endpoint::HostPort;
 
 use super::metadata_log::{MetadataLog, MetadataLogError};
 use super::outbound::{Outbound, PeerAnswer};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use klamm_config::endpoint::HostPort;
 use klamm_protocol::ErrorCode;
 use klamm_quorum::role::Role;
 use klamm_quorum::wire::{AddVoter, removal};
 use klamm_quorum::{Quorum, ReplicaKey, VoterNode};
+use klamm_text::endpoint::HostPort;
 
 use super::outbound::Outbound;
 use crate::environment::Place;

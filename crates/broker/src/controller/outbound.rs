@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_config::endpoint::HostPort;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::FetchResponse;
 use klamm_quorum::message::{EpochInfo, NodeAddress, Request, VoteResponse};
 use klamm_quorum::{VoterEndpoint, VoterSet};
+use klamm_text::endpoint::HostPort;
 use tokio::sync::mpsc;
 
 use crate::environment::{Environment, Place};

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use klamm_config::endpoint::HostPort;
 use klamm_protocol::ErrorCode;
 use klamm_quorum::message::{
     BeginEpochRequest, EndEpochRequest, EpochInfo, FetchReply, FetchRequest, NodeAddress,
@@ -10,6 +9,7 @@ use klamm_quorum::message::{
 };
 use klamm_quorum::wire::SnapshotRequest;
 use klamm_quorum::{ReplicaKey, VoterChangeError, VoterEndpoint, VoterNode};
+use klamm_text::endpoint::HostPort;
 use tokio::sync::oneshot;
 
 use super::active::LeadEnd;

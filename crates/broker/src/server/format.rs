@@ -11,7 +11,6 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use klamm_config::NodeConfig;
-use klamm_config::endpoint::HostPort;
 use klamm_log::{DirsError, LogDirectory, LogDirs, StorageError};
 use klamm_metadata::features::{FEATURES, Feature, KRAFT_VERSION};
 use klamm_metadata::metadata_version::UnknownMetadataVersion;
@@ -21,6 +20,7 @@ use klamm_protocol::Uuid;
 use klamm_protocol::messages::FeatureLevelRecord;
 use klamm_quorum::{ReplicaKey, VoterEndpoint, VoterNode, VoterSet};
 use klamm_security::InitialUser;
+use klamm_text::endpoint::HostPort;
 
 use crate::controller::DriverError;
 use crate::environment::{Environment, random_uuid};

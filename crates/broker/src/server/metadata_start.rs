@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_config::endpoint::HostPort;
 use klamm_config::{BrokerConfig, Listener, NodeConfig};
 use klamm_log::LogConfig;
 use klamm_log::disk::Disk;
@@ -16,6 +15,7 @@ use klamm_protocol::Uuid;
 use klamm_quorum::{
     Output, Quorum, QuorumConfig, QuorumStart, ReplicaKey, VoterEndpoint, VoterNode, VoterSet,
 };
+use klamm_text::endpoint::HostPort;
 
 use crate::controller::metadata_name;
 use crate::controller::{DriverError, MetadataLog, MetadataLogError, bootstrap_ids};

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-pub use klamm_config::pattern::{MatchError, Pattern, PatternError};
+pub use klamm_text::pattern::{MatchError, Pattern, PatternError};
 
 pub use self::def::{ConfigDef, Importance, Kind, Setting, Width};
 pub use self::parse::FromSetting;

@@ -1,6 +1,6 @@
 //! Java's regular expressions as settings, and their failures as the exceptions of Kafka Connect.
 
-use klamm_config::pattern::{MatchError, Pattern, PatternError};
+use klamm_text::pattern::{MatchError, Pattern, PatternError};
 use regex::Regex;
 
 use super::Setting;

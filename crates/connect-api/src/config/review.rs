@@ -2,7 +2,7 @@
 //!
 //! Connectors share names with those that they replace, so users bring settings that look obeyed and are not.
 
-use klamm_config::spelling::nearest;
+use klamm_text::spelling::nearest;
 
 use super::{ConfigDef, Settings};
 

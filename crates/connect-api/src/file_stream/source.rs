@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_config::text::TextReader;
+use klamm_text::encoding::TextReader;
 use tokio::sync::mpsc;
 
 use super::lines::Lines;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_config::spelling::nearest;
+use klamm_text::spelling::nearest;
 
 use super::{Plugin, PluginKind};
 use crate::config::{Config, Settings};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_config::properties::{self, Property};
+use klamm_text::properties::{self, Property};
 
 /// Rules by which the console masks fields of records. The default has none.
 #[derive(Clone, Debug, Default)]

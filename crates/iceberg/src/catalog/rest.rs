@@ -84,7 +84,7 @@ impl Rest {
             klamm_http::client_builder_for_own_trust().redirect(reqwest::redirect::Policy::none());
         if let Some(file) = &remote.ca_file {
             let unreadable = format!("klamm.remote.ca.file {file} cannot be read");
-            let pem = klamm_config::text::read_file(file.as_ref()).context(&unreadable)?;
+            let pem = klamm_text::encoding::read_file(file.as_ref()).context(&unreadable)?;
             builder = builder
                 .tls_certs_merge(Certificate::from_pem_bundle(pem.as_bytes()).context(unreadable)?);
         }

@@ -212,8 +212,8 @@ impl StoreOptions {
         let mut values: Vec<(String, String)> = Vec::new();
         if let Some(path) = &self.store_config {
             let name = || path.display().to_string();
-            let file = klamm_config::properties::parse(&std::fs::read(path).context(name)?)
-                .context(name)?;
+            let file =
+                klamm_text::properties::parse(&std::fs::read(path).context(name)?).context(name)?;
             // A passed-over `endpoint` would send the backup to the provider's own address.
             let is_own = |key: &str| {
                 key.starts_with(PREFIX)
@@ -260,7 +260,7 @@ impl StoreOptions {
 
 fn read_key(path: &Path) -> Result<Key, Failure> {
     let name = || path.display().to_string();
-    Key::parse(&klamm_config::text::read_file(path).context(name)?).context(name)
+    Key::parse(&klamm_text::encoding::read_file(path).context(name)?).context(name)
 }
 
 fn selection(included: &[String], excluded: &[String]) -> Result<Selection, Failure> {

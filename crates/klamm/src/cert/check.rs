@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use klamm_config::properties;
-use klamm_config::providers::Providers;
 use klamm_net::SecuritySettings;
 use klamm_net::tls::{Chain, Judge};
 use klamm_security::ssl_principal::PrincipalRules;
+use klamm_text::properties;
+use klamm_text::providers::Providers;
 
 use crate::failure::{Context, Failure};
 use crate::output::Output;

@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use klamm_config::text;
+use klamm_text::encoding;
 
 use super::authority::{self, AUTHORITY_DAYS, Authority};
 use crate::failure::{Context, Failure};
@@ -103,7 +103,8 @@ impl Folder {
         if !self.has("ca.pem") {
             self.add("ca.key", OWNER_ONLY, &authority::new_key().context(what)?)?;
         }
-        let authority = Authority::new(&text::read_file(&key_file).context(what)?).context(what)?;
+        let authority =
+            Authority::new(&encoding::read_file(&key_file).context(what)?).context(what)?;
         self.add("ca.pem", READABLE, &authority.certificate().context(what)?)?;
         Ok(authority)
     }

@@ -1,7 +1,8 @@
 //! A broker silently accepts the deletion of an unknown setting, so names are checked here.
 
 use klamm_client::{Admin, ConfigResource};
-use klamm_config::{spelling, table};
+use klamm_config::table;
+use klamm_text::spelling;
 
 use crate::advice::sort_out;
 use crate::config::resource::{name_of, scope_of};

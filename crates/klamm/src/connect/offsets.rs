@@ -49,7 +49,7 @@ impl Offsets {
                 (
                     "PATCH",
                     Some(
-                        klamm_config::text::read_file(path)
+                        klamm_text::encoding::read_file(path)
                             .context(failed)?
                             .parse()
                             .context(failed)?,

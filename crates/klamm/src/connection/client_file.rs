@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use klamm_client::{AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
-use klamm_config::providers::Providers;
-use klamm_config::{properties, spelling, text};
+use klamm_text::providers::Providers;
+use klamm_text::{encoding, properties, spelling};
 
 use crate::connection::property::{Origin, Properties, Property};
 use crate::failure::{Context, Failure};
@@ -29,7 +29,7 @@ pub(super) fn read(path: &Path, known: &[&str]) -> Result<Properties, Failure> {
             pass_over(&property.key, &place())?;
             continue;
         }
-        if text::is_misread_utf_8(&property.value) {
+        if encoding::is_misread_utf_8(&property.value) {
             let name = &property.key;
             tracing::warn!(
                 "{}: {name} holds UTF-8, which is read as ISO 8859-1, as Kafka reads it",

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use klamm_client::SecuritySettings;
-use klamm_config::providers::Providers;
-use klamm_config::{properties, spelling};
 use klamm_console::{Access, Cluster, OpenId};
+use klamm_text::providers::Providers;
+use klamm_text::{properties, spelling};
 
 use crate::connection::Connection;
 use crate::failure::{Context, Failure};

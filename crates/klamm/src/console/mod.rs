@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_client::SecuritySettings;
-use klamm_config::properties;
 use klamm_console::{Access, Config, OpenId, PASSWORD_MECHANISMS, Server};
 use klamm_node::services::console::{password_mechanisms, read_masks, serve};
+use klamm_text::properties;
 
 use crate::arguments::key_value;
 use crate::connection::Connection;

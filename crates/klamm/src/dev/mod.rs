@@ -17,7 +17,6 @@ use clap::Args;
 use futures_util::FutureExt;
 use klamm_broker::schemas::SchemasSlot;
 use klamm_client::ClientConfig;
-use klamm_config::endpoint::HostPort;
 use klamm_config::load::{DEFAULT_DATA_DIR, Loaded, Options, load};
 use klamm_connect::Worker;
 use klamm_connect::config::Settings;
@@ -25,6 +24,7 @@ use klamm_console::Access;
 use klamm_node::container;
 use klamm_node::process::supervisor;
 use klamm_node::services::validation;
+use klamm_text::endpoint::HostPort;
 use tokio::sync::{SetOnce, oneshot};
 
 use crate::failure::{Context, Failure};

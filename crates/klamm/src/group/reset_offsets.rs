@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_client::{Admin, TopicPartition};
-use klamm_config::text;
 use klamm_operations::offsets::{GroupOffsets, Offsets};
 use klamm_operations::reset::{self, Reset, Target};
 use klamm_operations::time;
+use klamm_text::encoding;
 use serde_json::{Value, json};
 
 use crate::advice::sort_out;
@@ -194,7 +194,7 @@ impl ResetOffsets {
             return Ok(None);
         };
         let shown = file.display();
-        let text = text::read_file(file).context(|| format!("cannot read {shown}"))?;
+        let text = encoding::read_file(file).context(|| format!("cannot read {shown}"))?;
         offsets_file::parse(&text, &self.group)
             .map(Some)
             .context(|| format!("{shown}"))

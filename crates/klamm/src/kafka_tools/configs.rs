@@ -4,8 +4,8 @@ use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ErrorCode,
     QuotaEntity, QuotaName, Refusal, ResourceType, ScramCredentialInfo, ScramMechanism,
 };
-use klamm_config::properties;
 use klamm_security::sasl::scram::ITERATIONS_MIN;
+use klamm_text::properties;
 
 use super::flags::Flags;
 use super::print;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_client::Producer;
-use klamm_config::properties;
+use klamm_text::properties;
 
 use super::flags::Flags;
 use crate::failure::{Context, Failure};

@@ -7,7 +7,7 @@ use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ErrorCode, NewPartitions, NewTopic, Outcomes,
     PartitionDescription, Reassignment, Topic,
 };
-use klamm_config::pattern::Pattern;
+use klamm_text::pattern::Pattern;
 
 use super::flags::Flags;
 use super::{joined, print};

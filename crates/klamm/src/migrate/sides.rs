@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, AdminConfig};
-use klamm_config::pattern::Pattern;
 use klamm_exact::{Bandwidth, Environment, Filter, Flow, Mirror, Settings};
 use klamm_operations::definitions::{Change, Cluster, Options, Plan};
 use klamm_operations::migration::{Inventory, SCHEMAS_TOPIC, SOURCE_ALIAS};
+use klamm_text::pattern::Pattern;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
-use klamm_config::text::TextReader;
+use klamm_text::encoding::TextReader;
 
 /// What ends a piece.
 #[derive(Clone, Debug, PartialEq)]

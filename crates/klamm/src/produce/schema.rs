@@ -120,7 +120,7 @@ fn read(path: &Path) -> Result<Schema, Failure> {
             return Err(Failure::usage(format!("{}: {wanted}", path.display())));
         }
     };
-    let text = klamm_config::text::read_file(path)
+    let text = klamm_text::encoding::read_file(path)
         .context(|| format!("cannot read {}", path.display()))?;
     Ok(Schema::new(schema_type, text))
 }

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_client::{Admin, Quorum, Uuid};
-use klamm_config::endpoint::HostPort;
 use klamm_config::load::{Loaded, Options, load};
-use klamm_config::properties;
+use klamm_text::endpoint::HostPort;
+use klamm_text::properties;
 
 use crate::failure::{Context, Failure};
 use crate::output::Output;

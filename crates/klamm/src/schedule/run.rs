@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, AdminConfig};
-use klamm_config::endpoint::HostPort;
 use klamm_operations::schedules::{self, NewInbox};
 use klamm_operations::time::{ParseError, parse_duration};
 use klamm_scheduler::{Config, Error};
+use klamm_text::endpoint::HostPort;
 use tokio::net::TcpListener;
 
 use super::{Queue, command_for};

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_client::ConfigResource;
-use klamm_config::{properties, text};
 use klamm_connect::config::Settings;
 use klamm_operations::tables::CONNECTOR_CLASS;
+use klamm_text::{encoding, properties};
 use serde_json::json;
 
 use super::detect::{self, Format};
@@ -364,7 +364,7 @@ fn names(columns: &str, column: &str) -> bool {
 /// The file has only some settings, such as a login, so it is no connector's file.
 pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
     let failed = || format!("cannot read {}", path.display());
-    let text = text::read_file(path).context(failed)?;
+    let text = encoding::read_file(path).context(failed)?;
     if text.trim_start().starts_with('{') {
         return Err(Failure::new(format!(
             "{}: it is JSON; write a line NAME=VALUE for each setting",

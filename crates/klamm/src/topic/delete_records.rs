@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_config::text;
 use klamm_operations::offsets::look_up;
 use klamm_operations::time::{now_ms, parse_time};
+use klamm_text::encoding;
 use serde_json::{Value, json};
 
 use crate::advice::sort_out;
@@ -254,7 +254,7 @@ fn plan(
 
 fn read_plan(file: &Path) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
     let shown = file.display();
-    let text = text::read_file(file).context(|| format!("cannot read {shown}"))?;
+    let text = encoding::read_file(file).context(|| format!("cannot read {shown}"))?;
     parse_plan(&text).context(|| format!("{shown} is no plan"))
 }
 

@@ -3,7 +3,7 @@
 //! A topic's name never begins with `^`, so the two cannot be mixed up; kcat does the same.
 
 use klamm_client::Admin;
-use klamm_config::pattern::Pattern;
+use klamm_text::pattern::Pattern;
 
 use crate::failure::Failure;
 

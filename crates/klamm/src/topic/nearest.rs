@@ -1,7 +1,7 @@
 //! The topic, or other thing that users name, that was perhaps meant by a name that does not exist.
 
 use klamm_client::Admin;
-use klamm_config::spelling;
+use klamm_text::spelling;
 
 use crate::failure::Failure;
 

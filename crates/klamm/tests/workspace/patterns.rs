@@ -1,11 +1,11 @@
-//! Users write patterns in Java's dialect, which only `klamm_config::pattern` reads as Java does.
+//! Users write patterns in Java's dialect, which only `klamm_text::pattern` reads as Java does.
 
 use super::{assert_none, code, members, names, sources};
 
 /// The files that may name an engine for regular expressions, and why.
 const NEAR_ENGINES: &[(&str, &str)] = &[
     (
-        "crates/config/src/pattern/",
+        "crates/text/src/pattern/",
         "the translation of Java's dialect",
     ),
     (
@@ -57,6 +57,6 @@ fn patterns_of_users_go_through_one_type() {
     found.retain(|path| !listed().any(|start| path.starts_with(start)));
     assert_none(
         found,
-        "klamm_config::pattern::Pattern reads the regular expressions of users",
+        "klamm_text::pattern::Pattern reads the regular expressions of users",
     );
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use klamm_config::{Name, classify, properties};
+use klamm_config::{Name, classify};
+use klamm_text::properties;
 
 use crate::error::{Context, Error};
 
@@ -186,7 +187,7 @@ pub(super) fn unread(names: impl Iterator<Item = String>) -> Vec<String> {
 
 /// Returns a file's text without the line end that editors and `echo` add, and without blank lines after it.
 pub(super) fn read_secret(path: &Path, variable: &str) -> Result<String, Error> {
-    let text = klamm_config::text::read_file(path)
+    let text = klamm_text::encoding::read_file(path)
         .context(|| format!("{variable}: {}", path.display()))?;
     let blanks = text.trim_end().len();
     let end = text[blanks..]

@@ -267,7 +267,7 @@ impl Variables {
     /// Takes the names of the variables for the authorities, the own certificate and its key.
     fn client(&self, [authorities, certificate, key]: [String; 3]) -> Result<Client, String> {
         let read = |name: &str| {
-            let read = |path| klamm_config::text::read_file(std::path::Path::new(path));
+            let read = |path| klamm_text::encoding::read_file(std::path::Path::new(path));
             self.get(name)
                 .map(read)
                 .transpose()

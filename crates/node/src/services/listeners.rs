@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use klamm_client::{AdminConfig, SecuritySettings};
-use klamm_config::endpoint::HostPort;
 use klamm_config::load::Loaded;
 use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol};
 use klamm_login::JavaOptions;
+use klamm_text::endpoint::HostPort;
 
 use super::settings::{Settings, text};
 use crate::error::{Context, Error};

@@ -3,7 +3,8 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use klamm_config::{Layers, properties};
+use klamm_config::Layers;
+use klamm_text::properties;
 
 use crate::error::{Context, Error};
 use crate::notices::note;

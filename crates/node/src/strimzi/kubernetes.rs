@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use klamm_config::Values;
-use klamm_config::pattern::Pattern;
-use klamm_config::providers::Variable;
 use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
+use klamm_text::pattern::Pattern;
+use klamm_text::providers::Variable;
 use reqwest::StatusCode;
 
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

@@ -16,8 +16,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use klamm_broker::{LogLevel, Server};
+use klamm_config::Values;
 use klamm_config::load::{Options, load_with};
-use klamm_config::{Values, properties};
+use klamm_text::properties;
 
 use self::agent::Agent;
 use self::kubernetes::Kubernetes;

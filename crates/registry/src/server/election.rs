@@ -52,7 +52,7 @@ impl Identity {
         format!(
             "{}://{}",
             self.scheme,
-            klamm_config::endpoint::HostPort {
+            klamm_text::endpoint::HostPort {
                 host: self.host.clone(),
                 port: self.port
             }

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use axum::http::HeaderValue;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use klamm_config::properties;
 use klamm_net::SettingError;
+use klamm_text::properties;
 use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use klamm_client::AclOperation;
-use klamm_config::SubjectStrategy;
 use klamm_registry::unstable::subject_by;
 use klamm_registry::{Client, Error, Registered, Schema, SchemaId, Serializer};
+use klamm_text::subject::SubjectStrategy;
 use tokio::time::Instant;
 
 use crate::call::Call;

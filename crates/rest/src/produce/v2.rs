@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use klamm_config::SubjectStrategy;
+use klamm_text::subject::SubjectStrategy;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;

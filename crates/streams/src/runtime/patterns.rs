@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use klamm_config::pattern::Pattern;
+use klamm_text::pattern::Pattern;
 
 use super::StreamsError;
 use super::plan::{Part, PartitionCounts, Plan};

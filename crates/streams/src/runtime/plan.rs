@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_client::{NewTopic, StreamsTask, Subtopology, TopicPartition};
-use klamm_config::pattern::Pattern;
+use klamm_text::pattern::Pattern;
 
 use super::StreamsError;
 use super::patterns::PatternSource;

@@ -3,7 +3,7 @@
 use std::any::TypeId;
 use std::sync::Arc;
 
-use klamm_config::pattern::Pattern;
+use klamm_text::pattern::Pattern;
 
 use super::{Consumed, Produced};
 use super::{GlobalStore, NodeKind, StoreEntry, Topics, Topology, TopologyNode, Types};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use klamm_config::ClientMetricsConfig;
-use klamm_config::pattern::{MatchError, Pattern};
 use klamm_metadata::configs::{ConfigMap, ConfigResourceType, ConfigsImage};
+use klamm_text::pattern::{MatchError, Pattern};
 
 use crate::controller::config_rules::values;
 

@@ -4,11 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use klamm_broker::{FormatOptions, InitialController, InitialControllers};
-use klamm_config::endpoint::HostPort;
 use klamm_config::load::{Loaded, Options, load};
-use klamm_config::properties;
 use klamm_node::{process, random_uuid};
 use klamm_operations::health::address;
+use klamm_text::endpoint::HostPort;
+use klamm_text::properties;
 
 use crate::failure::{Context, Failure};
 use crate::start::all_problems;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_client::{Admin, Reassignment};
-use klamm_config::text;
 use klamm_operations::moves::directories::move_to;
 use klamm_operations::moves::{self, Moves};
 use klamm_operations::placement::{Assignment, load_of, place, places_of};
+use klamm_text::encoding;
 use serde_json::{Value, json};
 
 use crate::advice::sort_out;
@@ -260,7 +260,7 @@ impl Reassign {
 
 fn read_plan(file: &Path) -> Result<(Assignment, Directories), Failure> {
     let shown = file.display();
-    let text = text::read_file(file).context(|| format!("cannot read {shown}"))?;
+    let text = encoding::read_file(file).context(|| format!("cannot read {shown}"))?;
     plan::parse(&text).context(|| format!("{shown} is no plan"))
 }
 

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 use klamm_broker::InitialController;
 use klamm_config::load::{Loaded, Note, Options, Origin, Problem, load};
-use klamm_config::properties;
 use klamm_security::InitialUser;
+use klamm_text::properties;
 
 use super::bitnami;
 use super::variables::{Made, Variables, read_secret};

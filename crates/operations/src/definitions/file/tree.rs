@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-use klamm_config::spelling;
+use klamm_text::spelling;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 
 use super::{FileError, Result};

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use klamm_config::pattern::MatchError;
+use klamm_text::pattern::MatchError;
 use serde_json::{Map, Value};
 
 use super::{

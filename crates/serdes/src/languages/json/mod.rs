@@ -13,8 +13,8 @@ mod matching;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-use klamm_config::pattern::{self, MatchError};
 use klamm_formats::json::digits::{self, LongAs};
+use klamm_text::pattern::{self, MatchError};
 use serde_json::Value;
 
 use self::annotations::Annotations;

@@ -38,7 +38,7 @@ const LOOK_AROUND_TEXT_BYTES_MAX: usize = 16 << 10;
 /// A regular expression in Java's dialect. Cheap to clone.
 ///
 /// ```
-/// use klamm_config::pattern::Pattern;
+/// use klamm_text::pattern::Pattern;
 ///
 /// let pattern = Pattern::new(r"(?!test-)([\w-.]+)\.events")?;
 /// assert!(pattern.matches("shop.events")? && !pattern.matches("test-shop.events")?);

@@ -1,6 +1,6 @@
 //! Java's regular expressions, judged by what `java.util.regex` answered to `data/Patterns.java`.
 
-use klamm_config::pattern::{MatchError, Pattern};
+use klamm_text::pattern::{MatchError, Pattern};
 
 /// The table writes `%`, and what is not printable ASCII, as `%HEX;`.
 fn decoded(field: &str) -> String {

@@ -13,8 +13,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use crate::encoding;
 use crate::pattern::Pattern;
-use crate::{properties, text};
+use crate::properties;
 
 /// Where the classes of Kafka's providers are.
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -85,7 +86,7 @@ impl Providers {
     }
 
     /// Resolves as [`Self::resolve`] does, but asks `others` first.
-    pub(crate) fn resolve_with(
+    pub fn resolve_with(
         &self,
         value: &str,
         others: &mut OtherProviders<'_>,
@@ -161,7 +162,7 @@ impl Provider {
     fn property_of_file(&self, variable: &Variable<'_>) -> Result<String, String> {
         let path = self.allowed_path(variable.path)?;
         let failed = |error: String| format!("{}: {error}", path.display());
-        let text = text::read_file(&path).map_err(|error| failed(error.to_string()))?;
+        let text = encoding::read_file(&path).map_err(|error| failed(error.to_string()))?;
         let properties =
             properties::parse_text(&text).map_err(|error| failed(error.to_string()))?;
         let found = properties
@@ -178,7 +179,7 @@ impl Provider {
         if variable.key.contains('/') || !path.is_file() {
             return Err(format!("{} is not a file of that folder", path.display()));
         }
-        text::read_file(&path).map_err(|error| format!("{}: {error}", path.display()))
+        encoding::read_file(&path).map_err(|error| format!("{}: {error}", path.display()))
     }
 
     fn allowed_path(&self, path: &str) -> Result<PathBuf, String> {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_config::properties::{self, PropertiesError};
+use klamm_text::properties::{self, PropertiesError};
 
 const VECTORS: &str = include_str!("data/properties.txt");
 

@@ -135,7 +135,7 @@ pub struct HostCounts(BTreeMap<String, i32>);
 
 impl HostCounts {
     /// Reads the text; `None` if it is of another form, or a count is negative.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let entries = text
             .split(',')
             .map(str::trim)

@@ -7,7 +7,7 @@
 
 use std::vec::IntoIter;
 
-use crate::text;
+use crate::encoding;
 
 /// One key and its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,14 +40,14 @@ pub enum PropertiesError {
 /// Reads a file's bytes into its properties, in the file's order; of a key that is there twice, the last
 /// counts.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
-    let text = text::from_latin_1(bytes);
+    let text = encoding::from_latin_1(bytes);
     parse_text(&text.map_err(|error| PropertiesError::Encoding {
         reason: error.to_string(),
     })?)
 }
 
 /// The same for characters.
-pub(crate) fn parse_text(text: &str) -> Result<Vec<Property>, PropertiesError> {
+pub fn parse_text(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let mut lines = Lines::new(text);
     let mut properties = Vec::new();
     while let Some((line, text)) = lines.next_logical() {

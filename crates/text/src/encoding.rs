@@ -159,7 +159,7 @@ pub fn read_file(path: &Path) -> io::Result<String> {
 }
 
 /// The characters of a file whose bytes without a mark are ISO 8859-1, as Java's properties are.
-pub(crate) fn from_latin_1(bytes: &[u8]) -> io::Result<String> {
+pub fn from_latin_1(bytes: &[u8]) -> io::Result<String> {
     if bytes.starts_with(UTF_16_LITTLE_ENDIAN_MARK) || bytes.starts_with(UTF_16_BIG_ENDIAN_MARK) {
         return io::read_to_string(TextReader::new(bytes));
     }
