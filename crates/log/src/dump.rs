@@ -8,12 +8,12 @@ use std::path::Path;
 
 use crate::checkpoint;
 use crate::disk::Disk;
-use crate::epochs::EpochStart;
-pub use crate::epochs::LEADER_EPOCH_CHECKPOINT;
 use crate::error::StorageError;
 pub use crate::index::{read_offset_index, read_time_index, read_transaction_index};
 pub use crate::producers::read_snapshot;
 pub use crate::scan::{BatchEntry, Batches, Headers, ScanError};
+use klamm_layout::epochs::EpochStart;
+pub use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
 
 /// The leader epochs in a checkpoint file; `None` when there is no such file.
 pub fn read_epochs(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<EpochStart>>, StorageError> {

@@ -5,21 +5,11 @@
 
 use std::path::Path;
 
-use crate::checkpoint::{self, CheckpointLine};
+use klamm_layout::epochs::EpochStart;
+
+use crate::checkpoint;
 use crate::disk::Disk;
 use crate::error::StorageError;
-
-/// The name of the checkpoint file.
-pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
-
-/// An epoch and the offset of the first record of its leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EpochStart {
-    /// The epoch.
-    pub epoch: i32,
-    /// Where it begins.
-    pub start_offset: i64,
-}
 
 /// The largest known epoch at or below one that was asked for, and where it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,23 +18,6 @@ pub struct EpochEnd {
     pub epoch: i32,
     /// Start of the next epoch, or the log end for the latest.
     pub end_offset: i64,
-}
-
-impl CheckpointLine for EpochStart {
-    fn parse(fields: &[&str]) -> Option<Self> {
-        let [epoch, start_offset] = fields else {
-            return None;
-        };
-        let entry = Self {
-            epoch: epoch.parse().ok()?,
-            start_offset: start_offset.parse().ok()?,
-        };
-        (entry.epoch >= 0 && entry.start_offset >= 0).then_some(entry)
-    }
-
-    fn write(&self, out: &mut String) {
-        out.push_str(&format!("{} {}", self.epoch, self.start_offset));
-    }
 }
 
 /// The epochs of a partition.

@@ -21,7 +21,6 @@ mod files;
 mod index;
 mod journal;
 mod log;
-mod names;
 mod producers;
 mod published;
 pub mod remote;
@@ -38,7 +37,7 @@ pub use dirs::{
     Copied, CreateError, DirectoryDescription, DirsError, FailedReplica, LoadReport, Loading,
     LogDirectory, LogDirs, Move, MoveError, Replica, ReplicaDescription,
 };
-pub use epochs::{EpochEnd, EpochStart};
+pub use epochs::EpochEnd;
 pub use error::StorageError;
 pub use files::FileHandle;
 pub use files::open_files::OpenFiles;
@@ -47,6 +46,11 @@ pub use index::{
     read_transaction_index,
 };
 pub use journal::{Journal, Retirement, has_journal};
+pub use klamm_layout::epochs::EpochStart;
+pub use klamm_layout::names::{
+    FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name,
+    parse_folder_name,
+};
 pub use log::{
     AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice,
     FlushDue, Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice,
@@ -54,10 +58,6 @@ pub use log::{
 };
 pub use log::{
     ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart, flush_together,
-};
-pub use names::{
-    FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name,
-    parse_folder_name,
 };
 pub use producers::{
     AppendOrigin, BatchMetadata, ProducerError, ProducerState, VerificationGuard, read_snapshot,

@@ -10,10 +10,10 @@ use crate::disk::{self, Access, Disk, File};
 use crate::dump::{
     self, read_offset_index, read_snapshot, read_time_index, read_transaction_index,
 };
-use crate::epochs::EpochStart;
 use crate::error::StorageError;
-use crate::names::{FileKind, parse_file_name};
 use crate::scan::{BatchEntry, Batches, ScanError};
+use klamm_layout::epochs::EpochStart;
+use klamm_layout::names::{FileKind, parse_file_name};
 
 /// Something in a folder that is not as it should be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,7 +144,7 @@ impl Verifier<'_> {
         let (mut next_offset, mut latest_epoch) = (0, -1);
         let mut findings = Vec::new();
         for (base, batches) in &self.batches {
-            let file = crate::names::file_name(*base, FileKind::Log);
+            let file = klamm_layout::names::file_name(*base, FileKind::Log);
             if *base < next_offset {
                 let what = format!("the segment before holds offset {}", next_offset - 1);
                 findings.push(Finding {

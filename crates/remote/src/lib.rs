@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klamm_config::RemoteConfig;
-use klamm_log::remote::RemoteStore;
+use klamm_layout::store::RemoteStore;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 

@@ -10,7 +10,7 @@ use std::{fmt, io};
 
 use futures_util::{StreamExt, TryStreamExt};
 use klamm_config::RemoteConfig;
-use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
+use klamm_layout::store::{Bytes, RemoteStore, StoreError, StoreReply};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};

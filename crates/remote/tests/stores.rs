@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use klamm_config::{Layers, RemoteConfig};
-use klamm_log::remote::{RemoteStore, StoreError};
+use klamm_layout::store::{RemoteStore, StoreError};
 
 fn open(settings: &[(&str, &str)]) -> Result<Arc<dyn RemoteStore>, String> {
     let values = settings

@@ -11,8 +11,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use klamm_log::remote::{marker_key, parse_partition_folder, parse_segment_folder};
-use klamm_log::{EpochStart, TierStart};
+use klamm_layout::epochs::EpochStart;
+use klamm_layout::objects::{marker_key, parse_partition_folder, parse_segment_folder};
+use klamm_layout::{checkpoint, snapshot};
 use klamm_records::any_batches;
 
 use super::batches::Batches;
@@ -235,18 +236,23 @@ async fn segment(
             content.extend(store.get_range(&key, 0..size).await?);
         }
     }
-    let (Some(last), Ok(start)) = (
-        parts.last(),
-        TierStart::parse(offsets.clone(), &small[0], &small[1]),
-    ) else {
+    let [epoch_bytes, snapshot_bytes] = &small;
+    let Some(last) = parts.last() else {
         return Ok(None);
     };
+    let Ok(epochs) = checkpoint::parse(&String::from_utf8_lossy(epoch_bytes)) else {
+        return Ok(None);
+    };
+    if snapshot::decode(snapshot_bytes).is_err() {
+        return Ok(None);
+    }
+
     // A last object of the full size may have a successor that is missing.
     let is_doubtful = last.1.is_power_of_two() && last.1 == parts[0].1;
     let segment = Segment {
         offsets,
         parts,
-        epochs: start.epochs,
+        epochs,
     };
     if is_doubtful {
         let (mut pieces, mut last) = (segment.pieces(store, 0), None);

@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use klamm_log::remote::{Block, RemoteBatches, RemoteFile, SegmentReader};
+use klamm_log::remote::{Block, RemoteBatches, RemoteFile, SegmentReader, blocks};
 use klamm_log::{AbortedTransaction, RecordPosition};
 use klamm_protocol::ErrorCode;
 use klamm_replica::tier::{Lineage, RemoteLog, Span};
@@ -43,9 +43,11 @@ impl Tier {
                     next.segment.offsets.start == end && partition.log().is_remote(end)
                 });
                 let next = next.map(|next| self.objects(partition, &next.segment));
-                let ahead = objects.blocks(RemoteFile::Log, batches.end_position);
-                let ahead =
-                    ahead.chain(next.iter().flat_map(|next| next.blocks(RemoteFile::Log, 0)));
+                let ahead = blocks(&objects, RemoteFile::Log, batches.end_position);
+                let ahead = ahead.chain(
+                    next.iter()
+                        .flat_map(|next| blocks(next, RemoteFile::Log, 0)),
+                );
                 return Ok(Ok((
                     batches,
                     ahead

@@ -1,7 +1,6 @@
 //! The small text files of a log directory and of a partition.
 //!
-//! Checkpoints have one layout: a line with the version, a line with the number of entries, a line for each.
-//! They are replaced in one step, so a reader sees the old or the new content; anything else is reported as
+//! Checkpoints are replaced in one step, so a reader sees the old or the new content; anything else is reported as
 //! damage, with the line.
 
 mod clean_shutdown;
@@ -10,6 +9,8 @@ mod offsets;
 mod partition_metadata;
 
 use std::path::Path;
+
+use klamm_layout::checkpoint::{CheckpointLine, parse, text};
 
 pub use clean_shutdown::CleanShutdown;
 pub use meta_properties::MetaProperties;
@@ -25,14 +26,6 @@ use crate::bounds::CHECKPOINT_BYTES_MAX;
 use crate::disk::{self, Disk};
 use crate::error::StorageError;
 
-const VERSION: &str = "0";
-
-/// An entry of a checkpoint file.
-pub(crate) trait CheckpointLine: Sized {
-    fn parse(fields: &[&str]) -> Option<Self>;
-    fn write(&self, out: &mut String);
-}
-
 /// The entries of a checkpoint; `None` when there is no such file.
 pub(crate) fn read<L: CheckpointLine>(
     disk: &dyn Disk,
@@ -43,7 +36,7 @@ pub(crate) fn read<L: CheckpointLine>(
     };
     parse(&text)
         .map(Some)
-        .map_err(|what| StorageError::damaged("read", path, what))
+        .map_err(|error| StorageError::damaged("read", path, error.to_string()))
 }
 
 /// Replaces a checkpoint. With `sync` it is durable on return.
@@ -54,16 +47,6 @@ pub(crate) fn write<L: CheckpointLine>(
     sync: bool,
 ) -> Result<(), StorageError> {
     write_text(disk, path, &text(entries), sync)
-}
-
-/// Returns the content of a checkpoint.
-pub(crate) fn text<L: CheckpointLine>(entries: &[L]) -> String {
-    let mut text = format!("{VERSION}\n{}\n", entries.len());
-    for entry in entries {
-        entry.write(&mut text);
-        text.push('\n');
-    }
-    text
 }
 
 /// A small text file; `None` when there is no such file.
@@ -81,42 +64,6 @@ fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageErro
 fn write_text(disk: &dyn Disk, path: &Path, text: &str, sync: bool) -> Result<(), StorageError> {
     disk::replace_file(disk, path, text.as_bytes(), sync)
         .map_err(|e| StorageError::new("write", path, e))
-}
-
-pub(crate) fn parse<L: CheckpointLine>(text: &str) -> Result<Vec<L>, String> {
-    let mut entries = Vec::new();
-    parse_lines(text, |fields| {
-        L::parse(fields).map(|entry| entries.push(entry))
-    })?;
-    Ok(entries)
-}
-
-/// Hands the fields of each entry to `take`, which returns `None` if they are not valid.
-fn parse_lines(text: &str, mut take: impl FnMut(&[&str]) -> Option<()>) -> Result<(), String> {
-    let mut lines = text.lines();
-    match lines.next().map(str::trim) {
-        Some(VERSION) => {}
-        other => {
-            return Err(format!(
-                "line 1: version {VERSION} expected, found {other:?}"
-            ));
-        }
-    }
-    let count: usize = match lines.next().map(|line| line.trim().parse()) {
-        Some(Ok(count)) => count,
-        _ => return Err("line 2: the number of entries expected".to_owned()),
-    };
-    let (mut found, mut fields) = (0, Vec::new());
-    for line in lines {
-        fields.clear();
-        fields.extend(line.split_ascii_whitespace());
-        take(&fields).ok_or_else(|| format!("line {}: no valid entry: {line:?}", found + 3))?;
-        found += 1;
-    }
-    if found != count {
-        return Err(format!("{count} entries announced, {found} found"));
-    }
-    Ok(())
 }
 
 /// The value of `key` in lines of `key=value` or `key: value`.

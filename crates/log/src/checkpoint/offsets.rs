@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use super::{VERSION, parse_lines, read_text, write_text};
+use klamm_layout::checkpoint::{VERSION, parse_lines};
+
+use super::{read_text, write_text};
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::names::TopicPartition;
+use klamm_layout::names::TopicPartition;
 
 /// Up to where each log is known to be on the device.
 pub(crate) const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
@@ -54,7 +56,7 @@ impl OffsetTable {
         });
         parsed
             .map(|()| table)
-            .map_err(|what| StorageError::damaged("read", path, what))
+            .map_err(|error| StorageError::damaged("read", path, error.to_string()))
     }
 
     /// Replaces a checkpoint; durable on return.

@@ -19,7 +19,7 @@ use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::log::{Log, LogOpening};
-use crate::names::TopicPartition;
+use klamm_layout::names::TopicPartition;
 
 /// The four checkpoints of a directory.
 #[derive(Debug)]

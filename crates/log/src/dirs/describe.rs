@@ -7,7 +7,7 @@ use klamm_protocol::Uuid;
 use super::{LogDirs, Replica, listed};
 use crate::disk::Space;
 use crate::error::StorageError;
-use crate::names::TopicPartition;
+use klamm_layout::names::TopicPartition;
 
 /// A log directory and what is in it.
 #[derive(Clone, Debug)]

@@ -15,7 +15,7 @@ use crate::config::LogConfig;
 use crate::error::StorageError;
 use crate::journal::{Journal, replay};
 use crate::log::{Log, LogOpening, RecoveryReport};
-use crate::names::{FolderKind, TopicPartition, parse_folder_name};
+use klamm_layout::names::{FolderKind, TopicPartition, parse_folder_name};
 
 /// How partitions are loaded.
 pub struct Loading<'a> {

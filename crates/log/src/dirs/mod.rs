@@ -41,9 +41,9 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::files::open_files::{OpenFiles, SparingDisk};
 use crate::log::{Log, LogOpening, RecoveryReport};
-use crate::names::{FolderKind, TopicPartition, folder_name};
 use crate::volume::Volume;
 use failures::FailureListener;
+use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 use parallel::in_parallel;
 
 /// A partition's log and where it is.

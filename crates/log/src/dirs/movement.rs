@@ -10,7 +10,7 @@ use super::{CreateError, LogDirectory, LogDirs, Replica};
 use crate::disk;
 use crate::error::StorageError;
 use crate::log::{AppendError, Appended, Log, ReadError};
-use crate::names::{FolderKind, TopicPartition, folder_name};
+use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 
 /// Bytes copied at a time while appends wait.
 const COPY_BYTES: usize = 1 << 20;

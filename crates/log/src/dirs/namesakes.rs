@@ -9,7 +9,7 @@ use std::collections::btree_map::Entry;
 use klamm_protocol::Uuid;
 
 use super::{Contents, LogDirs, Replica};
-use crate::names::TopicPartition;
+use klamm_layout::names::TopicPartition;
 
 impl LogDirs {
     /// Makes this topic's replica the partition's, if loading found one. The one that was it so far is kept

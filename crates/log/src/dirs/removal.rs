@@ -10,7 +10,7 @@ use klamm_protocol::Uuid;
 
 use super::{FailedReplica, LogDirectory, LogDirs, Replica};
 use crate::error::{SYNC, StorageError};
-use crate::names::{FolderKind, TopicPartition, folder_name};
+use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 
 impl LogDirs {
     /// Takes a partition out and renames its folder, so that it is not found on the next start even if it is

@@ -8,10 +8,10 @@ use std::path::Path;
 
 use super::{LogDirectory, LogDirs};
 use crate::error::StorageError;
-use crate::names::{
+use crate::volume::has_room;
+use klamm_layout::names::{
     FileKind, FolderKind, TopicPartition, file_name, parse_file_name, parse_folder_name,
 };
-use crate::volume::has_room;
 
 impl LogDirs {
     /// Removes indexes of finished segments where a disk is full, until there is room for a start. To be

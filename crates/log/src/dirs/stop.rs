@@ -8,7 +8,7 @@ use super::{FailedReplica, LogDirectory, LogDirs, Replica, in_parallel};
 use crate::checkpoint::OffsetTable;
 use crate::error::StorageError;
 use crate::log::Log;
-use crate::names::TopicPartition;
+use klamm_layout::names::TopicPartition;
 
 /// From this many changed logs on, the whole volume is synced instead of each log's files.
 const CHANGED_LOGS_FOR_VOLUME_SYNC: usize = 16;

@@ -21,8 +21,8 @@ use crate::disk::{Access, Disk, File};
 use crate::error::{SYNC, StorageError};
 use crate::files::open_files::OpenFiles;
 use crate::journal::Journal;
-use crate::names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name};
 use crate::volume::{Ticket, Volume};
+use klamm_layout::names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name};
 
 /// A file that is kept open while this lives.
 #[derive(Clone, Debug)]

@@ -263,7 +263,7 @@ mod tests {
     use super::*;
     use crate::disk::RealDisk;
     use crate::files::Home;
-    use crate::names::FileKind;
+    use klamm_layout::names::FileKind;
 
     #[test]
     fn files_that_are_gone_do_not_pile_up_below_the_limit() {

@@ -388,7 +388,7 @@ mod tests {
     use crate::disk::RealDisk;
     use crate::files::Home;
     use crate::files::open_files::OpenFiles;
-    use crate::names::FileKind;
+    use klamm_layout::names::FileKind;
 
     /// An index of a segment at 100 with these relative offsets, its positions a thousand apart; and the
     /// folder it is in.

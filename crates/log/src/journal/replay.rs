@@ -15,7 +15,7 @@ use crate::bounds::JOURNAL_READ_BYTES_MAX;
 use crate::checkpoint::PartitionMetadata;
 use crate::disk::{self, Access, Disk, File};
 use crate::error::{SYNC, StorageError};
-use crate::names::{FileKind, TopicPartition, file_name, parse_file_name};
+use klamm_layout::names::{FileKind, TopicPartition, file_name, parse_file_name};
 
 /// The end of a batch's base offset and length. The length counts the bytes from there on.
 const LENGTH_END: usize = 12;

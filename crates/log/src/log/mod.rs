@@ -49,7 +49,7 @@ pub use tier::{ClosedSegment, LocalSegments, SegmentSummary, TierStart};
 pub use truncate::PreparedTruncation;
 
 use crate::config::LogConfig;
-use crate::epochs::{EpochEnd, EpochStart, LEADER_EPOCH_CHECKPOINT, LeaderEpochs};
+use crate::epochs::{EpochEnd, LeaderEpochs};
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::index::AbortedTransaction;
@@ -59,6 +59,7 @@ use crate::log::retention::Deletion;
 use crate::log::snapshots::Snapshots;
 use crate::producers::{ProducerState, ProducerStates, VerificationGuard};
 use crate::segment::{Appender, Segment, SegmentEnd, ShortenedCopy};
+use klamm_layout::epochs::{EpochStart, LEADER_EPOCH_CHECKPOINT};
 
 /// No transaction is open.
 const NONE_UNSTABLE: i64 = i64::MAX;

@@ -16,15 +16,16 @@ use super::snapshots::Snapshots;
 use super::{Log, NO_GAP, NONE_UNSTABLE, Segments, State};
 use crate::config::LogConfig;
 use crate::disk::Disk;
-use crate::epochs::{LEADER_EPOCH_CHECKPOINT, LeaderEpochs};
+use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::files::open_files::OpenFiles;
-use crate::names::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name, parse_file_name,
-};
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment, SegmentEnd};
+use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
+use klamm_layout::names::{
+    CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name, parse_file_name,
+};
 
 /// What is known of a partition before its folder is opened.
 #[derive(Clone, Debug)]

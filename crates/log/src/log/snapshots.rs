@@ -8,8 +8,8 @@ use crate::bounds::SNAPSHOT_BYTES_MAX;
 use crate::disk::{self, Access};
 use crate::error::{SYNC, StorageError};
 use crate::files::Home;
-use crate::names::{FileKind, file_name};
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
+use klamm_layout::names::{FileKind, file_name};
 
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {

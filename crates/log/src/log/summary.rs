@@ -13,13 +13,14 @@ use super::snapshots::Snapshots;
 use super::{Log, LogOpening, RecoveryReport, Segments, State};
 use crate::bounds::SUMMARY_PRODUCERS_MAX;
 use crate::disk::Disk;
-use crate::epochs::{EpochStart, LeaderEpochs};
+use crate::epochs::LeaderEpochs;
 use crate::files::Home;
 use crate::files::open_files::OpenFiles;
 use crate::index::TimestampOffset;
-use crate::names::{FileKind, file_name, parse_file_name};
 use crate::producers::{ProducerStates, read_snapshot, snapshot};
 use crate::segment::{Segment, SegmentEnd};
+use klamm_layout::epochs::EpochStart;
+use klamm_layout::names::{FileKind, file_name, parse_file_name};
 
 /// The modification times of a log's folder and of its last segment.
 type Stamp = (i64, i64);

@@ -12,12 +12,13 @@ use bytes::Bytes;
 use super::recover::ProducerLoader;
 use super::snapshots::{self, Snapshots};
 use super::{DeletedSegments, Log, NO_GAP, State};
-use crate::epochs::EpochStart;
+use crate::disk;
 use crate::error::{START_FROM_TIER, StorageError};
-use crate::names::RemoteFile;
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
 use crate::segment::{Appender, Segment};
-use crate::{checkpoint, disk};
+use klamm_layout::checkpoint;
+use klamm_layout::epochs::EpochStart;
+use klamm_layout::names::RemoteFile;
 
 /// A local segment as retention sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +64,8 @@ impl TierStart {
         Ok(Self {
             offset: offsets.end,
             log_start_offset: offsets.start,
-            epochs: checkpoint::parse(&String::from_utf8_lossy(epochs))?,
+            epochs: checkpoint::parse(&String::from_utf8_lossy(epochs))
+                .map_err(|error| error.to_string())?,
             producers: read_snapshot(producers)?,
         })
     }

@@ -13,10 +13,10 @@ use parking_lot::MutexGuard;
 use super::flush::Exclusion;
 use super::recover::ProducerLoader;
 use super::{Log, NO_GAP, State, floor};
-use crate::epochs::LEADER_EPOCH_CHECKPOINT;
 use crate::error::{COPY_FOR_TRUNCATION, STORE_EPOCHS, StorageError};
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment, ShortenedCopy};
+use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
 
 /// Committed records are being removed while this lives.
 pub(super) struct Withdrawal<'a>(&'a AtomicU64);

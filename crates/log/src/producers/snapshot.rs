@@ -1,54 +1,25 @@
 //! Producer snapshots: the `.snapshot` files.
 //!
-//! An int16 version and a ProducerSnapshot, whose first field is the CRC-32C of what follows it.
-//!
 //! Kafka writes one entry for each producer, with its last batch. After a restart it cannot recognise the retry of an
 //! earlier batch, which is then appended twice. Klamm writes an entry for each remembered batch, the oldest first.
 //! Kafka and older releases keep the last entry of a producer, so they read the same state as from their own file.
 
-use klamm_protocol::messages::producer_snapshot::{ProducerEntry, ProducerSnapshot};
-use klamm_protocol::{Decode, Encode, Reader, Writer};
+use klamm_layout::snapshot;
+use klamm_protocol::messages::producer_snapshot::ProducerEntry;
 
 use super::{BatchMetadata, ProducerState, ProducerStates};
 
-const VERSION: i16 = 1;
-/// Where the bytes begin that the CRC covers: behind version and CRC.
-const COVERED_AT: usize = 6;
-
 /// The content of a snapshot file.
 pub(crate) fn write(states: &ProducerStates) -> Vec<u8> {
-    let producer_entries = states.iter().flat_map(to_entries).collect();
-    let mut writer = Writer::new();
-    writer.i16(VERSION);
-    ProducerSnapshot {
-        crc: 0,
-        producer_entries,
-    }
-    .encode(&mut writer, VERSION)
-    .expect("a snapshot holds numbers only, which can always be written");
-    let mut bytes = writer.into_bytes();
-    let crc = crc32c::crc32c(&bytes[COVERED_AT..]);
-    bytes[2..COVERED_AT].copy_from_slice(&crc.to_be_bytes());
-    bytes
+    snapshot::encode(states.iter().flat_map(to_entries).collect())
 }
 
 /// The producers in a snapshot file, by id. The error says what is wrong with the bytes.
 pub fn read_snapshot(bytes: &[u8]) -> Result<Vec<ProducerState>, String> {
-    let mut reader = Reader::new(bytes);
-    let version = reader.i16().map_err(|e| e.to_string())?;
-    if version != VERSION {
-        return Err(format!("version {VERSION} expected, found {version}"));
-    }
-    let snapshot = ProducerSnapshot::decode(&mut reader, version).map_err(|e| e.to_string())?;
-    let computed = crc32c::crc32c(&bytes[COVERED_AT..]);
-    if snapshot.crc != computed {
-        return Err(format!(
-            "stored CRC {:08x}, computed {computed:08x}",
-            snapshot.crc
-        ));
-    }
+    let entries = snapshot::decode(bytes).map_err(|error| error.to_string())?;
+
     let mut states: Vec<ProducerState> = Vec::new();
-    for entry in &snapshot.producer_entries {
+    for entry in &entries {
         let earlier = states.pop_if(|state| {
             (state.producer_id, state.producer_epoch) == (entry.producer_id, entry.epoch)
         });

@@ -49,35 +49,33 @@ impl BlockSource for dyn RemoteStore {
     }
 }
 
-impl SegmentObjects {
-    /// Returns the blocks of a file from the one that holds `position` on, each with its position in the file.
-    pub fn blocks(
-        &self,
-        file: RemoteFile,
-        position: u64,
-    ) -> impl Iterator<Item = (u64, Block)> + '_ {
-        let step = if file == RemoteFile::Log {
-            REMOTE_BLOCK_BYTES
-        } else {
-            REMOTE_INDEX_BLOCK_BYTES
+/// Returns the blocks of a segment's file from the one that holds `position` on, each with its position in the file.
+pub fn blocks(
+    objects: &SegmentObjects,
+    file: RemoteFile,
+    position: u64,
+) -> impl Iterator<Item = (u64, Block)> + '_ {
+    let block_bytes = if file == RemoteFile::Log {
+        REMOTE_BLOCK_BYTES
+    } else {
+        REMOTE_INDEX_BLOCK_BYTES
+    };
+    let step = block_bytes.min(objects.object_bytes);
+    let size = objects.size(file);
+    let first = if position < size {
+        position - position % step
+    } else {
+        size
+    };
+
+    (first..size).step_by(step as usize).map(move |at| {
+        let block = Block {
+            key: objects.key(file, at),
+            start: at % objects.object_bytes,
+            bytes: step.min(size - at),
         };
-        let (step, size) = (step.min(self.object_bytes), self.size(file));
-        let first = if position < size {
-            position - position % step
-        } else {
-            size
-        };
-        (first..size).step_by(step as usize).map(move |at| {
-            (
-                at,
-                Block {
-                    key: self.key(file, at),
-                    start: at % self.object_bytes,
-                    bytes: step.min(size - at),
-                },
-            )
-        })
-    }
+        (at, block)
+    })
 }
 
 /// Whole batches from a remote segment.
@@ -381,7 +379,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 return Ok(bytes.slice((position - start) as usize..));
             }
         }
-        let block = self.objects.blocks(file, position).next();
+        let block = blocks(self.objects, file, position).next();
         let (start, block) =
             block.ok_or_else(|| self.damaged(file, position, "the file ends before"))?;
         let bytes = self.source.block(block).await?;

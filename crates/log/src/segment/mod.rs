@@ -21,8 +21,8 @@ pub(crate) use truncate::ShortenedCopy;
 use crate::error::StorageError;
 use crate::files::{FileHandle, Home, SegmentFile, Stage};
 use crate::index::{OffsetIndex, TimeIndex, TimestampOffset, TransactionIndex};
-use crate::names::FileKind;
 use crate::published::Published;
+use klamm_layout::names::FileKind;
 
 /// The largest timestamp was not looked up yet.
 const UNKNOWN_TIMESTAMP: i64 = i64::MIN;

@@ -14,7 +14,7 @@ use crate::disk::{self, Access};
 use crate::error::{SYNC, StorageError};
 use crate::files::Home;
 use crate::index::TimestampOffset;
-use crate::names::{FileKind, SHORTENED_SUFFIX, file_name};
+use klamm_layout::names::{FileKind, SHORTENED_SUFFIX, file_name};
 
 /// A durable copy of the part of a log file that a truncation keeps. It is removed when dropped unused.
 #[derive(Debug)]

@@ -125,14 +125,14 @@ impl FileKind {
 }
 
 /// Behind a file that waits for its removal.
-pub(crate) const DELETED_SUFFIX: &str = ".deleted";
+pub const DELETED_SUFFIX: &str = ".deleted";
 /// Behind the copy that replaces a truncated log file. It ends like a deleted file, so that Kafka also removes
 /// one that a crash left.
-pub(crate) const SHORTENED_SUFFIX: &str = ".shortened.deleted";
+pub const SHORTENED_SUFFIX: &str = ".shortened.deleted";
 /// Behind a file that compaction is writing.
-pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
+pub const CLEANED_SUFFIX: &str = ".cleaned";
 /// Behind a file that compaction has finished and that replaces those it was made from.
-pub(crate) const SWAP_SUFFIX: &str = ".swap";
+pub const SWAP_SUFFIX: &str = ".swap";
 
 /// The name of the file of this kind at this offset.
 pub fn file_name(offset: i64, kind: FileKind) -> String {
