@@ -26,7 +26,7 @@ pub struct Config {
     /// Whether every change is refused.
     pub is_read_only: bool,
     /// The schema registry that decodes records.
-    pub registry: Option<klamm_registry::Client>,
+    pub registry: Option<klamm_serdes::Client>,
     /// A worker of the Connect cluster.
     pub connect_url: Option<String>,
     /// Whether a registry that asks for a login gets the visitor's password. It gets a token without this.
@@ -54,7 +54,7 @@ pub struct Cluster {
     /// Whether every change is refused, even if the console takes changes.
     pub is_read_only: bool,
     /// Its schema registry.
-    pub registry: Option<klamm_registry::Client>,
+    pub registry: Option<klamm_serdes::Client>,
     /// A worker of its Connect cluster.
     pub connect_url: Option<String>,
 }

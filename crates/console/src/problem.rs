@@ -257,11 +257,11 @@ impl From<RecordError> for Problem {
     }
 }
 
-impl From<klamm_registry::Error> for Problem {
-    fn from(error: klamm_registry::Error) -> Self {
+impl From<klamm_serdes::Error> for Problem {
+    fn from(error: klamm_serdes::Error) -> Self {
         match error {
-            klamm_registry::Error::Unreachable(_) => Self::unavailable(error),
-            klamm_registry::Error::Refused {
+            klamm_serdes::Error::Unreachable(_) => Self::unavailable(error),
+            klamm_serdes::Error::Refused {
                 code: 401 | 403 | 40100..40200 | 40300..40400,
                 message,
             } => Self::forbidden(format!(

@@ -15,7 +15,7 @@ pub enum Error {
     Refused(Vec<(String, Refusal)>),
     /// A request to a schema registry failed.
     #[error(transparent)]
-    Registry(#[from] klamm_registry::Error),
+    Registry(#[from] klamm_serdes::Error),
     /// A plan cannot be carried out, or not to its end, for these reasons.
     #[error("{}", .0.join("; "))]
     Obstacles(Vec<String>),

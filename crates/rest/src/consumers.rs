@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use klamm_client::{Consumer, GroupOffset, StartAt, TopicPartition};
 use klamm_net::HeldToken;
-use klamm_registry::Deserializer;
+use klamm_serdes::Deserializer;
 use klamm_text::pattern::Pattern;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;

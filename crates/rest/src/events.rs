@@ -16,7 +16,7 @@ use klamm_client::{
     Topic, TopicPartition,
 };
 use klamm_http::budget::Share;
-use klamm_registry::{Deserializer, Payload};
+use klamm_serdes::{Deserializer, Payload};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use klamm_registry::{Deserializer, Payload, SchemaType};
+use klamm_serdes::{Deserializer, Payload, SchemaType};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -116,7 +116,7 @@ impl Format {
             Self::String => text()
                 .map(String::into_bytes)
                 .map_err(|_| unfit("a string")),
-            _ => Ok(klamm_registry::unstable::compact_json(data.get()).into_bytes()),
+            _ => Ok(klamm_serdes::unstable::compact_json(data.get()).into_bytes()),
         }
     }
 
@@ -137,7 +137,7 @@ impl Format {
             Self::String => Ok(Value::from(text()?).to_string()),
             Self::Json if payload.bytes.is_empty() => Ok("null".to_owned()),
             Self::Json => match serde_json::from_str::<&RawValue>(text()?) {
-                Ok(json) => Ok(klamm_registry::unstable::compact_json(json.get())),
+                Ok(json) => Ok(klamm_serdes::unstable::compact_json(json.get())),
                 Err(error) => Err(Problem::new(
                     UNFIT_VALUE,
                     format!("it is not JSON: {error}"),

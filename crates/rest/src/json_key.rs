@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fmt::Write;
 
-use klamm_registry::unstable::compact_json;
+use klamm_serdes::unstable::compact_json;
 use serde_json::value::RawValue;
 
 use crate::limits::KEY_DEPTH_MAX;

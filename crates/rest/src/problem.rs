@@ -3,10 +3,10 @@
 use std::fmt::Display;
 
 use axum::http::StatusCode;
+use klamm_callers::NoCaller;
 use klamm_client::{
     AdminError, CommitError, ConsumeError, DeliveryError, ErrorCode, RequestError, SendError,
 };
-use klamm_registry::unstable::NoCaller;
 use serde_json::{Value, json};
 
 pub(crate) type Result<T> = std::result::Result<T, Problem>;
@@ -185,9 +185,9 @@ impl From<CommitError> for Problem {
     }
 }
 
-impl From<klamm_registry::Error> for Problem {
-    fn from(error: klamm_registry::Error) -> Self {
-        use klamm_registry::Error;
+impl From<klamm_serdes::Error> for Problem {
+    fn from(error: klamm_serdes::Error) -> Self {
+        use klamm_serdes::Error;
         let code = match error {
             Error::Refused {
                 code: 401 | 403 | 40100..40200 | 40300..40400,

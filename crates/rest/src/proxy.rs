@@ -11,7 +11,7 @@ use crate::users::Users;
 
 pub(crate) struct Proxy {
     pub(crate) config: Config,
-    pub(crate) registry: klamm_registry::Client,
+    pub(crate) registry: klamm_serdes::Client,
     pub(crate) users: Users,
     pub(crate) rates: Rates,
     pub(crate) instances: Instances,

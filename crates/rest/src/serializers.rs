@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use klamm_registry::Serializer;
+use klamm_serdes::Serializer;
 use klamm_text::subject::SubjectStrategy;
 use parking_lot::Mutex;
 use serde_json::value::RawValue;

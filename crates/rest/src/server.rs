@@ -9,12 +9,12 @@ use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
+use klamm_callers::{NoCaller, challenge, host_of};
 use klamm_http::budget::Budget;
 use klamm_http::guard::{Foreign, Guard};
 use klamm_http::server::{Bodies, Handler};
 use klamm_net::SettingError;
 use klamm_net::tls::TlsAcceptor;
-use klamm_registry::unstable::{NoCaller, challenge, host_of};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ pub enum ServerError {
     Security(#[from] SettingError),
     /// A setting of the schema registry's client cannot be used.
     #[error(transparent)]
-    Registry(#[from] klamm_registry::ConfigError),
+    Registry(#[from] klamm_serdes::ConfigError),
     /// The settings of the producers do not go together.
     #[error("a producer setting of the REST proxy: {0}")]
     Producer(#[from] klamm_client::ConfigError),
@@ -70,7 +70,7 @@ impl Server {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
         let proxy = Arc::new(Proxy {
-            registry: klamm_registry::Client::from_properties(registry)?,
+            registry: klamm_serdes::Client::from_properties(registry)?,
             users: Users::new(&config)?,
             rates: Rates::new(config.requests_per_second, config.bytes_per_second),
             instances: Instances::new(config.consumers_max),

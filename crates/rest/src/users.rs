@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use klamm_callers::{Caller, Callers};
 use klamm_client::{Admin, Producer};
 use klamm_http::budget::{Budget, Share};
 use klamm_net::SettingError;
-use klamm_registry::unstable::{Caller, Callers};
 use parking_lot::Mutex;
 
 use crate::Config;
@@ -142,7 +142,7 @@ impl User {
         self.caller.state.producer.lock().take();
     }
 
-    pub(crate) fn registry(&self, registry: &klamm_registry::Client) -> klamm_registry::Client {
+    pub(crate) fn registry(&self, registry: &klamm_serdes::Client) -> klamm_serdes::Client {
         self.authorization
             .as_ref()
             .map_or_else(|| registry.clone(), |it| registry.with_authorization(it))

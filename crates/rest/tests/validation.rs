@@ -1,8 +1,8 @@
 //! The checks that brokers get from the registry, and the proxy's routes, on damaged input.
 
 use klamm_random::Random;
-use klamm_registry::unstable::Rules;
-use klamm_registry::{Client, Schema, SchemaId, SchemaType, Serializer};
+use klamm_serdes::unstable::Rules;
+use klamm_serdes::{Client, Schema, SchemaId, SchemaType, Serializer};
 use klamm_text::subject::SubjectStrategy;
 
 use crate::stage::{ORDER, Stage};

@@ -24,9 +24,9 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures_util::future::BoxFuture;
+use klamm_callers::{Deed, challenge, host_of};
 use klamm_client::AclOperation;
 use klamm_http::server::Bodies;
-use klamm_registry::unstable::{Deed, challenge, host_of};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

@@ -9,12 +9,12 @@ mod demands;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use klamm_callers::{Caller, Callers, NoCaller, Remembered};
 use klamm_client::{
     Acl, AclFilter, AclOperation, AclResourceType, Admin, AdminError, ErrorCode, PatternType,
     Permission,
 };
 use klamm_protocol::messages::HeartbeatRequest;
-use klamm_registry::unstable::{Caller, Callers, NoCaller, Remembered};
 use tokio::sync::OnceCell;
 
 use self::demands::{Demand, Need};

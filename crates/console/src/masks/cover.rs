@@ -1,7 +1,7 @@
 //! Hides the fields that rules name, wherever they are in a key, a value or a header.
 
 use klamm_filter::Json;
-use klamm_registry::{KEY_HEADER, VALUE_HEADER};
+use klamm_serdes::{KEY_HEADER, VALUE_HEADER};
 
 use super::rules::{Field, plain};
 use super::{Described, MASKED, Mask, opaque};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_registry::Payload;
-use klamm_registry::unstable::{FieldTags, Holders, Position};
+use klamm_serdes::Payload;
+use klamm_serdes::unstable::{FieldTags, Holders, Position};
 
 use super::Masks;
 use super::rules::Field;

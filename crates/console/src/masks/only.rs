@@ -1,7 +1,7 @@
 //! Hides all of a value but the fields that a rule lists.
 
 use klamm_filter::{Json, Path};
-use klamm_registry::unstable::{FieldTags, Position};
+use klamm_serdes::unstable::{FieldTags, Position};
 
 use super::cover::has_fields;
 use super::rules::{ANY_NAME, Only, plain};

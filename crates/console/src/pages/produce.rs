@@ -2,7 +2,7 @@
 //! so the form writes them there only after the user has confirmed it.
 
 use klamm_client::{Delivered, Header, Producer, ProducerConfig, ProducerRecord};
-use klamm_registry::{Error, Serializer};
+use klamm_serdes::{Error, Serializer};
 use maud::{Markup, html};
 use serde_json::value::RawValue;
 

@@ -3,7 +3,7 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use klamm_client::{Record, Records, TopicPartition};
-use klamm_registry::{Payload, SchemaId};
+use klamm_serdes::{Payload, SchemaId};
 use maud::{Markup, html};
 
 use super::{browser, letters, schemas};

@@ -5,7 +5,7 @@
 //! fields, or would write the mark in their place.
 
 use klamm_client::{AclOperation, Delivered, Header, Producer, ProducerRecord, Record, Topic};
-use klamm_registry::VALUE_HEADER;
+use klamm_serdes::VALUE_HEADER;
 use maud::{Markup, html};
 
 use super::record::{first, place, uncommitted_notice};

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use klamm_registry::{Client, Deserializer, Error, Payload};
+use klamm_serdes::{Client, Deserializer, Error, Payload};
 use maud::{Markup, html};
 
 use crate::limits::{

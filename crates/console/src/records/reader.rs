@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use klamm_client::Record;
 use klamm_filter::{Json, Part, Path};
-use klamm_registry::Payload;
+use klamm_serdes::Payload;
 
 use super::content::{Content, Decoder};
 use super::schemas::Schemas;

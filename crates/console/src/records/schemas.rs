@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use klamm_registry::unstable::FieldTags;
-use klamm_registry::{Client, Error, Payload, Schema, SchemaId};
+use klamm_serdes::unstable::FieldTags;
+use klamm_serdes::{Client, Error, Payload, Schema, SchemaId};
 use serde_json::Value;
 use tokio::time::timeout;
 

@@ -45,7 +45,7 @@ pub(crate) struct Settings {
     /// Whether browsers are known to speak HTTPS, to the console or to a proxy before it.
     pub(crate) is_secure: bool,
     first_server: Option<(String, u16)>,
-    registry: Option<klamm_registry::Client>,
+    registry: Option<klamm_serdes::Client>,
     passes_password_to_registry: bool,
     passes_password_to_connect: bool,
 }
@@ -95,7 +95,7 @@ impl Console {
 
 impl Visit {
     /// Returns a client of the schema registry, with the credentials that this visitor acts with there.
-    pub(crate) fn registry(&self) -> Option<klamm_registry::Client> {
+    pub(crate) fn registry(&self) -> Option<klamm_serdes::Client> {
         let registry = self.console.config.registry.as_ref()?;
         let own = self
             .user

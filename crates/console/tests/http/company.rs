@@ -24,7 +24,7 @@ pub(crate) struct Company {
     pub(crate) admin: Visitor,
     pub(crate) ann: Visitor,
     /// The registry, with the super user's password.
-    pub(crate) registry: klamm_registry::Client,
+    pub(crate) registry: klamm_serdes::Client,
     cluster: Admin,
     producer: Producer,
     _servers: (klamm_registry::Server, Broker),
@@ -81,7 +81,7 @@ impl Company {
         }
         let server = klamm_registry::Server::start(settings).await.unwrap();
         let registry = |login| {
-            klamm_registry::Client::new(&format!("http://{login}{}", server.address())).unwrap()
+            klamm_serdes::Client::new(&format!("http://{login}{}", server.address())).unwrap()
         };
 
         let mut config = Config::new("127.0.0.1:0", client.clone(), Access::Login(vec!["PLAIN"]));
@@ -202,7 +202,7 @@ async fn connect() -> String {
 #[tokio::test]
 async fn the_produce_form_asks_the_registry_as_the_visitor() {
     let company = Company::new(Masks::default()).await;
-    let schema = klamm_registry::Schema::new(klamm_registry::SchemaType::Avro, r#""long""#);
+    let schema = klamm_serdes::Schema::new(klamm_serdes::SchemaType::Avro, r#""long""#);
     company
         .registry
         .register("typed-value", &schema)

@@ -2,7 +2,7 @@
 
 use klamm_console::{Masks, RouteKind, routes};
 use klamm_operations::schedules::format::Totals;
-use klamm_registry::{Schema, SchemaType, Serializer};
+use klamm_serdes::{Schema, SchemaType, Serializer};
 
 use crate::company::Company;
 use crate::{Site, Visitor, open_config};

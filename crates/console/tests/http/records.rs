@@ -1,7 +1,7 @@
 //! The message browser, its live tail, and produced records.
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
-use klamm_registry::{Schema, SchemaType};
+use klamm_serdes::{Schema, SchemaType};
 use reqwest::Method;
 
 use crate::{Site, Visitor, open_config};
@@ -243,7 +243,7 @@ async fn registered_schemas_encode_and_decode() {
         .unwrap();
     let registry = klamm_registry::Server::start(config).await.unwrap();
     let mut config = open_config(site.broker.bootstrap_servers());
-    let client = klamm_registry::Client::new(&format!("http://{}", registry.address())).unwrap();
+    let client = klamm_serdes::Client::new(&format!("http://{}", registry.address())).unwrap();
     config.registry = Some(client.clone());
     let message = "syntax = \"proto3\"; message Order { int32 amount = 1; }";
     client

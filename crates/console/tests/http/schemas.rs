@@ -1,7 +1,7 @@
 //! The pages of the registry, which gets each visitor's own login.
 
 use klamm_console::Masks;
-use klamm_registry::{Schema, SchemaType};
+use klamm_serdes::{Schema, SchemaType};
 
 use crate::company::Company;
 

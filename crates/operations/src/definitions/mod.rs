@@ -26,7 +26,7 @@ use std::fmt;
 use klamm_client::{
     Acl, AclOperation, AclResourceType, Admin, PatternType, Permission, QuotaEntity, QuotaName,
 };
-use klamm_registry::Schema;
+use klamm_serdes::Schema;
 use serde::{Deserialize, Serialize};
 
 pub use self::change::{Change, Difference};
@@ -48,7 +48,7 @@ pub struct Cluster<'a> {
     /// The client of its brokers.
     pub admin: &'a Admin,
     /// The client of its registry.
-    pub registry: Option<&'a klamm_registry::Client>,
+    pub registry: Option<&'a klamm_serdes::Client>,
 }
 
 /// A cluster's definitions. Backups store them, so the names of the fields are a stored format.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use klamm_registry::{Client, Error, Registered, Schema};
+use klamm_serdes::{Client, Error, Registered, Schema};
 use serde_json::{Value, json};
 
 use super::{Difference, Schemas, Settings, Subject, Version};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_registry::{Schema, SchemaType};
+use klamm_serdes::{Schema, SchemaType};
 
 use super::plan::differences;
 use super::registry::{COMPATIBILITY, MODE, READ_WRITE};

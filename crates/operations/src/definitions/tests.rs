@@ -63,7 +63,7 @@ fn any_name_and_any_schema_survive_the_file() {
             ..definitions.acls.unwrap().pop_first().unwrap()
         };
         definitions.acls = Some([acl].into());
-        let schema = Schema::new(klamm_registry::SchemaType::Protobuf, text() + &text());
+        let schema = Schema::new(klamm_serdes::SchemaType::Protobuf, text() + &text());
         let subject = Subject {
             versions: vec![Version {
                 schema,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::ConfigResource;
-use klamm_registry::Client;
+use klamm_serdes::Client;
 
 use super::apply::{alterations, batches, make};
 use super::change::name_of;
@@ -116,12 +116,12 @@ async fn check_schemas(
                         Ok(reasons) if checks_history && !reasons.is_empty() => obstacles.push(
                             format!("subject {name} refuses the new schema: {}", reasons[0]),
                         ),
-                        Err(klamm_registry::Error::Refused {
+                        Err(klamm_serdes::Error::Refused {
                             code: 42200..42300,
                             message,
                         }) => obstacles.push(format!("subject {name}: {message}")),
                         Ok(_)
-                        | Err(klamm_registry::Error::Refused {
+                        | Err(klamm_serdes::Error::Refused {
                             code: 40400..40500, ..
                         }) => {}
                         Err(error) => return Err(error.into()),

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::callers::{Caller, NoCaller};
-use super::remembered::Remembered;
 use crate::api::{Refusal, Rights};
+use klamm_callers::Remembered;
+use klamm_callers::{Caller, NoCaller};
 
 pub(super) enum Access {
     Unchecked,

@@ -14,14 +14,15 @@ use klamm_http::server::{Bodies, charge_connection};
 
 use super::ServerError;
 use super::access::Access;
-use super::audit::{Audit, Deed};
-use super::callers::{Callers, NoCaller, challenge, host_of};
 use super::login::{Login, is_open};
 use super::node::Node;
-use super::remembered::Remembered;
 use crate::api::Refusal;
-use crate::limits::{LOGIN_AGE_MAX, REQUEST_BYTES_MAX};
+use crate::limits::REQUEST_BYTES_MAX;
 use crate::{Config, Request, Response};
+use klamm_callers::LOGIN_AGE_MAX;
+use klamm_callers::Remembered;
+use klamm_callers::{Audit, Deed};
+use klamm_callers::{Callers, NoCaller, challenge, host_of};
 
 /// The handler of all listeners. Requests that are under way outlive the server, so they hold the node weakly.
 pub(super) struct Api {

@@ -4,13 +4,10 @@
 //! forward changes to it.
 
 mod access;
-pub(crate) mod audit;
-pub(crate) mod callers;
 mod election;
 mod http;
 mod login;
 mod node;
-pub(crate) mod remembered;
 mod socket;
 mod topic;
 
@@ -26,17 +23,17 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use self::access::Access;
-use self::callers::Callers;
 use self::election::Election;
 use self::http::Api;
 use self::login::Login;
 use self::node::Node;
-use self::remembered::Remembered;
 use self::socket::Socket;
 use self::topic::Topic;
 use crate::api::{MEDIA_TYPE, Refusal};
 use crate::config::AUTHORIZATION;
 use crate::{Client, Config, Request, Response};
+use klamm_callers::Callers;
+use klamm_callers::Remembered;
 
 /// A running registry node. Dropping it ends it without leaving the group, as a crash would.
 pub struct Server {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use klamm_client::{ConsumeError, Consumer, ConsumerRecord, ErrorCode, StartAt, TopicPartition};
 use klamm_net::HeldToken;
-use klamm_registry::{Deserializer, Payload};
+use klamm_serdes::{Deserializer, Payload};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 

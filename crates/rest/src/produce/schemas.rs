@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use klamm_client::AclOperation;
-use klamm_registry::unstable::subject_by;
-use klamm_registry::{Client, Error, Registered, Schema, SchemaId, Serializer};
+use klamm_serdes::unstable::subject_by;
+use klamm_serdes::{Client, Error, Registered, Schema, SchemaId, Serializer};
 use klamm_text::subject::SubjectStrategy;
 use tokio::time::Instant;
 

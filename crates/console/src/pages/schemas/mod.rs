@@ -11,7 +11,7 @@ mod users;
 use axum::http::StatusCode;
 use futures_util::{StreamExt, stream};
 use klamm_client::AclOperation;
-use klamm_registry::{Client, Error, Schema, SchemaId, SchemaType};
+use klamm_serdes::{Client, Error, Schema, SchemaId, SchemaType};
 use maud::{Markup, html};
 use serde_json::Value;
 use tokio::time::timeout;

@@ -1,7 +1,7 @@
 //! The form for a new schema or version, with a check of its compatibility that changes nothing.
 
 use klamm_client::AclOperation;
-use klamm_registry::{Reference, Schema, SchemaType};
+use klamm_serdes::{Reference, Schema, SchemaType};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 

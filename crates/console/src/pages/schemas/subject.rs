@@ -1,7 +1,7 @@
 //! One subject: its versions, their differences, and their deletion.
 
 use klamm_client::AclOperation;
-use klamm_registry::Schema;
+use klamm_serdes::Schema;
 use maud::{Markup, html};
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use std::io;
 use klamm_client::{AclOperation, AclResourceType, PatternType, Permission, Principal};
 use klamm_config::setting::Scope;
 use klamm_config::{Name, classify, table};
-use klamm_registry::{Reference, Schema, SchemaType};
+use klamm_serdes::{Reference, Schema, SchemaType};
 
 use super::super::read::IN_FLIGHT;
 use super::super::registry::{JSON_FIELDS, MODE, TEXT_FIELDS};

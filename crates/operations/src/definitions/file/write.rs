@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use klamm_registry::{Schema, SchemaType};
+use klamm_serdes::{Schema, SchemaType};
 use serde_json::json;
 
 use super::super::schema_plan::{json_characters, without_spaces};

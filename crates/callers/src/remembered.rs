@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use klamm_client::AclOperation;
 use tokio::time::Instant;
 
-use super::callers::{Caller, NoCaller};
+use crate::callers::{Caller, NoCaller};
 use crate::limits::{
     NAMES_PER_QUESTION_MAX, REMEMBERED_RIGHTS_MAX, RESOURCE_BYTES_MAX, RIGHTS_AGE_MAX,
 };

@@ -18,7 +18,7 @@ use klamm_security::sasl::oauthbearer::{expiry_ms, text_claim};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::audit::Audit;
+use crate::audit::Audit;
 use crate::limits::{CALLER_IDLE_MAX, CALLERS_MAX, LOGIN_AGE_MAX, LOGIN_TIMEOUT_MS, LOGINS_MAX};
 
 /// The mechanisms that take a password, in the order in which they are tried if none is named.

@@ -35,14 +35,15 @@ pub struct Deed<'d> {
 }
 
 impl Audit {
-    pub(super) fn new(port: &'static str) -> Self {
+    /// Returns the audit log of the port with this name.
+    pub fn new(port: &'static str) -> Self {
         Self {
             port,
             failures: Mutex::new((Instant::now(), 0)),
         }
     }
 
-    pub(super) fn failed_login(&self, user: Option<&str>, host: IpAddr, reason: &str) {
+    pub(crate) fn failed_login(&self, user: Option<&str>, host: IpAddr, reason: &str) {
         if self.has_room() {
             let (user, reason, port) = (cut(user.unwrap_or_default()), cut(reason), self.port);
             tracing::info!(target: TARGET, "login failed user={user:?} host={host} listener={port} reason={reason:?}");
