@@ -6,4 +6,3 @@ mod broker;
 mod cli;
 mod dev_cluster;
 mod dump;
-mod workspace;

@@ -1,0 +1,1 @@
+//! Starts nodes and clusters for tests and instruments, and waits for conditions.
