@@ -1,1 +1,3 @@
 //! Starts nodes and clusters for tests and instruments, and waits for conditions.
+
+pub mod waiting;
