@@ -4,43 +4,43 @@ use std::ffi::OsString;
 
 use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::acl::AclCommand;
-use crate::backup::{Backup, Restore};
-use crate::broker::BrokerCommand;
-use crate::cert::CertCommand;
-use crate::cluster::ClusterCommand;
-use crate::completions::{CompleteNames, Completions};
-use crate::config::ConfigCommand;
-use crate::connect::Connect;
-use crate::console::Console;
-use crate::consume::Consume;
-use crate::container::ContainerCommand;
-use crate::definitions::{Apply, Export};
-use crate::dev::Dev;
-use crate::doctor::Doctor;
-use crate::features::Features;
-use crate::format::Format;
-use crate::group::GroupCommand;
-use crate::help;
-use crate::log::LogCommand;
-use crate::migrate::Migrate;
-use crate::mirror::Mirror;
-use crate::partition::PartitionCommand;
-use crate::produce::Produce;
-use crate::quorum::QuorumCommand;
-use crate::quota::QuotaCommand;
-use crate::random_uuid::RandomUuid;
-use crate::registry::Registry;
-use crate::rest::Rest;
-use crate::schedule::ScheduleCommand;
-use crate::settings::Settings;
-use crate::start::Start;
-use crate::streams::StreamsCommand;
-use crate::token::TokenCommand;
-use crate::top::Top;
-use crate::topic::TopicCommand;
-use crate::transaction::TransactionCommand;
-use crate::user::UserCommand;
+use crate::commands::acl::AclCommand;
+use crate::commands::backup::{Backup, Restore};
+use crate::commands::broker::BrokerCommand;
+use crate::commands::cert::CertCommand;
+use crate::commands::cluster::ClusterCommand;
+use crate::commands::completions::{CompleteNames, Completions};
+use crate::commands::config::ConfigCommand;
+use crate::commands::connect::Connect;
+use crate::commands::console::Console;
+use crate::commands::consume::Consume;
+use crate::commands::container::ContainerCommand;
+use crate::commands::definitions::{Apply, Export};
+use crate::commands::dev::Dev;
+use crate::commands::doctor::Doctor;
+use crate::commands::features::Features;
+use crate::commands::format::Format;
+use crate::commands::group::GroupCommand;
+use crate::commands::log::LogCommand;
+use crate::commands::migrate::Migrate;
+use crate::commands::mirror::Mirror;
+use crate::commands::partition::PartitionCommand;
+use crate::commands::produce::Produce;
+use crate::commands::quorum::QuorumCommand;
+use crate::commands::quota::QuotaCommand;
+use crate::commands::random_uuid::RandomUuid;
+use crate::commands::registry::Registry;
+use crate::commands::rest::Rest;
+use crate::commands::schedule::ScheduleCommand;
+use crate::commands::settings::Settings;
+use crate::commands::start::Start;
+use crate::commands::streams::StreamsCommand;
+use crate::commands::token::TokenCommand;
+use crate::commands::top::Top;
+use crate::commands::topic::TopicCommand;
+use crate::commands::transaction::TransactionCommand;
+use crate::commands::user::UserCommand;
+use crate::terminal::help;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -79,7 +79,7 @@ impl Cli {
     }
 }
 
-// `help/table.rs` gives each of these its heading in the help.
+// `terminal/help/table.rs` gives each of these its heading in the help.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Dev(Dev),
@@ -96,7 +96,7 @@ pub(crate) enum Command {
     Connect(Connect),
     #[cfg(feature = "iceberg")]
     #[command(subcommand)]
-    Table(crate::tables::TableCommand),
+    Table(crate::commands::tables::TableCommand),
     Mirror(Mirror),
     Backup(Backup),
     Restore(Restore),

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::imports::{named_at_root, sources, tokens};
-use super::{assert_none, members};
+use super::workspace::without_tests;
+use super::{assert_none, members, root};
 
 /// For each top-level module, the others that it uses.
 type Uses<'t> = BTreeMap<&'t str, BTreeSet<&'t str>>;
@@ -63,15 +64,6 @@ fn uses(files: &[(String, String)]) -> Uses<'_> {
     uses
 }
 
-fn without_tests(text: &str) -> &str {
-    let begins_tests = |at: &usize| {
-        let next_line = text[*at..].lines().nth(2).unwrap_or_default();
-        next_line.contains("mod ") && next_line.ends_with('{')
-    };
-    let mut attributes = text.match_indices("\n#[cfg(test)]\n").map(|(at, _)| at);
-    &text[..attributes.find(begins_tests).unwrap_or(text.len())]
-}
-
 /// Returns the modules that reach themselves.
 fn in_circles<'t>(uses: &Uses<'t>) -> Vec<&'t str> {
     let reaches_itself = |start: &&str| {
@@ -95,6 +87,9 @@ fn no_crate_has_a_circle_between_its_folders() {
     let mut broken = Vec::new();
     for member in members() {
         let root = member.folder.join("src");
+        if !root.exists() {
+            continue;
+        }
         let files = sources(&root, &root);
         let modules = in_circles(&uses(&files));
         broken.extend(
@@ -104,6 +99,26 @@ fn no_crate_has_a_circle_between_its_folders() {
     assert_none(
         broken,
         "move what these modules need of each other into a module below them",
+    );
+}
+
+/// The commands are checked as if their folder were a crate.
+#[test]
+fn no_commands_of_the_binary_use_each_other_in_a_circle() {
+    let folder = root().join("crates/klamm/src/commands");
+    let mut files = sources(&folder, &folder);
+    for (path, text) in &mut files {
+        *text = text.replace("crate::commands::", "crate::");
+        if path == "mod.rs" {
+            *path = "lib.rs".to_owned();
+        }
+    }
+
+    let uses = uses(&files);
+    assert!(uses["topic"].contains("config"), "imports are not found");
+    assert_none(
+        in_circles(&uses).into_iter().map(str::to_owned).collect(),
+        "move what these commands need of each other into a library, or below `commands`",
     );
 }
 

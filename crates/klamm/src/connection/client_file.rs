@@ -8,7 +8,7 @@ use klamm_text::providers::Providers;
 use klamm_text::{encoding, properties, spelling};
 
 use crate::connection::property::{Origin, Properties, Property};
-use crate::failure::{Context, Failure};
+use crate::terminal::failure::{Context, Failure};
 
 /// The file's settings among those that a client knows. Settings of other clients and programs are passed
 /// over, with a warning where no client of Kafka has them; a name that is nearly a known one is an error.

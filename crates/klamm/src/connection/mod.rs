@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use clap::Args;
 use klamm_client::{Admin, AdminConfig, ConsumerConfig, ProducerConfig};
 
-use crate::arguments::key_value;
 use crate::connection::property::{Origin, Properties, Property, wrong_setting};
-use crate::failure::Failure;
+use crate::terminal::arguments::key_value;
+use crate::terminal::failure::Failure;
 
 /// Which cluster, and how to talk to it.
 #[derive(Args, Clone, Debug)]

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use klamm_client::ConfigError;
 
-use crate::failure::Failure;
+use crate::terminal::failure::Failure;
 
 /// Settings in the order in which they are applied: the last one of a name counts.
 pub(super) type Properties = Vec<Property>;

@@ -12,9 +12,9 @@ use klamm_security::acl::CLUSTER_NAME;
 use super::flags::Flags;
 use super::print;
 use super::topics::all_done;
-use crate::acl::list::find;
-use crate::acl::rules::{Pattern, Resources, Rules, filters};
-use crate::failure::{Context, Failure};
+use crate::commands::acl::list::find;
+use crate::commands::acl::rules::{Pattern, Resources, Rules, filters};
+use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "add remove list force topic= group= cluster transactional-id= delegation-token= \
     user-principal= resource-pattern-type= principal= allow-principal= deny-principal= allow-host= deny-host= \

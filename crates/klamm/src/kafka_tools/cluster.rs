@@ -8,7 +8,7 @@ use klamm_protocol::messages::api_versions_response::ApiVersion;
 
 use super::flags::Flags;
 use super::print;
-use crate::failure::Failure;
+use crate::terminal::failure::Failure;
 
 pub(super) const OPTIONS: &str = "b= c= config= include-fenced-brokers";
 

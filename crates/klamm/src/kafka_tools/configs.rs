@@ -10,8 +10,8 @@ use klamm_text::properties;
 use super::flags::Flags;
 use super::print;
 use super::topics::all_done;
-use crate::failure::{Context, Failure};
-use crate::kafka_flags::config::settings;
+use crate::kafka_tools::translation::config::settings;
+use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "describe alter all entity-type= entity-name= entity-default add-config= \
     add-config-file= delete-config= topic= broker= broker-logger= group= client-metrics= user= client= ip= \

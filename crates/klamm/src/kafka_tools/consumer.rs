@@ -10,11 +10,11 @@ use klamm_client::{Consumer, StartAt, TopicPartition};
 use super::flags::Flags;
 use super::producer::TextProperties;
 use super::topics::pattern_of;
-use crate::consume::printer::{Printer, Style};
-use crate::consume::reader::Reader;
-use crate::consume::record::{Consumed, TimestampSource};
-use crate::failure::{Context, Failure};
-use crate::output::Output;
+use crate::commands::consume::printer::{Printer, Style};
+use crate::commands::consume::reader::Reader;
+use crate::commands::consume::record::{Consumed, TimestampSource};
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::Output;
 use klamm_node::random_uuid;
 
 pub(super) const OPTIONS: &str = "topic= include= whitelist= partition= offset= from-beginning group= \

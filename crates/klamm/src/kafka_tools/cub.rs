@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::flags::Flags;
-use crate::failure::{Context, Failure};
+use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "b= bootstrap_broker_list= c= config=";
 const USAGE: &str = "cub has these commands here: kafka-ready -b HOST:PORT [-c FILE] BROKERS SECONDS, and \

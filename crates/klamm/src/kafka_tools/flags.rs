@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::terminal::failure::Failure;
 
 const OF_ALL: &str = "bootstrap-server= command-config= command-property= help version";
 

@@ -9,7 +9,7 @@ use klamm_operations::offsets::look_up;
 
 use super::flags::Flags;
 use super::print;
-use crate::failure::{Failure, note};
+use crate::terminal::failure::{Failure, note};
 
 pub(super) const OPTIONS: &str = "list describe group= all-groups offsets members state? timeout=";
 

@@ -14,15 +14,16 @@ mod groups;
 mod offsets;
 mod producer;
 mod topics;
+pub(crate) mod translation;
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 use self::flags::Flags;
-use crate::block_on;
-use crate::failure::{Context, Failure};
-use crate::output::Output;
+use crate::runtime::block_on;
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::Output;
 
 /// A script that is implemented here.
 pub(crate) struct Tool {

@@ -6,8 +6,8 @@ use klamm_operations::offsets::look_up;
 use super::flags::Flags;
 use super::print;
 use super::topics::matching;
-use crate::arguments::partition_list;
-use crate::failure::{Context, Failure};
+use crate::terminal::arguments::partition_list;
+use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "broker-list= topic= partitions= time= exclude-internal-topics";
 

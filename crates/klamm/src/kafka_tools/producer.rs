@@ -6,8 +6,8 @@ use klamm_client::Producer;
 use klamm_text::properties;
 
 use super::flags::Flags;
-use crate::failure::{Context, Failure};
-use crate::produce::text::TextFormat;
+use crate::commands::produce::text::TextFormat;
+use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "topic= broker-list= producer.config= producer-property= property= \
     reader-property= reader-config= sync compression-codec? batch-size= timeout= request-required-acks= \
@@ -41,7 +41,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let connection = flags.connection_with(&["producer.config"], &["producer-property"])?;
     let config = connection.producer_config(&settings)?;
     let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
-    crate::produce::send_standard_input(producer, topic, format).await
+    crate::commands::produce::send_standard_input(producer, topic, format).await
 }
 
 fn format(flags: &Flags) -> Result<TextFormat, Failure> {

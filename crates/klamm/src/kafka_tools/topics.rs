@@ -11,8 +11,8 @@ use klamm_text::pattern::Pattern;
 
 use super::flags::Flags;
 use super::{joined, print};
-use crate::advice::explain;
-use crate::failure::{Context, Failure};
+use crate::terminal::advice::explain;
+use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "create list describe alter delete topic= topic-id= partitions= \
     replication-factor= replica-assignment= config= if-exists if-not-exists exclude-internal topics-with-overrides \

@@ -1,0 +1,129 @@
+//! `klamm acl check`: the broker's own authorizer, run here on the cluster's ACLs.
+
+use std::net::IpAddr;
+
+use clap::Args;
+use klamm_client::{PatternFilter, Principal};
+use klamm_security::Groups;
+use klamm_security::acl::{Authorizer, Operation, WILDCARD};
+use serde_json::json;
+
+use super::list::find;
+use super::rules::{Resources, filters, operation};
+use crate::connection::Connection;
+use crate::terminal::arguments::principal;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::table::Table;
+
+/// Say what the ACLs allow a principal, and by which ACL; super.users are not known here
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm acl check bob --operation read --topic orders")]
+pub(crate) struct Check {
+    /// The principal, as alice or User:alice
+    #[arg(value_parser = principal)]
+    principal: Principal,
+
+    /// Groups that the principal's token names
+    #[arg(long, value_name = "GROUP", value_delimiter = ',')]
+    member_of: Vec<String>,
+
+    /// Only these operations; the exit code is 1 unless all are allowed
+    #[arg(long, value_delimiter = ',', value_parser = operation)]
+    operation: Vec<Operation>,
+
+    #[command(flatten)]
+    resources: Resources,
+
+    /// The address that the client connects from; needed where its ACLs name hosts
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<IpAddr>,
+
+    /// The brokers have allow.everyone.if.no.acl.found=true
+    #[arg(long)]
+    allow_if_no_acl: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Check {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let authorizer = self.authorizer().await?;
+        let groups = self.groups();
+        let host = self.host.unwrap_or(IpAddr::from([0; 4]));
+        let mut table = Table::new(&["RESOURCE", "NAME", "OPERATION", "DECISION", "RULE"]);
+        let (mut documents, mut is_all_allowed) = (Vec::new(), true);
+        for (kind, name) in self.resources.named() {
+            for operation in if self.operation.is_empty() {
+                kind.operations()
+            } else {
+                &self.operation
+            } {
+                let decision = authorizer.decide_with_groups(
+                    &self.principal,
+                    &groups,
+                    host,
+                    *operation,
+                    kind,
+                    name,
+                );
+                let (kind, operation, rule) =
+                    (kind.name(), operation.name(), decision.rule.to_string());
+                let verdict = if decision.allowed {
+                    "allowed"
+                } else {
+                    "denied"
+                };
+                table.row([kind, name, operation, verdict, &rule].map(str::to_owned));
+                documents.push(json!({
+                    "resource": kind, "name": name, "operation": operation,
+                    "allowed": decision.allowed, "rule": rule,
+                }));
+                is_all_allowed &= decision.allowed;
+            }
+        }
+        if self.json {
+            output.json(&documents.into())?
+        } else {
+            output.bytes(table.render().as_bytes())?
+        }
+        match is_all_allowed || self.operation.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::new(format!(
+                "{} is denied, unless it is one of super.users",
+                self.principal
+            ))),
+        }
+    }
+
+    fn groups(&self) -> Groups {
+        self.member_of.iter().map(String::as_str).collect()
+    }
+
+    async fn authorizer(&self) -> Result<Authorizer, Failure> {
+        let filters = filters(&self.resources.required()?, PatternFilter::Match);
+        let acls = find(&self.connection.admin()?, &filters).await?;
+        let groups = self.groups();
+        let mut own = acls.iter().filter(|acl| {
+            acl.principal == self.principal
+                || groups.include(&acl.principal)
+                || *acl.principal.name == *WILDCARD
+        });
+        if self.host.is_none()
+            && let Some(acl) = own.find(|acl| *acl.host != *WILDCARD)
+        {
+            return Err(Failure::usage(format!(
+                "an ACL applies only from {}: give the client's --host",
+                acl.host
+            )));
+        }
+        Ok(Authorizer::new("", self.allow_if_no_acl)
+            .unwrap_or_default()
+            .with_entries(acls))
+    }
+}

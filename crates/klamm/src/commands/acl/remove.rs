@@ -1,0 +1,60 @@
+//! `klamm acl remove`.
+
+use clap::Args;
+use klamm_client::AclFilter;
+
+use super::list::{find, print};
+use super::rules::Rules;
+use crate::connection::Connection;
+use crate::terminal::advice::sort_out;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+
+/// Remove ACLs; an option that is left out selects every value
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  # show all ACLs that allow bob something, and then remove them
+  klamm acl remove --allow bob
+  klamm acl remove --allow bob --execute")]
+pub(crate) struct Remove {
+    #[command(flatten)]
+    rules: Rules,
+
+    /// Remove them; without it they are only shown
+    #[arg(long, alias = "force")]
+    execute: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Remove {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let (filters, admin) = (self.rules.filters()?, self.connection.admin()?);
+        let mut acls = find(&admin, &filters).await?;
+        acls.retain(|acl| self.rules.selects(acl));
+        if acls.is_empty() {
+            return Err(Failure::new(
+                "no ACL is like that; klamm acl list shows the ACLs",
+            ));
+        }
+        if !self.execute {
+            print(output, acls.iter(), self.json)?;
+            note("nothing was changed; --execute removes these ACLs");
+            return Ok(());
+        }
+        let outcomes = admin
+            .delete_acls(&acls.iter().map(AclFilter::from).collect::<Vec<_>>())
+            .await?;
+        let (removed, result) = sort_out(outcomes, |filter| {
+            filter.resource_name.clone().unwrap_or_default()
+        });
+        print(output, removed.iter().flat_map(|(_, acls)| acls), self.json)?;
+        result
+    }
+}

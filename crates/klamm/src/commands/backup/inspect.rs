@@ -1,0 +1,267 @@
+//! `klamm backup verify`, `list`, `status`, `accept` and `retire`.
+
+use clap::Subcommand;
+use klamm_operations::backups::{self, State};
+use klamm_operations::doctor::word as shell_word;
+use klamm_operations::time::{format_time, now_ms};
+use klamm_operations::units::shown_bytes;
+
+use super::StoreOptions;
+use super::drill::Drill;
+use crate::connection::Connection;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::table::Table;
+use klamm_remote::Place;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Inspect {
+    /// Read and check every object of a backup; needs no cluster
+    #[command(after_help = "\
+Examples:
+  klamm backup verify --from /mnt/backup
+  klamm backup verify --from /mnt/backup --quick")]
+    Verify(Verify),
+    /// Restore the newest point into a temporary node, compare it, and time it; needs no cluster
+    Drill(Drill),
+    /// List the newest restore points; needs no cluster
+    #[command(after_help = "Examples:\n  klamm backup list --from /mnt/backup --last 5")]
+    List(List),
+    /// Show the backups that report to a cluster; needs no store
+    #[command(after_help = "Examples:\n  klamm backup status")]
+    Status(Connection),
+    /// Accept the gaps of a backup, so that it is no longer failing; needs no cluster
+    #[command(after_help = "Examples:\n  klamm backup accept --from /mnt/backup")]
+    Accept(Accept),
+    /// Remove the report of a backup that has ended for good; its restore points stay
+    #[command(after_help = "Examples:\n  klamm backup retire /mnt/backup")]
+    Retire(Retire),
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Accept {
+    /// The backup's folder or URL
+    #[arg(long, value_name = "LOCATION")]
+    from: String,
+
+    #[command(flatten)]
+    store: StoreOptions,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Retire {
+    /// The location, as `klamm backup status` shows it
+    #[arg(value_name = "LOCATION")]
+    place: String,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Verify {
+    /// The backup's folder or URL
+    #[arg(long, value_name = "LOCATION")]
+    from: String,
+
+    /// Check only this restore point
+    #[arg(long, value_name = "NUMBER")]
+    point: Option<u64>,
+
+    /// Compare only the sizes of the objects of records
+    #[arg(long)]
+    quick: bool,
+
+    #[command(flatten)]
+    store: StoreOptions,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct List {
+    /// The backup's folder or URL
+    #[arg(long, value_name = "LOCATION")]
+    from: String,
+
+    /// The number of points to show
+    #[arg(long, value_name = "COUNT", default_value_t = 20)]
+    last: usize,
+
+    #[command(flatten)]
+    store: StoreOptions,
+}
+
+impl Inspect {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let (lines, failure) = match self {
+            Self::Verify(command) => command.run().await?,
+            Self::Drill(command) => return command.run().await,
+            Self::List(command) => (command.run().await?, None),
+            Self::Status(connection) => status(connection).await?,
+            Self::Accept(command) => (command.run().await?, None),
+            Self::Retire(command) => (command.run().await?, None),
+        };
+        let mut output = Output::stdout();
+        lines
+            .iter()
+            .try_for_each(|line| output.line(line.trim_end()))?;
+        output.flush()?;
+        failure.map_or(Ok(()), |text| Err(Failure::new(text)))
+    }
+}
+
+/// The lines to print, and the reason for exit code 1.
+type Report = (Vec<String>, Option<&'static str>);
+
+impl Verify {
+    async fn run(&self) -> Result<Report, Failure> {
+        let verdict = klamm_backup::verify(
+            self.store.open_existing(&self.from)?,
+            self.point,
+            !self.quick,
+        )
+        .await?;
+        let is_complete = self.point.is_none() && !self.quick;
+        self.store
+            .note_damage(
+                &self.from,
+                verdict.damaged.keys().cloned().collect(),
+                is_complete,
+            )
+            .await;
+        let (manifests, objects) = (
+            counted(verdict.manifests, "manifest"),
+            counted(verdict.objects, "object"),
+        );
+        let mut lines = vec![format!(
+            "checked {manifests} and {objects} with {}",
+            shown_bytes(verdict.bytes)
+        )];
+        lines.extend(verdict.newest.map(|it| {
+            format!(
+                "restore point {} is of {}",
+                it.number,
+                format_time(it.taken_ms)
+            )
+        }));
+        lines.extend(
+            verdict
+                .damaged
+                .iter()
+                .map(|(object, fault)| format!("{object} {fault}")),
+        );
+        let failure = (!verdict.damaged.is_empty()).then_some("the backup is damaged");
+        let failure = failure.or((!verdict.lacks.is_empty()).then_some("the backup is incomplete"));
+        Ok(([lines, verdict.lacks].concat(), failure))
+    }
+}
+
+impl List {
+    async fn run(&self) -> Result<Vec<String>, Failure> {
+        let (mut table, mut lines) = (
+            Table::new(&["POINT", "TIME", "TOPICS", "GROUPS", "SIZE", "STATE"]),
+            Vec::new(),
+        );
+        for it in klamm_backup::points(self.store.open_existing(&self.from)?, self.last).await? {
+            let state = match (it.is_point, it.lacks.is_empty()) {
+                (false, _) => "unfinished",
+                (true, false) => "partial",
+                (true, true) => "whole",
+            };
+            let (topics, groups) = (it.topics.to_string(), it.groups.to_string());
+            table.row([
+                it.number.to_string(),
+                format_time(it.taken_ms),
+                topics,
+                groups,
+                shown_bytes(it.bytes),
+                state.to_owned(),
+            ]);
+            lines.extend(
+                it.lacks
+                    .iter()
+                    .chain(&it.notices)
+                    .map(|text| format!("point {}: {text}", it.number)),
+            );
+        }
+        Ok([vec![table.render()], lines].concat())
+    }
+}
+
+impl Accept {
+    async fn run(&self) -> Result<Vec<String>, Failure> {
+        let mut lines = klamm_backup::accept_gaps(self.store.open_existing(&self.from)?).await?;
+        let verdict = match lines.is_empty() {
+            true => "The backup has no open gap.",
+            false => "Accepted. The status changes with the backup's next round.",
+        };
+        lines.push(verdict.to_owned());
+        Ok(lines)
+    }
+}
+
+impl Retire {
+    async fn run(&self) -> Result<Vec<String>, Failure> {
+        let admin = self.connection.admin()?;
+        // A report names a folder in full. One that is gone keeps the name that was given.
+        let folder =
+            Place::folder_of(&self.place).and_then(|folder| Place::open_folder(folder).ok());
+        let place = folder.map_or_else(|| self.place.clone(), |folder| folder.to_string());
+        match backups::retire(&admin, &place)
+            .await
+            .map_err(|error| Failure::new(error.to_string()))?
+        {
+            true => Ok(vec![format!(
+                "Removed the report of the backup to {place}."
+            )]),
+            false => Err(Failure::new(format!(
+                "no backup to {place} has reported; `klamm backup status` lists all"
+            ))),
+        }
+    }
+}
+
+async fn status(connection: &Connection) -> Result<Report, Failure> {
+    let listed = backups::list(&connection.admin()?)
+        .await
+        .map_err(|error| Failure::new(error.to_string()))?;
+    if listed.is_empty() {
+        return Ok((Vec::new(), Some("no backup has reported to this cluster")));
+    }
+    let (mut table, mut lines, mut failure) = (
+        Table::new(&["PLACE", "STATE", "POINT", "TIME", "SIZE"]),
+        Vec::new(),
+        None,
+    );
+    for it in listed {
+        let state = it.state(now_ms());
+        failure = failure
+            .or(matches!(state, State::Failing | State::Overdue)
+                .then_some("a backup needs attention"));
+        let point = it
+            .point
+            .map_or_else(|| "-".to_owned(), |number| number.to_string());
+        let time = it.point_ms.map_or_else(|| "-".to_owned(), format_time);
+        lines.extend(
+            it.problems
+                .iter()
+                .chain(&it.notices)
+                .map(|text| format!("{}: {text}", it.place)),
+        );
+        if state == State::Overdue {
+            lines.push(format!(
+                "{0}: no whole restore point has come in time. Start the backup again; give single runs their \
+                 schedule with --interval; or, if it has ended for good, run: klamm backup retire {1}",
+                it.place, shell_word(&it.place)
+            ));
+        }
+        table.row([
+            it.place,
+            state.name().to_owned(),
+            point,
+            time,
+            shown_bytes(it.bytes),
+        ]);
+    }
+    Ok(([vec![table.render()], lines].concat(), failure))
+}

@@ -1,0 +1,299 @@
+//! `klamm backup` and `klamm restore`.
+
+mod drill;
+mod inspect;
+mod restore;
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use klamm_backup::{BackupOptions, Key, Retention, Round, Selection, Store};
+use klamm_operations::time::{format_time, parse_duration};
+use klamm_operations::units::shown_bytes;
+use klamm_remote::Place;
+
+pub(crate) use self::restore::Restore;
+use crate::connection::Connection;
+use crate::signals;
+use crate::terminal::arguments::{key_value, rate};
+use crate::terminal::count::counted;
+use crate::terminal::failure::{Context, Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::progress_line::ProgressLine;
+use crate::terminal::question::Consent;
+
+/// Back up a cluster to an object store or a folder
+#[derive(Args, Debug)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = "\
+Examples:
+  # one restore point
+  klamm backup --to /mnt/backup --once
+  # one every minute, kept for 30 days
+  klamm backup --to s3://bucket/prod --store-config s3.conf --retention 30d
+  # read and check every object
+  klamm backup verify --from /mnt/backup
+  # restore it into a temporary node, and compare
+  klamm backup drill --from /mnt/backup
+
+The location stores --retention, --interval, the choice of topics and
+--allow-torn-transactions. A later run without one of them follows the stored value."
+)]
+pub(crate) struct Backup {
+    #[command(subcommand)]
+    command: Option<inspect::Inspect>,
+
+    /// A folder, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(long, value_name = "LOCATION", required = true)]
+    to: Option<String>,
+
+    /// Make one restore point and end
+    #[arg(long)]
+    once: bool,
+
+    /// The time between restore points; with --once, until the next run [default: the location's, or 1m]
+    #[arg(long, value_name = "DURATION")]
+    interval: Option<String>,
+
+    /// Every time within this span stays restorable; or 'forever' [default: the location's, or 7d]
+    #[arg(long, value_name = "DURATION")]
+    retention: Option<String>,
+
+    /// Only this topic, or ^PATTERN; may be given several times
+    #[arg(long, value_name = "TOPIC")]
+    topic: Vec<String>,
+
+    /// Not this topic, or ^PATTERN
+    #[arg(long, value_name = "TOPIC")]
+    exclude: Vec<String>,
+
+    /// All topics, in place of the selection that the location stores
+    #[arg(long, conflicts_with_all = ["topic", "exclude"])]
+    all_topics: bool,
+
+    /// Count a restore point as whole although a transaction may be half there, and never hold commits
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    allow_torn_transactions: Option<bool>,
+
+    /// Bytes per second to copy at most, as 50MB
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    throttle: Option<i64>,
+
+    /// Copy everything again, as after a check has found damage
+    #[arg(long)]
+    anew: bool,
+
+    /// Write nothing to the cluster; 'backup status' and the console then do not show this backup
+    #[arg(long)]
+    no_status: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    store: StoreOptions,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+struct StoreOptions {
+    /// A properties file with the store's klamm.remote.* settings, such as a node's
+    #[arg(long, value_name = "FILE")]
+    store_config: Option<PathBuf>,
+
+    /// A klamm.remote.* setting, with or without that prefix, such as endpoint=URL
+    #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
+    store: Vec<(String, String)>,
+
+    /// A file with the key of an encrypted backup: 32 random bytes in Base64
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+}
+
+impl Backup {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        if let Some(command) = &self.command {
+            return command.run().await;
+        }
+        let duration =
+            |text: &str| parse_duration(text).map_err(|error| Failure::usage(error.to_string()));
+        let mut options = BackupOptions::default();
+        if self.all_topics || !self.topic.is_empty() || !self.exclude.is_empty() {
+            options.selection = Some(selection(&self.topic, &self.exclude)?);
+        }
+        options.retention = match self.retention.as_deref() {
+            Some("forever") => Some(Retention::Forever),
+            span => span.map(duration).transpose()?.map(Retention::Ms),
+        };
+        options.interval_ms = self.interval.as_deref().map(duration).transpose()?;
+        options.allows_torn_transactions = self.allow_torn_transactions;
+        options.throttle = self.throttle.map(i64::unsigned_abs);
+        (options.is_anew, options.reports) = (self.anew, !self.no_status);
+        let (to, admin) = (
+            self.to.as_deref().unwrap_or_default(),
+            self.connection.admin()?,
+        );
+        if let Some(folder) = Place::folder_of(to) {
+            // It will hold the users' keys. A missing parent is more likely a volume that is not mounted.
+            let _ = std::fs::DirBuilder::new().mode(0o700).create(folder);
+        }
+        let mut backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
+        let losses = backup.narrowing()?.join("\n");
+        if !losses.is_empty() {
+            match self.consent.asks() {
+                true => self.consent.confirm(|| losses)?,
+                false => note(&losses),
+            }
+        }
+        if self.once {
+            let round = backup.once(&progress()).await?;
+            sentences(&round).iter().for_each(|sentence| note(sentence));
+            let mut output = Output::stdout();
+            output.line(summary(&round))?;
+            output.flush()?;
+            return match (round.point.lacks.is_empty(), round.problems.is_empty()) {
+                (false, _) => Err(Failure::new("the restore point is not whole")),
+                (true, false) => Err(Failure::new(
+                    "the restore point is whole, but an earlier gap is not accepted",
+                )),
+                (true, true) => Ok(()),
+            };
+        }
+        let mut said = None;
+        let mut done = |round: &Round| {
+            let sentences = sentences(round);
+            if said.as_ref() == Some(&sentences) {
+                return tracing::info!(target: "klamm::backup", "{}", summary(round));
+            }
+            sentences
+                .iter()
+                .chain([&summary(round)])
+                .for_each(|sentence| note(sentence));
+            said = Some(sentences);
+        };
+        tokio::select! {
+            _ = signals::server_asked_to_stop() => Ok(()),
+            Err(error) = backup.run(&mut done) => Err(error.into()),
+        }
+    }
+}
+
+impl StoreOptions {
+    /// Tells the running backup what a check has found. A user who may only read can still check.
+    async fn note_damage(&self, url: &str, objects: BTreeSet<String>, is_complete: bool) {
+        let has_damage = !objects.is_empty();
+        let noted = async {
+            Ok::<_, Failure>(
+                klamm_backup::note_damage(self.open_existing(url)?, objects, is_complete).await?,
+            )
+        };
+        match noted.await {
+            Ok(()) if has_damage => {
+                note(
+                    "if the newest point needs what is damaged, the backup fails until `klamm backup --anew`",
+                );
+            }
+            Ok(()) => {}
+            Err(failure) => note(&format!(
+                "the backup's status will not show this result: {failure}"
+            )),
+        }
+    }
+
+    fn open(&self, url: &str) -> Result<Store, Failure> {
+        const PREFIX: &str = "klamm.remote.";
+        let whole = |name: &str| format!("{PREFIX}{}", name.strip_prefix(PREFIX).unwrap_or(name));
+        let mut values: Vec<(String, String)> = Vec::new();
+        if let Some(path) = &self.store_config {
+            let name = || path.display().to_string();
+            let file =
+                klamm_text::properties::parse(&std::fs::read(path).context(name)?).context(name)?;
+            // A passed-over `endpoint` would send the backup to the provider's own address.
+            let is_own = |key: &str| {
+                key.starts_with(PREFIX)
+                    || matches!(
+                        klamm_config::classify(&whole(key)),
+                        klamm_config::Name::Known(_)
+                    )
+            };
+            let own = file.into_iter().filter(|it| is_own(&it.key));
+            values.extend(own.map(|it| (whole(&it.key), it.value.trim().to_owned())));
+            if values.is_empty() {
+                return Err(Failure::usage(format!(
+                    "{} has no {PREFIX}* setting",
+                    name()
+                )));
+            }
+        }
+        values.extend(
+            self.store
+                .iter()
+                .map(|(name, value)| (whole(name), value.clone())),
+        );
+        let config =
+            klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
+        let place = Place::open(url, &config, &[]).map_err(|error| Failure::new(error.reason()))?;
+        Ok(Store::new(
+            place,
+            self.key_file.as_deref().map(read_key).transpose()?,
+        ))
+    }
+
+    /// Opens a location to read from. A folder that is missing there is a mistake in its name, or is not mounted.
+    fn open_existing(&self, url: &str) -> Result<Store, Failure> {
+        match Place::folder_of(url).filter(|folder| folder.try_exists().is_ok_and(|exists| !exists))
+        {
+            Some(folder) => Err(Failure::new(format!(
+                "there is no folder {}; is its volume mounted?",
+                folder.display()
+            ))),
+            None => self.open(url),
+        }
+    }
+}
+
+fn read_key(path: &Path) -> Result<Key, Failure> {
+    let name = || path.display().to_string();
+    Key::parse(&klamm_text::encoding::read_file(path).context(name)?).context(name)
+}
+
+fn selection(included: &[String], excluded: &[String]) -> Result<Selection, Failure> {
+    Selection::new(included, excluded).map_err(|error| Failure::usage(error.to_string()))
+}
+
+fn progress() -> impl Fn(u64) {
+    let line = std::cell::RefCell::new(ProgressLine::new(true));
+    move |bytes| {
+        line.borrow_mut()
+            .show(|| format!("{} copied", shown_bytes(bytes)))
+    }
+}
+
+fn sentences(round: &Round) -> Vec<String> {
+    [&round.unread[..], &round.problems[..]].concat()
+}
+
+fn summary(round: &Round) -> String {
+    let (point, copied) = (&round.point, shown_bytes(round.copied_bytes));
+    let (topics, groups) = (
+        counted(point.topics as u64, "topic"),
+        counted(point.groups as u64, "group"),
+    );
+    let (time, bytes) = (format_time(point.taken_ms), shown_bytes(point.bytes));
+    format!(
+        "restore point {} of {time}: {topics}, {groups}, {bytes}; copied {copied}",
+        point.number
+    )
+}
+
+impl From<klamm_backup::Error> for Failure {
+    fn from(error: klamm_backup::Error) -> Self {
+        Self::new(error.to_string())
+    }
+}

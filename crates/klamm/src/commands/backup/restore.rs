@@ -1,0 +1,215 @@
+//! `klamm restore`.
+
+use clap::Args;
+use klamm_backup::{Moment, Plan, RestoreOptions, Step};
+use klamm_operations::time::{format_time, now_ms, parse_time};
+use klamm_operations::units::shown_bytes;
+
+use super::{StoreOptions, progress, selection};
+use crate::commands::registry::RegistryAddress;
+use crate::connection::Connection;
+use crate::terminal::arguments::key_value;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::table::Table;
+
+/// Restore a cluster or topics from a backup or tiered storage
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  # the plan; changes nothing
+  klamm restore --from /mnt/backup
+  # everything
+  klamm restore --from /mnt/backup --execute
+  # one topic as it was two hours ago, beside the present one
+  klamm restore --from /mnt/backup --topic orders=old --at 2h --execute")]
+pub(crate) struct Restore {
+    /// The folder or URL of a backup, or of the store of tiered storage
+    #[arg(long, value_name = "LOCATION")]
+    from: String,
+
+    /// Carry the plan out; the same command continues an interrupted restore
+    #[arg(long)]
+    execute: bool,
+
+    /// Only this topic, or ^PATTERN; TOPIC=NEW renames it
+    #[arg(long, value_name = "TOPIC")]
+    topic: Vec<String>,
+
+    /// Not this topic, or ^PATTERN
+    #[arg(long, value_name = "TOPIC")]
+    exclude: Vec<String>,
+
+    /// The state at this time, or this long ago [default: the newest restore point]
+    #[arg(long, value_name = "TIME", conflicts_with = "point")]
+    at: Option<String>,
+
+    /// The restore point with this number
+    #[arg(long, value_name = "NUMBER")]
+    point: Option<u64>,
+
+    /// A setting for every restored topic, such as retention.ms=-1
+    #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
+    set: Vec<(String, String)>,
+
+    /// Replicas of each partition [default: the backup's, as far as there are brokers]
+    #[arg(long, value_name = "COUNT")]
+    replication_factor: Option<i16>,
+
+    /// Restore partitions although they lack records
+    #[arg(long)]
+    partial: bool,
+
+    /// Leave out the offsets of groups
+    #[arg(long)]
+    no_groups: bool,
+
+    /// Leave out users, ACLs, quotas, and the settings of brokers and groups
+    #[arg(long)]
+    only_topics: bool,
+
+    /// Bring back the users and ACLs that this cluster has deleted since the backup
+    #[arg(long, conflicts_with = "only_topics")]
+    old_rights: bool,
+
+    /// Neither compare nor import the ids of schemas
+    #[arg(long)]
+    no_schemas: bool,
+
+    /// Restore although a transaction may be committed in only some partitions
+    #[arg(long)]
+    allow_torn_transactions: bool,
+
+    #[command(flatten)]
+    registry: RegistryAddress,
+
+    #[command(flatten)]
+    store: StoreOptions,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Restore {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let (options, place) = (self.options()?, self.store.open_existing(&self.from)?);
+        let restore =
+            klamm_backup::Restore::prepare(self.connection.admin()?, place, &options).await?;
+        let (plan, mut output) = (restore.plan(), Output::stdout());
+        show(plan, options.moment, &mut output)?;
+        if !plan.obstacles.is_empty() {
+            return Err(Failure::new(format!(
+                "nothing is restored:\n{}",
+                plan.obstacles.join("\n")
+            )));
+        }
+        if !self.execute {
+            output.line("This is the plan. Add --execute to carry it out.")?;
+            return output.flush();
+        }
+        let advice = "unfinished topics stay read-only; the same command continues";
+        let outcome = restore
+            .execute(&progress())
+            .await
+            .map_err(|error| Failure::new(format!("{error}\n{advice}")))?;
+        outcome
+            .aborted
+            .iter()
+            .try_for_each(|it| output.line(format!("aborted the open transaction in {it}")))?;
+        let topics = counted(
+            plan.topics
+                .iter()
+                .filter(|it| it.step != Step::Done)
+                .count() as u64,
+            "topic",
+        );
+        output.line(format!(
+            "Restored {topics} with {}.",
+            shown_bytes(outcome.bytes)
+        ))?;
+        output.flush()
+    }
+
+    fn options(&self) -> Result<RestoreOptions, Failure> {
+        let (mut options, mut names) = (RestoreOptions::default(), Vec::new());
+        for topic in &self.topic {
+            let renamed = topic.split_once('=').filter(|_| !topic.starts_with('^'));
+            options
+                .renames
+                .extend(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
+            let name = renamed.map_or(topic.as_str(), |(old, _)| old).to_owned();
+            if names.contains(&name) {
+                return Err(Failure::usage(format!(
+                    "--topic names {name} twice; a restore makes one copy of it"
+                )));
+            }
+            names.push(name);
+        }
+        options.selection = selection(&names, &self.exclude)?;
+        let time = self
+            .at
+            .as_deref()
+            .map(|text| parse_time(text, now_ms()))
+            .transpose();
+        let time = time.map_err(|error| Failure::usage(error.to_string()))?;
+        options.moment = time
+            .map(Moment::Time)
+            .or(self.point.map(Moment::Point))
+            .unwrap_or_default();
+        options.settings = self.set.iter().cloned().collect();
+        options.replication_factor = self.replication_factor;
+        (options.is_partial, options.skips_groups) = (self.partial, self.no_groups);
+        options.is_only_topics = self.only_topics;
+        (options.revives_rights, options.skips_schemas) = (self.old_rights, self.no_schemas);
+        options.allows_torn_transactions = self.allow_torn_transactions;
+        options.registry = self
+            .registry
+            .is_named()
+            .then(|| self.registry.client())
+            .transpose()?;
+        Ok(options)
+    }
+}
+
+pub(super) fn show(plan: &Plan, moment: Moment, output: &mut Output) -> Result<(), Failure> {
+    if let Some((number, ms)) = plan.point {
+        output.line(format!("Restore point {number} of {}", format_time(ms)))?;
+    }
+    if let Moment::Time(ms) = moment {
+        output.line(format!(
+            "Records up to {0}; to continue after an interruption, use --at {0}",
+            format_time(ms)
+        ))?;
+    }
+    let mut table = Table::new(&["TOPIC", "FROM", "PARTITIONS", "SIZE", "STEP"]);
+    for it in &plan.topics {
+        // One obstacle stops the whole restore, so no topic may look as if it were going to be created.
+        let is_blocked = it.step != Step::Done && !plan.obstacles.is_empty();
+        let step = if is_blocked {
+            "blocked".to_owned()
+        } else {
+            format!("{:?}", it.step).to_lowercase()
+        };
+        table.row([
+            it.name.clone(),
+            it.source.clone(),
+            it.partitions.to_string(),
+            shown_bytes(it.bytes),
+            step,
+        ]);
+    }
+    output.line(table.render().trim_end())?;
+    let lists = [
+        ("+ offsets of group ", &plan.groups),
+        ("+ user ", &plan.users),
+        ("", &plan.changes),
+        ("warning: ", &plan.warnings),
+    ];
+    for (label, items) in lists {
+        items
+            .iter()
+            .try_for_each(|item| output.line(format!("{label}{item}")))?;
+    }
+    output.flush()
+}

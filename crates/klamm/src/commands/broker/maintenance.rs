@@ -1,0 +1,102 @@
+//! `klamm broker maintenance`.
+
+use std::time::Duration;
+
+use clap::Args;
+use klamm_client::Admin;
+use klamm_operations::balance::maintenance;
+use tokio::time::{Instant, sleep};
+
+use crate::connection::Connection;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+
+const LOOK: Duration = Duration::from_millis(250);
+/// The controller looks every second, so leaders that have not moved by then will not.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+const EXAMPLES: &str = "\
+The broker keeps its replicas and continues to replicate. It stays in
+maintenance through restarts. The exit code is 1 if it still leads a partition
+that no other broker can take.
+
+Examples:
+  klamm broker maintenance 3 --execute
+  klamm broker maintenance 3 --end";
+
+/// Move a broker's leaders to other brokers, and keep them away until the work on it is done
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Maintenance {
+    /// The broker's id
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    id: i32,
+
+    /// Carry the plan out
+    #[arg(short = 'x', long)]
+    execute: bool,
+
+    /// End the maintenance, and give the broker its leaders back
+    #[arg(long)]
+    end: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Maintenance {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let (admin, id) = (self.connection.admin()?, self.id);
+        let line = if self.end {
+            match maintenance::end(&admin, id).await? {
+                Some(count) => format!(
+                    "broker {id} has left maintenance, and got back {}",
+                    counted(count as u64, "leader")
+                ),
+                None => format!("broker {id} is not in maintenance"),
+            }
+        } else if self.execute {
+            self.begin(&admin).await?
+        } else {
+            let led = maintenance::leaderships(&admin, id).await?;
+            let (moving, staying) = (
+                counted(led.moving.len() as u64, "leader"),
+                led.staying.len(),
+            );
+            format!(
+                "would move {moving} away from broker {id}, and leave {staying}.\nNothing was changed; add --execute to do it."
+            )
+        };
+        let mut output = Output::stdout();
+        output.line(line)?;
+        output.flush()
+    }
+
+    async fn begin(&self, admin: &Admin) -> Result<String, Failure> {
+        let (id, began) = (self.id, Instant::now());
+        maintenance::begin(admin, id).await?;
+        loop {
+            let led = maintenance::leaderships(admin, id).await?;
+            let (left, reason) = match (&led.moving[..], &led.staying[..]) {
+                ([], []) => return Ok(format!("broker {id} is in maintenance, and leads nothing")),
+                ([], staying) => (
+                    staying,
+                    "no other replica is in sync and out of maintenance",
+                ),
+                (moving, _) if began.elapsed() > PATIENCE => (
+                    moving,
+                    "the controller has not moved them; is it Klamm 0.2.0 or later?",
+                ),
+                _ => {
+                    sleep(LOOK).await;
+                    continue;
+                }
+            };
+            let (count, first) = (counted(left.len() as u64, "partition"), &left[0]);
+            return Err(Failure::new(format!(
+                "broker {id} is in maintenance, but still leads {count}, such as {first}: {reason}"
+            )));
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! `klamm cert dev`: an authority, a certificate for the nodes, certificates for clients, and the settings
+//! that name them.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use klamm_text::encoding;
+
+use super::authority::{self, AUTHORITY_DAYS, Authority};
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::Output;
+
+const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const OWNER_ONLY: u32 = 0o600;
+const READABLE: u32 = 0o644;
+
+const EXAMPLES: &str = "\
+Examples:
+  # ca.pem, node.pem and alice.pem, with node.properties, client.properties and alice.properties
+  klamm cert dev certs --client alice
+  # one more client from the same authority
+  klamm cert dev certs --client bob
+  # a new certificate for the nodes, which load it while they run
+  klamm cert dev certs --host broker1.test --renew";
+
+/// Make a small authority, and certificates for nodes and clients
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Dev {
+    /// The folder for the files; existing files are kept
+    #[arg(value_name = "DIR", default_value = "klamm-certs")]
+    folder: PathBuf,
+
+    /// A name or address that clients reach the nodes by, beside localhost
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host)]
+    host: Vec<String>,
+
+    /// A client that gets a certificate; its principal is User:CN=NAME
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = client_name)]
+    client: Vec<String>,
+
+    /// How long certificates are valid; 0 makes expired ones
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(..=i64::from(AUTHORITY_DAYS)))]
+    days: u32,
+
+    /// Replace the certificates of the nodes and of the named clients
+    #[arg(long)]
+    renew: bool,
+}
+
+impl Dev {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        let path = fs::create_dir_all(&self.folder).and_then(|()| self.folder.canonicalize());
+        let path = path.context(|| format!("cannot create {}", self.folder.display()))?;
+        let mut folder = Folder {
+            path,
+            report: Vec::new(),
+        };
+        let authority = folder.authority()?;
+        let trust = folder.store_settings("truststore", "ca.pem");
+        let of_clients = format!("security.protocol=SSL\n{trust}");
+        folder.add("client.properties", OWNER_ONLY, &of_clients)?;
+        let hosts = [&LOCAL_HOSTS.map(String::from)[..], &self.host].concat();
+        let clients = self
+            .client
+            .iter()
+            .map(|name| (name.as_str(), &[][..], &of_clients));
+        for (name, hosts, settings) in [("node", &hosts[..], &trust)].into_iter().chain(clients) {
+            let file = format!("{name}.pem");
+            if self.renew || !folder.has(&file) {
+                let pem = authority
+                    .issue(name, hosts, self.days)
+                    .context(|| format!("cannot make {file}"))?;
+                folder.replace(&file, OWNER_ONLY, &pem)?;
+            } else {
+                folder.report.push(format!(
+                    "kept {}; --renew replaces it",
+                    folder.path.join(&file).display()
+                ));
+            }
+            let settings = settings.clone() + &folder.store_settings("keystore", &file);
+            folder.add(&format!("{name}.properties"), OWNER_ONLY, &settings)?;
+        }
+        let mut output = Output::stdout();
+        output.line(folder.report.join("\n"))?;
+        output.flush()
+    }
+}
+
+struct Folder {
+    path: PathBuf,
+    report: Vec<String>,
+}
+
+impl Folder {
+    fn authority(&mut self) -> Result<Authority, Failure> {
+        let key_file = self.path.join("ca.key");
+        let what = || format!("cannot use the authority's key {}", key_file.display());
+        if !self.has("ca.pem") {
+            self.add("ca.key", OWNER_ONLY, &authority::new_key().context(what)?)?;
+        }
+        let authority =
+            Authority::new(&encoding::read_file(&key_file).context(what)?).context(what)?;
+        self.add("ca.pem", READABLE, &authority.certificate().context(what)?)?;
+        Ok(authority)
+    }
+
+    fn store_settings(&self, store: &str, file: &str) -> String {
+        format!(
+            "ssl.{store}.type=PEM\nssl.{store}.location={}\n",
+            escape(&self.path.join(file).to_string_lossy())
+        )
+    }
+
+    fn has(&self, file: &str) -> bool {
+        self.path.join(file).exists()
+    }
+
+    fn add(&mut self, file: &str, mode: u32, text: &str) -> Result<(), Failure> {
+        if self.has(file) {
+            Ok(())
+        } else {
+            self.replace(file, mode, text)
+        }
+    }
+
+    fn replace(&mut self, file: &str, mode: u32, text: &str) -> Result<(), Failure> {
+        let path = self.path.join(file);
+        write_whole(&path, mode, text).context(|| format!("cannot write {}", path.display()))?;
+        self.report.push(format!("wrote {}", path.display()));
+        Ok(())
+    }
+}
+
+/// Writes under another name first, so that a running node never reads half a file.
+fn write_whole(path: &Path, mode: u32, text: &str) -> io::Result<()> {
+    let partial = path.with_extension(format!("{}.partial", std::process::id()));
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&partial)?
+        .write_all(text.as_bytes())?;
+    fs::rename(partial, path)
+}
+
+/// Properties files are read as ISO 8859-1, with backslash escapes.
+fn escape(text: &str) -> String {
+    let escaped = text.encode_utf16().map(|unit| match u8::try_from(unit) {
+        Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    });
+    escaped.collect()
+}
+
+fn is_word(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    let is_host =
+        is_word(text.strip_prefix("*.").unwrap_or(text)) || text.parse::<IpAddr>().is_ok();
+    if is_host {
+        Ok(text.to_owned())
+    } else {
+        Err("write a host name or an address, without a port")
+    }
+}
+
+fn client_name(text: &str) -> Result<String, &'static str> {
+    match text {
+        "ca" | "node" | "client" => Err("the folder has other files of this name; choose another"),
+        _ if is_word(text) && text.len() <= 64 => Ok(text.to_owned()),
+        _ => Err("write up to 64 letters, digits, '.', '_' and '-'"),
+    }
+}

@@ -1,0 +1,371 @@
+//! `klamm cluster balance`.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use klamm_client::Admin;
+use klamm_operations::balance::{Execution, Load, Measure, Options, Plan, Progress, Step};
+use klamm_operations::units::{parse_bytes, shown_bytes};
+use serde_json::{Value, json};
+
+use super::duration;
+use crate::connection::Connection;
+use crate::signals::asked_to_stop_or;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::progress_line::ProgressLine;
+use crate::terminal::table::Table;
+
+/// The width of the bar of the broker with the most replicas.
+const BAR_WIDTH: u64 = 16;
+/// Between two lines of progress where nobody watches.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+const EXAMPLES: &str = "\
+The moves are made in waves of about a minute. Ctrl-C cancels the open wave and
+removes the throttles; run the command again to continue. It works against
+Apache Kafka too.
+
+Examples:
+  klamm cluster balance
+  klamm cluster balance --steps --exclude 'logs-*'
+  klamm cluster balance --execute --throttle 100MB
+
+With klamm.balance.enable=true the cluster does this by itself.";
+
+/// Even out replicas, bytes, traffic and leaders over brokers and log directories
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Balance {
+    /// Leave a topic where it is; a name that ends in * is a prefix
+    #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
+    exclude: Vec<String>,
+
+    /// Give this broker no replicas
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    exclude_broker: Vec<i32>,
+
+    /// Relieve disks that are fuller [default: the cluster's setting, or 85]
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u64).range(1..=100))]
+    disk_max_percent: Option<u64>,
+
+    /// How long to watch the traffic first; 0s leaves traffic out
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
+    watch: Duration,
+
+    /// Bytes per second that each broker may spend on the moves
+    #[arg(long, value_name = "BYTES", default_value = "50MiB", value_parser = rate)]
+    throttle: u64,
+
+    /// List every step of the plan
+    #[arg(long)]
+    steps: bool,
+
+    /// Print the plan as JSON
+    #[arg(long)]
+    json: bool,
+
+    /// Carry the plan out
+    #[arg(short = 'x', long)]
+    execute: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Balance {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        if !self.execute {
+            let plan = self.show_plan(&admin).await?;
+            return self.say(
+                (!plan.steps.is_empty()).then_some("Nothing was changed; add --execute to do it."),
+            );
+        }
+        let is_stopped = AtomicBool::new(false);
+        // A second signal is for a cluster that does not answer.
+        let signals = async {
+            asked_to_stop_or(None).await;
+            is_stopped.store(true, Ordering::Relaxed);
+            note("stopping; a second signal leaves the moves and throttles to the next run");
+            asked_to_stop_or(None).await;
+        };
+        tokio::select! {
+            result = self.execute(&admin, &is_stopped) => result,
+            () = signals => Err(Failure::new("stopped; run the command again to take the throttles off")),
+        }
+    }
+
+    async fn execute(&self, admin: &Admin, is_stopped: &AtomicBool) -> Result<(), Failure> {
+        let (mut line, mut logged_at) = (ProgressLine::new(true), Instant::now());
+        let mut execution = Execution::new(
+            admin,
+            self.throttle,
+            is_stopped,
+            move |progress: Progress| {
+                line.show(|| progress.to_string());
+                if !line.is_shown() && logged_at.elapsed() >= LOG_INTERVAL {
+                    logged_at = Instant::now();
+                    note(&progress.to_string());
+                }
+            },
+        );
+        execution.prepare().await?;
+        let plan = self.show_plan(admin).await?;
+        let left_out = execution.run(&plan).await?;
+        drop(execution);
+        match left_out {
+            0 => self.say(
+                (!plan.steps.is_empty())
+                    .then_some("All steps are done, and the throttles are off."),
+            ),
+            _ => Err(Failure::new(format!(
+                "{left_out} of {} steps were left out, because their partitions or disks have changed; run the \
+                 command again",
+                plan.steps.len()
+            ))),
+        }
+    }
+
+    async fn show_plan(&self, admin: &Admin) -> Result<Plan, Failure> {
+        let mut options = Options::default();
+        options.excluded_topics = self.exclude.clone();
+        options.excluded_brokers = self.exclude_broker.iter().copied().collect();
+        (options.disk_percent_max, options.traffic_sample) = (self.disk_max_percent, self.watch);
+        let plan = Plan::make(admin, &options).await?;
+        if let Some(id) = self
+            .exclude_broker
+            .iter()
+            .find(|id| plan.brokers.iter().all(|it| it.id != **id))
+        {
+            return Err(klamm_operations::Error::NoSuchBroker(*id).into());
+        }
+        let mut output = Output::stdout();
+        match self.json {
+            true => output.json(&as_json(&plan))?,
+            false => output.line(self.as_text(&plan))?,
+        }
+        output.flush().map(|()| plan)
+    }
+
+    fn say(&self, line: Option<&str>) -> Result<(), Failure> {
+        let mut output = Output::stdout();
+        line.filter(|_| !self.json)
+            .map_or(Ok(()), |line| output.line(line))?;
+        output.flush()
+    }
+
+    fn as_text(&self, plan: &Plan) -> String {
+        let mut parts = vec![brokers(plan).render()];
+        parts.extend(
+            plan.brokers
+                .iter()
+                .any(|it| it.directories.len() > 1)
+                .then(|| directories(plan).render()),
+        );
+        parts.extend((self.steps && !plan.steps.is_empty()).then(|| steps(plan).render()));
+        parts.push(skews(plan).render());
+        let notes: String = plan
+            .notes
+            .iter()
+            .map(|note| format!("Note: {note}.\n"))
+            .collect();
+        parts.push(match plan.steps.is_empty() {
+            true => format!("{notes}There is nothing to move."),
+            false => format!("{notes}The plan is to {}.", plan.summary()),
+        });
+        parts.join("\n")
+    }
+}
+
+fn rate(text: &str) -> Result<u64, String> {
+    let bytes = parse_bytes(text).and_then(|bytes| u64::try_from(bytes).ok());
+    bytes
+        .filter(|bytes| *bytes >= 1024)
+        .ok_or_else(|| "write it as 50MB or 50000000; the least is 1KiB".to_owned())
+}
+
+fn changed(before: String, after: String) -> String {
+    if before == after {
+        before
+    } else {
+        format!("{before} → {after}")
+    }
+}
+
+fn cell(measure: Measure, before: &Load, after: &Load) -> String {
+    let shown = |load: &Load| match measure {
+        Measure::Replicas | Measure::Leaders => load.of(measure).to_string(),
+        Measure::Bytes => shown_bytes(load.bytes),
+        _ => format!("{}/s", shown_bytes(load.of(measure))),
+    };
+    changed(shown(before), shown(after))
+}
+
+fn percent(before: Option<u64>, after: Option<u64>) -> String {
+    let shown =
+        |percent: Option<u64>| percent.map_or("-".to_owned(), |percent| format!("{percent} %"));
+    changed(shown(before), shown(after))
+}
+
+fn brokers(plan: &Plan) -> Table {
+    let header = [
+        ">BROKER",
+        "RACK",
+        "STATE",
+        "BEFORE",
+        "AFTER",
+        ">REPLICAS",
+        ">LEADERS",
+        ">BYTES",
+        ">TRAFFIC",
+        ">DISK",
+    ];
+    let most = plan
+        .brokers
+        .iter()
+        .map(|it| it.before.replicas.max(it.after.replicas))
+        .max()
+        .unwrap_or(0);
+    let bar = |load: &Load| "█".repeat((load.replicas * BAR_WIDTH).div_ceil(most.max(1)) as usize);
+    let mut table = Table::new(&header);
+    for it in &plan.brokers {
+        let disks = || it.directories.iter();
+        table.row([
+            it.id.to_string(),
+            it.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            it.state.to_string(),
+            bar(&it.before),
+            bar(&it.after),
+            cell(Measure::Replicas, &it.before, &it.after),
+            cell(Measure::Leaders, &it.before, &it.after),
+            cell(Measure::Bytes, &it.before, &it.after),
+            cell(Measure::Traffic, &it.before, &it.after),
+            percent(
+                disks().filter_map(|it| it.percent_before).max(),
+                disks().filter_map(|it| it.percent_after).max(),
+            ),
+        ]);
+    }
+    table
+}
+
+fn directories(plan: &Plan) -> Table {
+    let mut table = Table::new(&[
+        ">BROKER",
+        "DIRECTORY",
+        ">REPLICAS",
+        ">BYTES",
+        ">TRAFFIC",
+        ">DISK",
+    ]);
+    for broker in &plan.brokers {
+        for it in &broker.directories {
+            let [replicas, bytes, traffic] = [Measure::Replicas, Measure::Bytes, Measure::Traffic]
+                .map(|of| cell(of, &it.before, &it.after));
+            let disk = percent(it.percent_before, it.percent_after);
+            table.row([
+                broker.id.to_string(),
+                it.path.clone(),
+                replicas,
+                bytes,
+                traffic,
+                disk,
+            ]);
+        }
+    }
+    table
+}
+
+fn steps(plan: &Plan) -> Table {
+    let ids = |ids: &[i32]| {
+        ids.iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let mut table = Table::new(&["PARTITION", "REPLICAS", ">SIZE", "REASON", "DIRECTORIES"]);
+    for it in &plan.steps {
+        let paths: Vec<_> = it
+            .directories
+            .iter()
+            .map(|(id, path)| format!("{id}:{path}"))
+            .collect();
+        let replicas = changed(ids(&it.before), ids(&it.after));
+        table.row([
+            it.partition.to_string(),
+            replicas,
+            shown_bytes(it.bytes),
+            it.reason.to_string(),
+            paths.join(" "),
+        ]);
+    }
+    table
+}
+
+fn skews(plan: &Plan) -> Table {
+    let mut table = Table::new(&["MEASURE", ">FURTHEST FROM EVEN", ""]);
+    for measure in Measure::ALL {
+        let skew = plan.skew(measure);
+        let verdict = match (skew.is_uneven, skew.stays_uneven) {
+            (_, true) => "stays uneven",
+            (true, false) => "becomes even",
+            (false, false) => "even enough",
+        };
+        let distance = changed(
+            format!("{:.0} %", skew.before),
+            format!("{:.0} %", skew.after),
+        );
+        table.row([measure.to_string(), distance, verdict.to_owned()]);
+    }
+    table
+}
+
+fn as_json(plan: &Plan) -> Value {
+    let load = |it: &Load| {
+        json!({
+            "replicas": it.replicas,
+            "bytes": it.bytes,
+            "traffic": it.traffic,
+            "leaders": it.leaders,
+            "leader_traffic": it.leader_traffic,
+        })
+    };
+    let brokers = plan.brokers.iter().map(|it| {
+        let directories = it.directories.iter().map(|it| {
+            json!({
+                "path": it.path,
+                "before": load(&it.before),
+                "after": load(&it.after),
+                "percent_before": it.percent_before,
+                "percent_after": it.percent_after,
+            })
+        });
+        json!({
+            "id": it.id,
+            "rack": it.rack,
+            "state": it.state.to_string(),
+            "before": load(&it.before),
+            "after": load(&it.after),
+            "directories": directories.collect::<Value>(),
+        })
+    });
+    let step = |it: &Step| {
+        json!({
+            "topic": *it.partition.topic,
+            "partition": it.partition.partition,
+            "before": it.before,
+            "after": it.after,
+            "directories": it.directories,
+            "bytes": it.bytes,
+            "reason": it.reason.to_string(),
+        })
+    };
+    json!({
+        "brokers": brokers.collect::<Value>(),
+        "steps": plan.steps.iter().map(step).collect::<Value>(),
+        "copied_bytes": plan.copied_bytes(),
+        "notes": plan.notes,
+    })
+}

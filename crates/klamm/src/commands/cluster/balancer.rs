@@ -1,0 +1,107 @@
+//! `klamm cluster balancer`.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use klamm_operations::balance::Status;
+use klamm_operations::units::shown_bytes;
+use serde_json::json;
+
+use crate::connection::Connection;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+
+const EXAMPLES: &str = "\
+The exit code is 1 if the balancer has work and fails.
+
+Examples:
+  klamm cluster balancer
+  klamm cluster events --kind balancer";
+
+/// Show what the cluster's own balancer is doing, and which brokers are draining or in maintenance
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Balancer {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Balancer {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let (status, mut output) = (
+            Status::of(&self.connection.admin()?).await?,
+            Output::stdout(),
+        );
+        if !status.has_balancer {
+            return Err(Failure::new(
+                "no broker reports a balancer; that needs Klamm 0.2.0 or later, and DESCRIBE_CONFIGS on the cluster",
+            ));
+        }
+        match self.json {
+            true => output.json(&json!(status))?,
+            false => lines(&status)
+                .iter()
+                .try_for_each(|line| output.line(printable(line)))?,
+        }
+        output.flush()?;
+        let has_work = status.is_enabled || !status.draining.is_empty();
+        match status.broker {
+            None if has_work => Err(Failure::new(
+                "no broker is in charge of balancing; klamm doctor may say why",
+            )),
+            _ if !status.work.failure.is_empty() => Err(Failure::new(format!(
+                "the balancer fails: {}",
+                status.work.failure
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn lines(status: &Status) -> Vec<String> {
+    let ids = |ids: &BTreeSet<i32>| match ids.is_empty() {
+        true => "none".to_owned(),
+        false => ids
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", "),
+    };
+    let work = &status.work;
+    let doing = match work.plan.is_empty() {
+        true => "nothing".to_owned(),
+        false => format!(
+            "{}; {} and {} are left",
+            work.plan,
+            counted(work.steps_left, "step"),
+            shown_bytes(work.bytes_left)
+        ),
+    };
+    let mut lines = vec![
+        format!(
+            "Evens out:    {}",
+            if status.is_enabled {
+                "yes"
+            } else {
+                "no; klamm.balance.enable is false"
+            }
+        ),
+        format!(
+            "Runs on:      {}",
+            status
+                .broker
+                .map_or("no broker".to_owned(), |id| format!("broker {id}"))
+        ),
+        format!("Draining:     {}", ids(&status.draining)),
+        format!("Maintenance:  {}", ids(&status.maintenance)),
+        format!("Plan:         {doing}"),
+    ];
+    lines.extend(work.notes.iter().map(|note| format!("Note: {note}.")));
+    lines
+}

@@ -1,0 +1,146 @@
+//! `klamm cluster cost`.
+
+use std::time::Duration;
+
+use clap::Args;
+use klamm_operations::cost::{self, Bill, Prices, Requests, TopicCost};
+use klamm_operations::units::shown_bytes;
+use serde_json::json;
+
+use crate::connection::Connection;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+The default prices are those of AWS and S3 Standard, in dollars. The command needs
+DescribeConfigs on the cluster, and fails if the traffic of a broker is missing.
+
+Examples:
+  klamm cluster cost
+  # the mean since each broker's start
+  klamm cluster cost --over 0s
+  klamm cluster cost --over 5m --gb-price 0.01";
+
+/// Show the traffic between racks for each topic, its cost in a month, and what would lower it
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Cost {
+    /// How long to measure; 0s takes the mean since each broker's start
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = super::duration)]
+    over: Duration,
+
+    /// The price of a gigabyte from one rack to another, both ends together
+    #[arg(long, value_name = "PRICE", default_value_t = Prices::default().gigabyte, value_parser = Prices::parse)]
+    gb_price: f64,
+
+    /// The price of a million PUT or LIST requests
+    #[arg(long, value_name = "PRICE", default_value_t = Prices::default().million_puts, value_parser = Prices::parse)]
+    put_price: f64,
+
+    /// The price of a million GET requests
+    #[arg(long, value_name = "PRICE", default_value_t = Prices::default().million_gets, value_parser = Prices::parse)]
+    get_price: f64,
+
+    /// Print JSON, with bytes and requests for each second
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Cost {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let mut prices = Prices::default();
+        (prices.gigabyte, prices.million_puts, prices.million_gets) =
+            (self.gb_price, self.put_price, self.get_price);
+        let admin = self.connection.admin()?;
+        // A cluster without racks is refused before the wait.
+        let mut bill = cost::measure(&admin, Duration::ZERO)
+            .await?
+            .bill(prices)
+            .map_err(Failure::new)?;
+        if !self.over.is_zero() {
+            if !self.json {
+                note(&format!("measuring for {} s", self.over.as_secs_f64()));
+            }
+            bill = cost::measure(&admin, self.over)
+                .await?
+                .bill(prices)
+                .map_err(Failure::new)?;
+        }
+        let mut output = Output::stdout();
+        match self.json {
+            true => output.json(&json!(bill))?,
+            false => output.line(shown(&bill))?,
+        }
+        output.flush()?;
+        match bill.gaps.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::new(format!(
+                "the bill lacks some traffic: {}",
+                bill.gaps.join("; ")
+            ))),
+        }
+    }
+}
+
+fn shown(bill: &Bill) -> String {
+    let mut table = Table::new(&[
+        "TOPIC",
+        ">PRODUCERS",
+        ">REPLICATION",
+        ">CONSUMERS",
+        ">THROUGH STORE",
+        ">A MONTH",
+    ]);
+    bill.topics
+        .iter()
+        .for_each(|topic| table.row(row(&topic.topic, topic)));
+    table.row(row("(all)", &bill.total));
+    let Requests {
+        put,
+        get,
+        list,
+        delete,
+        ..
+    } = bill.requests;
+    let mut text = format!(
+        "{}\nRequests to the store in a second: {put:.1} PUT, {get:.1} GET, {list:.1} LIST, {delete:.1} DELETE; {:.2} a month.",
+        table.render(),
+        bill.requests_per_month,
+    );
+    if bill.total.is_estimate() {
+        text += &format!(
+            "\n~ is an estimate: clients and followers of unknown racks count as spread evenly over {} racks. Set \
+             klamm.rack.subnets to measure clients.",
+            bill.racks
+        );
+    }
+    if !bill.advice.is_empty() {
+        let mut table = Table::new(&["TOPIC", ">SAVES A MONTH", "CHANGE"]);
+        for advice in &bill.advice {
+            let topic = advice.topic.as_deref().unwrap_or("(all)");
+            table.row([
+                topic.to_owned(),
+                format!("{:.2}", advice.saves_per_month),
+                advice.text.clone(),
+            ]);
+        }
+        text += &format!("\n\n{}", table.render().trim_end());
+    }
+    text
+}
+
+fn row(name: &str, cost: &TopicCost) -> [String; 6] {
+    let mark = if cost.is_estimate() { "~" } else { "" };
+    [
+        name.to_owned(),
+        cost.produced.shown(),
+        cost.replicated.shown(),
+        cost.consumed.shown(),
+        format!("{}/s", shown_bytes(cost.relayed as u64)),
+        format!("{mark}{:.2}", cost.per_month),
+    ]
+}

@@ -1,0 +1,55 @@
+//! `klamm cluster`: the cluster as a whole.
+
+mod balance;
+mod balancer;
+mod cost;
+mod describe;
+mod dev;
+mod events;
+mod health;
+mod restart;
+mod software;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use crate::runtime::block_on;
+use crate::runtime::noting_delay;
+use crate::terminal::failure::Failure;
+
+/// Describe, check, balance or restart a cluster, or run one locally
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:\n  klamm cluster describe\n  klamm cluster health")]
+pub(crate) enum ClusterCommand {
+    Describe(describe::Describe),
+    Health(health::Health),
+    Balance(balance::Balance),
+    Balancer(balancer::Balancer),
+    Restart(restart::Restart),
+    Events(events::Events),
+    Cost(cost::Cost),
+    Dev(dev::Dev),
+}
+
+impl ClusterCommand {
+    pub(crate) fn run(&self, verbose: u8) -> Result<(), Failure> {
+        match self {
+            Self::Describe(command) => block_on(noting_delay(command.run())),
+            Self::Health(command) => block_on(noting_delay(command.run())),
+            Self::Balance(command) => block_on(command.run()),
+            Self::Balancer(command) => block_on(noting_delay(command.run())),
+            Self::Restart(command) => block_on(command.run()),
+            Self::Events(command) => block_on(noting_delay(command.run())),
+            Self::Cost(command) => block_on(command.run()),
+            Self::Dev(command) => command.run(verbose),
+        }
+    }
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    let ms = klamm_operations::time::parse_duration(text).map_err(|error| error.to_string())?;
+    u64::try_from(ms)
+        .map(Duration::from_millis)
+        .map_err(|_| "it must not be negative".to_owned())
+}

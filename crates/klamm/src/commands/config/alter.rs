@@ -1,0 +1,64 @@
+//! Changing settings, for both `set` and `delete`.
+
+use klamm_client::{Admin, AlterConfig, ConfigResource};
+use klamm_operations::retention;
+
+use crate::commands::config::resource::{describe_change, name_of, warn_of_no_effect};
+use crate::terminal::advice::sort_out;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::question::{Consent, listed};
+
+/// Makes the changes and reports them, and which of them have no effect; with `dry_run` only asks whether
+/// they would be accepted.
+pub(crate) async fn alter(
+    admin: &Admin,
+    resource: ConfigResource,
+    changes: Vec<AlterConfig>,
+    dry_run: bool,
+    consent: Consent,
+) -> Result<(), Failure> {
+    if !dry_run {
+        confirm_retention(consent, admin, &resource, &changes).await?;
+    }
+    let lines: Vec<String> = changes.iter().map(describe_change).collect();
+    let (name, kind) = (name_of(&resource), resource.kind);
+    let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
+    let outcomes = admin.alter_configs(&[(resource, changes)], dry_run).await?;
+    sort_out(outcomes, name_of).1?;
+    let mut output = Output::stdout();
+    let note = if dry_run {
+        " (would be accepted; nothing was changed)"
+    } else {
+        ""
+    };
+    lines
+        .iter()
+        .try_for_each(|line| output.line(format!("{name}: {line}{note}")))?;
+    output.flush()?;
+    warn_of_no_effect(kind, names.iter().map(String::as_str));
+    Ok(())
+}
+
+/// Asks a person before changes that delete records.
+pub(crate) async fn confirm_retention(
+    consent: Consent,
+    admin: &Admin,
+    resource: &ConfigResource,
+    changes: &[AlterConfig],
+) -> Result<(), Failure> {
+    if !consent.asks() || changes.is_empty() {
+        return Ok(());
+    }
+    let deleting = retention::deleting(admin, resource, changes).await?;
+    if deleting.is_empty() {
+        return Ok(());
+    }
+    consent.confirm(|| {
+        format!(
+            "These settings of {} delete records that are kept now:{}",
+            name_of(resource),
+            listed(deleting)
+        )
+    })
+}

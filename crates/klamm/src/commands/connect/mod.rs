@@ -1,0 +1,131 @@
+//! `klamm connect`: a Connect worker, and commands for the REST API of any worker.
+
+mod api;
+mod change;
+mod offsets;
+mod show;
+mod worker;
+
+use clap::{Args, Subcommand};
+
+use self::api::Named;
+use self::worker::WorkerOptions;
+pub(crate) use self::worker::default_plugins;
+#[cfg(feature = "iceberg")]
+pub(crate) use self::{api::Api, change::validate};
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::Output;
+use crate::terminal::question::{Consent, listed};
+
+const EXAMPLES: &str = "\
+Examples:
+  # a worker on 127.0.0.1:8083; workers with one group.id share the work
+  klamm connect
+  # a Kafka Connect worker's file, as it is
+  klamm connect --config connect-distributed.properties
+  klamm connect create lines.properties
+  klamm connect list
+  # standalone: connectors from files, until Ctrl-C
+  klamm connect run lines.properties copy.json";
+
+/// Run and manage connectors between topics and other systems
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
+pub(crate) struct Connect {
+    #[command(subcommand)]
+    command: Option<ConnectCommand>,
+
+    #[command(flatten)]
+    worker: WorkerOptions,
+}
+
+#[derive(Subcommand, Debug)]
+enum ConnectCommand {
+    Run(worker::Run),
+    List(show::List),
+    Describe(show::Describe),
+    Plugins(show::Plugins),
+    Create(change::Create),
+    Validate(change::Validate),
+    Edit(change::Edit),
+    /// Pause connectors; their tasks stay assigned
+    #[command(after_help = "Examples:\n  klamm connect pause lines")]
+    Pause(Named),
+    /// Resume paused or stopped connectors
+    #[command(after_help = "Examples:\n  klamm connect resume lines")]
+    Resume(Named),
+    /// Stop connectors and remove their tasks, so that their offsets can be changed
+    #[command(after_help = "Examples:\n  klamm connect stop lines")]
+    Stop(Named),
+    Restart(change::Restart),
+    Offsets(offsets::Offsets),
+    /// Delete connectors; their offsets are kept
+    #[command(after_help = "Examples:\n  klamm connect delete lines")]
+    Delete {
+        #[command(flatten)]
+        consent: Consent,
+
+        #[command(flatten)]
+        named: Named,
+    },
+}
+
+impl Connect {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        let runtime =
+            tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
+        let mut output = Output::stdout();
+        let outcome = runtime.block_on(self.dispatch(&mut output));
+        // A source may be blocked in a read of standard input.
+        runtime.shutdown_background();
+        outcome.and(output.flush())
+    }
+
+    async fn dispatch(&self, output: &mut Output) -> Result<(), Failure> {
+        let Some(command) = &self.command else {
+            return self.worker.serve(None).await;
+        };
+        match command {
+            ConnectCommand::Run(command) => command.run().await,
+            ConnectCommand::List(command) => command.run(output).await,
+            ConnectCommand::Describe(command) => command.run(output).await,
+            ConnectCommand::Plugins(command) => command.run(output).await,
+            ConnectCommand::Create(command) => command.run(output).await,
+            ConnectCommand::Validate(command) => command.run(output).await,
+            ConnectCommand::Edit(command) => command.run(output).await,
+            ConnectCommand::Restart(command) => command.run(output).await,
+            ConnectCommand::Offsets(command) => command.run(output).await,
+            ConnectCommand::Pause(named) => {
+                named.each("PUT", &["pause"], "", "paused", output).await
+            }
+            ConnectCommand::Resume(named) => {
+                named.each("PUT", &["resume"], "", "resumed", output).await
+            }
+            ConnectCommand::Stop(named) => {
+                named.each("PUT", &["stop"], "", "stopped", output).await
+            }
+            ConnectCommand::Delete { consent, named } => {
+                consent.confirm(|| {
+                    format!(
+                        "These connectors are deleted with their settings:{}",
+                        listed(&named.names)
+                    )
+                })?;
+                named.each("DELETE", &[], "", "deleted", output).await
+            }
+        }
+    }
+}
+
+impl From<klamm_connect::Error> for Failure {
+    fn from(error: klamm_connect::Error) -> Self {
+        let text = error.to_string();
+        let may_be_left_out =
+            text.contains("Failed to find any class") && !cfg!(feature = "all-connectors");
+        Self::new(if may_be_left_out {
+            text + "\nklamm: a build with --features all-connectors has more"
+        } else {
+            text
+        })
+    }
+}

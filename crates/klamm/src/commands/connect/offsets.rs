@@ -1,0 +1,86 @@
+//! `klamm connect offsets`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::api::{Api, cell, items};
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::Output;
+use crate::terminal::question::Consent;
+use crate::terminal::table::Table;
+
+/// Show a connector's offsets, or change those of a stopped one
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  klamm connect offsets lines --json > offsets.json
+  klamm connect stop lines
+  klamm connect offsets lines --alter offsets.json
+  klamm connect resume lines")]
+pub(super) struct Offsets {
+    /// The connector's name
+    connector: String,
+
+    /// Print JSON
+    #[arg(long, group = "action")]
+    json: bool,
+
+    /// Set the offsets that this file has, in the form that --json prints
+    #[arg(long, value_name = "FILE", group = "action")]
+    alter: Option<PathBuf>,
+
+    /// Delete all offsets, so that the connector begins again
+    #[arg(long, group = "action")]
+    reset: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Offsets {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let (method, body) = match &self.alter {
+            Some(path) => {
+                let failed = || format!("cannot read {}", path.display());
+                (
+                    "PATCH",
+                    Some(
+                        klamm_text::encoding::read_file(path)
+                            .context(failed)?
+                            .parse()
+                            .context(failed)?,
+                    ),
+                )
+            }
+            None => (if self.reset { "DELETE" } else { "GET" }, None),
+        };
+        if method != "GET" {
+            self.consent
+                .confirm(|| format!("Connector {} loses its present offsets.", self.connector))?;
+        }
+        let answer = self
+            .api
+            .call(
+                method,
+                &["connectors", &self.connector, "offsets"],
+                "",
+                body.as_ref(),
+            )
+            .await?;
+        if method != "GET" {
+            return output.line(cell(&answer["message"]));
+        }
+        if self.json {
+            return output.json(&answer);
+        }
+        let mut table = Table::new(&["PARTITION", "OFFSET"]);
+        items(&answer["offsets"])
+            .iter()
+            .for_each(|it| table.row([cell(&it["partition"]), cell(&it["offset"])]));
+        output.bytes(table.render().as_bytes())
+    }
+}

@@ -1,0 +1,212 @@
+//! `klamm connect` and `klamm connect run`: a distributed and a standalone worker.
+
+use std::path::PathBuf;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use klamm_connect::config::{Config, ConfigDef, Settings};
+use klamm_connect::{NewConnector, Plugins, Progress, Worker, read_properties};
+
+use crate::connection::{BOOTSTRAP_VARIABLE, with_ports};
+use crate::logging;
+use crate::runtime::noting_delay;
+use crate::signals;
+use crate::terminal::arguments::key_value;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::printable::printable;
+use crate::terminal::progress_line::ProgressLine;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Args, Debug, Default)]
+pub(super) struct WorkerOptions {
+    /// A Kafka Connect worker's properties file
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// A worker setting; may be repeated
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
+    set: Vec<(String, String)>,
+
+    /// The address of the REST API [default: that of the settings, or 127.0.0.1:8083]
+    #[arg(short, long, value_name = "HOST:PORT")]
+    listen: Option<String>,
+
+    /// Brokers to learn the cluster from [env: KLAMM_BOOTSTRAP] [default: 127.0.0.1:9092]
+    #[arg(short, long, value_name = "HOST:PORT")]
+    bootstrap_server: Option<String>,
+
+    /// A properties file of client settings, for the worker and all its connectors
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+
+    /// Offer the exec connectors: anyone who may create a connector can then run programs as this user
+    #[arg(long)]
+    allow_exec: bool,
+}
+
+/// Run connectors from files in a standalone worker
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  klamm connect run lines.properties copy.json
+  # as connect-standalone.sh takes them
+  klamm connect run worker.properties lines.properties
+
+Source offsets are kept in ./connect.offsets (offset.storage.file.filename).")]
+pub(super) struct Run {
+    /// Connectors, as properties or JSON
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+
+    #[command(flatten)]
+    worker: WorkerOptions,
+}
+
+/// The worker's settings from a leading file, and the connectors.
+type Standalone = (Settings, Vec<NewConnector>);
+
+impl Run {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let is_workers = |it: &Settings| {
+            it.contains_key("bootstrap.servers") && !it.contains_key("connector.class")
+        };
+        let leading = self.files[0]
+            .is_file()
+            .then(|| read_properties(&self.files[0]).ok())
+            .flatten()
+            .filter(is_workers);
+        let connectors = self
+            .files
+            .iter()
+            .skip(leading.is_some().into())
+            .map(|path| NewConnector::read(path));
+        self.worker
+            .serve(Some((
+                leading.unwrap_or_default(),
+                connectors.collect::<Result<_, _>>()?,
+            )))
+            .await
+    }
+}
+
+impl WorkerOptions {
+    /// Runs a worker until it is asked to stop.
+    pub(super) async fn serve(&self, standalone: Option<Standalone>) -> Result<(), Failure> {
+        let (began, shows_progress) = (Instant::now(), standalone.is_some());
+        klamm_node::process::raise_open_files_limit();
+        let mut stop = pin!(signals::server_asked_to_stop());
+        let worker = tokio::select! {
+            started = noting_delay(self.start(standalone)) => started?,
+            _ = &mut stop => return Ok(()),
+        };
+        worker.on_log_levels(logging::set_filter);
+        note(&format!(
+            "the Connect worker is ready on {} after {} ms",
+            worker.url(),
+            began.elapsed().as_millis()
+        ));
+        let mut line = ProgressLine::new(shows_progress);
+        while tokio::time::timeout(PROGRESS_INTERVAL, &mut stop)
+            .await
+            .is_err()
+        {
+            line.show(|| progress(&worker));
+        }
+        line.clear();
+        if shows_progress {
+            note(&progress(&worker));
+        }
+        worker.stop().await;
+        Ok(())
+    }
+
+    async fn start(&self, standalone: Option<Standalone>) -> Result<Worker, Failure> {
+        let (leading, connectors) = standalone.unzip();
+        let settings = self.settings(leading.unwrap_or_default())?;
+        let plugins = self.plugins(&settings)?;
+        let Some(connectors) = connectors else {
+            return Ok(Worker::distributed(settings, plugins).await?);
+        };
+        let worker = Worker::standalone(settings, plugins).await?;
+        worker.create_connectors(&connectors).await?;
+        Ok(worker)
+    }
+
+    /// `--set` counts over the other flags, those over the files, and those over the environment.
+    fn settings(&self, leading: Settings) -> Result<Settings, Failure> {
+        let servers = |list: &str| ("bootstrap.servers".to_owned(), with_ports(list));
+        let read =
+            |path: &Option<PathBuf>| path.as_deref().map_or(Ok(Settings::new()), read_properties);
+        let variable = std::env::var(BOOTSTRAP_VARIABLE)
+            .ok()
+            .filter(|list| !list.is_empty());
+        let mut settings = Settings::from_iter(variable.as_deref().map(servers));
+        for (name, value) in read(&self.command_config)?
+            .into_iter()
+            .filter(|(name, _)| name != "group.id")
+        {
+            if name != "bootstrap.servers" {
+                settings.extend(
+                    ["producer", "consumer", "admin"]
+                        .map(|client| (format!("{client}.{name}"), value.clone())),
+                );
+            }
+            settings.insert(name, value);
+        }
+        settings.extend(leading.into_iter().chain(read(&self.config)?));
+        settings.extend(self.bootstrap_server.as_deref().map(servers));
+        settings.extend(
+            self.listen
+                .iter()
+                .map(|address| ("listeners".to_owned(), format!("http://{address}"))),
+        );
+        settings.extend(self.set.iter().cloned());
+        Ok(settings)
+    }
+
+    fn plugins(&self, settings: &Settings) -> Result<Plugins, Failure> {
+        let is_set: Option<bool> =
+            Config::new(ConfigDef::new(), settings.clone())?.get("klamm.exec.allow")?;
+        let plugins = klamm_connectors::plugins()
+            .with_all(klamm_mirror::plugins())
+            .with_all(klamm_converters::plugins());
+        Ok(if self.allow_exec || is_set == Some(true) {
+            plugins.with_all(klamm_connectors::exec_plugins())
+        } else {
+            plugins
+        })
+    }
+}
+
+/// Returns the plug-ins of a worker without options.
+pub(crate) fn default_plugins() -> Result<Plugins, Failure> {
+    WorkerOptions::default().plugins(&Settings::new())
+}
+
+fn progress(worker: &Worker) -> String {
+    let text = |Progress {
+                    connector,
+                    records,
+                    skipped,
+                    is_failed,
+                }| {
+        let skipped = if skipped > 0 {
+            format!(", {skipped} skipped")
+        } else {
+            String::new()
+        };
+        format!(
+            "{}: {records} records{skipped}{}",
+            printable(&connector),
+            if is_failed { ", FAILED" } else { "" }
+        )
+    };
+    worker
+        .progress()
+        .into_iter()
+        .map(text)
+        .collect::<Vec<_>>()
+        .join("; ")
+}

@@ -1,0 +1,233 @@
+//! `klamm console`: the console in a process of its own.
+
+mod files;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use klamm_client::SecuritySettings;
+use klamm_console::{Access, Config, OpenId, PASSWORD_MECHANISMS, Server};
+use klamm_node::services::console::{password_mechanisms, read_masks, serve};
+use klamm_text::properties;
+
+use crate::commands::registry::RegistryAddress;
+use crate::connection::Connection;
+use crate::signals::server_asked_to_stop;
+use crate::terminal::arguments::key_value;
+use crate::terminal::failure::{Context, Failure};
+
+pub(crate) const DEFAULT_ADDRESS: &str = "127.0.0.1:8080";
+
+const EXAMPLES: &str = "\
+Examples:
+  # on http://127.0.0.1:8080, for the broker on 127.0.0.1:9092
+  klamm console
+  klamm console --registry http://127.0.0.1:8081 --connect http://127.0.0.1:8083
+  # every visitor logs in as a Kafka user
+  klamm console -b kafka-1:9093 --property security.protocol=SASL_SSL
+  # two clusters with single sign-on, below a path of a reverse proxy
+  klamm console --cluster eu=eu.properties --cluster us=us.properties \\
+    --oidc oidc.properties --public-url https://ops.example.com/kafka
+  # inside the broker instead
+  klamm start --set klamm.console.listener=127.0.0.1:8080";
+
+/// Run the web console beside any Kafka cluster
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Console {
+    /// The address to serve on
+    #[arg(short, long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS)]
+    listen: String,
+
+    /// Serve HTTPS with the ssl.keystore.* settings of this properties file
+    #[arg(long, value_name = "FILE")]
+    tls: Option<PathBuf>,
+
+    /// A name under which browsers may open the console, beside localhost and IP addresses
+    #[arg(long, value_name = "NAME")]
+    host: Vec<String>,
+
+    /// The schema registry that decodes Avro, Protobuf and JSON Schema
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "KLAMM_REGISTRY",
+        hide_env_values = true
+    )]
+    registry: Option<String>,
+
+    /// A file with schema.registry.url, basic.auth.user.info and schema.registry.ssl.*
+    #[arg(long, value_name = "FILE")]
+    registry_config: Option<PathBuf>,
+
+    /// A Connect worker, with user:password@ if it asks for them
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "KLAMM_CONNECT_URL",
+        hide_env_values = true
+    )]
+    connect: Option<String>,
+
+    /// Give a visitor's password to a registry or a Connect worker that asks for a login
+    #[arg(long, conflicts_with = "no_login")]
+    pass_password: bool,
+
+    /// Mask fields of records by the rules in this properties file
+    #[arg(long, value_name = "FILE")]
+    masks: Option<PathBuf>,
+
+    /// Refuse every change
+    #[arg(long)]
+    read_only: bool,
+
+    /// Ask for no login: every visitor acts with the credentials of --command-config
+    #[arg(long)]
+    no_login: bool,
+
+    /// Let visitors log in by OpenID Connect, with the klamm.console.oidc.* settings of this file
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with = "no_login",
+        requires = "public_url"
+    )]
+    oidc: Option<PathBuf>,
+
+    /// The address at which browsers open the console behind a reverse proxy, with its path
+    #[arg(long, value_name = "URL")]
+    public_url: Option<String>,
+
+    /// One of several clusters, with a file of its client settings and klamm.console.* settings
+    #[arg(
+        long,
+        value_name = "NAME=FILE",
+        value_parser = key_value,
+        conflicts_with_all = ["bootstrap_server", "command_config", "property", "registry_config"]
+    )]
+    cluster: Vec<(String, String)>,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Console {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        klamm_node::process::raise_open_files_limit();
+        let client = self.connection.consumer_config(&[])?.client;
+        let openid = self.oidc.as_deref().map(files::openid).transpose()?;
+        let access = self.access(&client.security, &[openid.as_ref()])?;
+        let mut config = Config::new(&self.listen, client, access);
+        config.tls = self.tls.as_deref().map(read_tls).transpose()?;
+        config.hosts = self.host.clone();
+        config.is_read_only = self.read_only;
+        config.masks = self
+            .masks
+            .as_deref()
+            .map(read_masks)
+            .transpose()?
+            .unwrap_or_default();
+        let registry = self.registry.clone().filter(|url| !url.is_empty());
+        config.registry = RegistryAddress::named(registry, self.registry_config.clone())?;
+        config.connect_url = self.connect.clone().filter(|url| !url.is_empty());
+        config.passes_password_to_registry = self.pass_password;
+        config.passes_password_to_connect = self.pass_password;
+        config.public_url = self.public_url.clone();
+        if !self.cluster.is_empty() && (config.registry.is_some() || config.connect_url.is_some()) {
+            let remedy =
+                "put klamm.console.registry.url and klamm.console.connect.url into its file";
+            let flags = "--registry and --connect, or their environment variables,";
+            return Err(Failure::usage(format!(
+                "{flags} do not say which --cluster they are for; {remedy}"
+            )));
+        }
+        for (name, path) in &self.cluster {
+            let file = files::Settings::of_cluster(Path::new(path))?;
+            config.clusters.push(file.cluster(name, |security| {
+                self.access(security, &[Some(&file), openid.as_ref()])
+            })?);
+        }
+        let server = Server::bind(config).map_err(|error| Failure::new(error.to_string()))?;
+        tokio::select! {
+            biased;
+            _ = server_asked_to_stop() => Ok(()),
+            failure = serve(server) => Ok(failure?),
+        }
+    }
+
+    /// A setting of OpenID Connect comes from the first file that has it.
+    fn access(
+        &self,
+        security: &SecuritySettings,
+        files: &[Option<&files::Settings>],
+    ) -> Result<Access, Failure> {
+        let openid = OpenId::read(&|name| files.iter().flatten().find_map(|file| file.get(name)));
+        match openid.map_err(|error| Failure::new(error.to_string()))? {
+            Some(settings) => Ok(Access::OpenId(Box::new(settings))),
+            None if self.no_login => Ok(Access::Shared),
+            None => access(security),
+        }
+    }
+}
+
+/// Credentials in the client's settings are never lent to visitors without `--no-login`.
+fn access(security: &SecuritySettings) -> Result<Access, Failure> {
+    let has_certificate = security
+        .get("ssl.keystore.location")
+        .or(security.get("ssl.keystore.key"))
+        .is_some();
+    let named = security
+        .get("sasl.mechanism")
+        .or(security.get("sasl.mechanisms"));
+    let mechanisms = match security.get("security.protocol").unwrap_or_default() {
+        "SASL_SSL" | "SASL_PLAINTEXT" => {
+            named.map_or(PASSWORD_MECHANISMS.to_vec(), password_mechanisms)
+        }
+        "SSL" if has_certificate => Vec::new(),
+        _ => return Ok(Access::Shared),
+    };
+    if mechanisms.is_empty() {
+        let remedy =
+            "use --oidc, or add --no-login to let every visitor act with these credentials";
+        return Err(Failure::usage(format!(
+            "the console's login needs PLAIN or SCRAM; {remedy}"
+        )));
+    }
+    Ok(Access::Login(mechanisms))
+}
+
+fn read_tls(path: &Path) -> Result<SecuritySettings, Failure> {
+    let reading = || format!("cannot read {}", path.display());
+    let properties = properties::parse(&std::fs::read(path).context(reading)?).context(reading)?;
+    Ok(properties
+        .into_iter()
+        .map(|property| (property.key, property.value))
+        .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_not_shared_unasked() {
+        let of = |protocol, more| {
+            access(
+                &[("security.protocol", protocol), more]
+                    .into_iter()
+                    .collect(),
+            )
+            .ok()
+        };
+        assert_eq!(
+            of("SSL", ("ssl.truststore.location", "ca.pem")),
+            Some(Access::Shared)
+        );
+        assert_eq!(of("SSL", ("ssl.keystore.location", "admin.pem")), None);
+        assert_eq!(of("SASL_SSL", ("sasl.mechanism", "OAUTHBEARER")), None);
+        assert_eq!(
+            of("SASL_SSL", ("sasl.mechanism", "plain")),
+            Some(Access::Login(vec!["PLAIN"]))
+        );
+    }
+}

@@ -1,0 +1,168 @@
+//! From the consumer to the printer, until there is a reason to stop.
+
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
+
+use klamm_client::{ConsumeError, Consumer, Event, Records, StartAt};
+use tokio::time::Instant;
+
+use crate::commands::consume::printer::Printer;
+use crate::commands::consume::progress::Progress;
+use crate::runtime::DELAY_NOTED;
+use crate::signals::asked_to_stop;
+use crate::terminal::advice::explain_code;
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::stdout_closed;
+use crate::terminal::progress_line::ProgressLine;
+
+const LOG_TARGET: &str = "klamm::consume::reader";
+
+/// A consumer that knows what it has to read, and where the records go.
+pub(crate) struct Reader {
+    pub(crate) consumer: Consumer,
+    pub(crate) printer: Printer,
+    /// Where to stop, if there is an end.
+    pub(crate) progress: Option<Progress>,
+    /// Whether a group says which partitions are read, and offsets are committed.
+    pub(crate) is_member: bool,
+    /// How long nothing may come.
+    pub(crate) timeout: Option<Duration>,
+}
+
+impl Reader {
+    /// Reads until enough was read, nothing comes any more or somebody asks to stop; then leaves the group.
+    pub(crate) async fn read(mut self) -> Result<(), Failure> {
+        self.read_until_done().await?;
+        self.printer.flush()?;
+        self.consumer
+            .close()
+            .await
+            .context(|| "cannot commit offsets".to_owned())
+    }
+
+    async fn read_until_done(&mut self) -> Result<(), Failure> {
+        let mut stop = pin!(asked_to_stop());
+        let mut closed = pin!(stdout_closed());
+        let mut waiting = ProgressLine::new(self.is_member);
+        let mut quiet_since = Instant::now();
+        while !self.is_done() {
+            let event = match self.consumer.try_next() {
+                Some(event) => event,
+                None => {
+                    self.printer.flush()?;
+                    tokio::select! {
+                        event = self.consumer.next() => event,
+                        stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
+                        () = &mut closed => return Err(Failure::OutputClosed),
+                        () = idle(quiet_since, self.timeout) => return Ok(()),
+                        () = tokio::time::sleep(DELAY_NOTED), if waiting.is_shown() && self.consumer.assignment().is_empty() => {
+                            waiting.show(|| "waiting for the group to hand out partitions; Ctrl-C gives up".to_owned());
+                            continue;
+                        }
+                    }
+                }
+            };
+            waiting.clear();
+            quiet_since = Instant::now();
+            self.take(event).await?;
+            tokio::select! {
+                biased;
+                stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
+                () = std::future::ready(()) => {}
+            }
+            // The consumer fetches ahead on this same thread.
+            tokio::task::consume_budget().await;
+        }
+        Ok(())
+    }
+
+    fn is_done(&self) -> bool {
+        if !self.printer.wants_more() {
+            return true;
+        }
+        match &self.progress {
+            None => false,
+            Some(progress) if self.is_member => {
+                let assigned = self.consumer.assignment();
+                !assigned.is_empty() && progress.is_done(&assigned)
+            }
+            Some(progress) => progress.is_done(progress.partitions()),
+        }
+    }
+
+    async fn take(&mut self, event: Result<Event, ConsumeError>) -> Result<(), Failure> {
+        match event {
+            Ok(Event::Records(records)) => self.print(&records).await,
+            Ok(Event::EndOfPartition { partition, offset }) => {
+                if let Some(progress) = &mut self.progress {
+                    progress.reached(&partition, offset);
+                }
+                Ok(())
+            }
+            Ok(Event::Assigned(partitions)) => {
+                tracing::info!(target: LOG_TARGET, "assigned {}", listed(&partitions));
+                Ok(())
+            }
+            Ok(Event::Revoked(partitions) | Event::Lost(partitions)) => {
+                tracing::info!(target: LOG_TARGET, "no longer assigned {}", listed(&partitions));
+                Ok(())
+            }
+            Err(error @ ConsumeError::PollTimeout { .. }) => {
+                tracing::warn!(target: LOG_TARGET, "{error}");
+                Ok(())
+            }
+            Err(error) => Err(failure(error)),
+        }
+    }
+
+    async fn print(&mut self, records: &Records) -> Result<(), Failure> {
+        let partition = records.partition();
+        let end = self
+            .progress
+            .as_ref()
+            .and_then(|progress| progress.end(partition));
+        let printed_to = self.printer.print(records, end).await?;
+        if let Some(progress) = &mut self.progress {
+            progress.reached(partition, printed_to);
+        }
+        if self.is_member {
+            // What is committed next has to be out of our hands, and no more than what is.
+            self.printer.flush()?;
+            if printed_to < records.next_offset() {
+                self.consumer
+                    .seek(partition, StartAt::Offset(printed_to))
+                    .map_err(failure)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn idle(since: Instant, timeout: Option<Duration>) {
+    match timeout {
+        Some(timeout) => tokio::time::sleep_until(since + timeout).await,
+        None => pending().await,
+    }
+}
+
+fn listed(partitions: &[klamm_client::TopicPartition]) -> String {
+    partitions
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+pub(super) fn failure(error: ConsumeError) -> Failure {
+    match error {
+        ConsumeError::Request(error) => error.into(),
+        ConsumeError::Partition { partition, code } => {
+            Failure::new(format!("{partition}: {}", explain_code(code)))
+        }
+        ConsumeError::Group { group, code } => {
+            Failure::new(format!("group {group}: {}", explain_code(code)))
+        }
+        _ => Failure::new(error.to_string()),
+    }
+}

@@ -1,0 +1,79 @@
+//! `--schema` and `--key-schema`: keys and values in the registry's wire format are printed as JSON.
+
+use clap::Args;
+use klamm_client::Record;
+use klamm_registry::{Deserializer, Payload};
+
+use crate::commands::registry::RegistryAddress;
+use crate::terminal::failure::Failure;
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Schema registry")]
+pub(super) struct SchemaArgs {
+    /// Print Avro, Protobuf and JSON Schema values as JSON, each decoded with the schema that it names
+    #[arg(long)]
+    schema: bool,
+
+    /// The same for keys
+    #[arg(long)]
+    key_schema: bool,
+
+    #[command(flatten)]
+    address: RegistryAddress,
+}
+
+pub(crate) struct Decoding {
+    deserializer: Deserializer,
+    has_keys: bool,
+    has_values: bool,
+}
+
+impl SchemaArgs {
+    pub(super) fn decoding(&self) -> Result<Option<Decoding>, Failure> {
+        let (has_keys, has_values) = (self.key_schema, self.schema);
+        let client = (has_keys || has_values)
+            .then(|| self.address.client())
+            .transpose()?;
+        Ok(client.map(|client| Decoding {
+            deserializer: Deserializer::new(client),
+            has_keys,
+            has_values,
+        }))
+    }
+}
+
+impl Decoding {
+    /// Returns the key and the value as JSON; `None` for one that is printed as it is.
+    pub(super) async fn decode(
+        &mut self,
+        record: &Record<'_>,
+    ) -> Result<[Option<Vec<u8>>; 2], String> {
+        let key = self
+            .json("key", Payload::key_of(record).filter(|_| self.has_keys))
+            .await?;
+        Ok([
+            key,
+            self.json(
+                "value",
+                Payload::value_of(record).filter(|_| self.has_values),
+            )
+            .await?,
+        ])
+    }
+
+    async fn json(
+        &mut self,
+        part: &str,
+        payload: Option<Payload<'_>>,
+    ) -> Result<Option<Vec<u8>>, String> {
+        let Some(payload) = payload else {
+            return Ok(None);
+        };
+        let json = self
+            .deserializer
+            .to_json_text(payload)
+            .await
+            .map_err(|error| format!("the {part}: {error}"))?;
+        Ok(Some(json.into_bytes()))
+    }
+}

@@ -1,0 +1,76 @@
+//! From a member of a share group to the printer, until there is a reason to stop.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use klamm_client::{Acknowledgement, ConsumeError, ErrorCode, ShareConsumer, ShareRecords};
+use tokio::time::Instant;
+
+use crate::commands::consume::printer::Printer;
+use crate::commands::consume::reader::{failure, idle};
+use crate::signals::asked_to_stop;
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::stdout_closed;
+
+/// Prints records and accepts them when they are out of our hands; then leaves the group.
+pub(super) async fn read(
+    mut consumer: ShareConsumer,
+    mut printer: Printer,
+    timeout: Option<Duration>,
+) -> Result<(), Failure> {
+    read_until_done(&mut consumer, &mut printer, timeout).await?;
+    consumer
+        .close()
+        .await
+        .context(|| "not all records could be acknowledged".to_owned())
+}
+
+async fn read_until_done(
+    consumer: &mut ShareConsumer,
+    printer: &mut Printer,
+    timeout: Option<Duration>,
+) -> Result<(), Failure> {
+    let mut stop = pin!(asked_to_stop());
+    let mut closed = pin!(stdout_closed());
+    let mut quiet_since = Instant::now();
+    while printer.wants_more() {
+        let records = tokio::select! {
+            biased;
+            stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
+            () = &mut closed => return Err(Failure::OutputClosed),
+            records = consumer.next() => records,
+            () = idle(quiet_since, timeout) => return Ok(()),
+        };
+        match records {
+            Ok(records) => print(consumer, printer, &records).await?,
+            // Its time was over, or its partition has moved: it is delivered again.
+            Err(error @ ConsumeError::Partition { code, .. })
+                if code != ErrorCode::TOPIC_AUTHORIZATION_FAILED =>
+            {
+                tracing::warn!(target: "klamm::consume::share_reader", "{error}")
+            }
+            Err(error) => return Err(failure(error)),
+        }
+        quiet_since = Instant::now();
+    }
+    Ok(())
+}
+
+/// What is not printed any more goes back to the group.
+async fn print(
+    consumer: &mut ShareConsumer,
+    printer: &mut Printer,
+    records: &ShareRecords,
+) -> Result<(), Failure> {
+    for batch in records.batches() {
+        let printed_to = printer.print(batch, None).await?;
+        for record in batch
+            .iter()
+            .flatten()
+            .filter(|record| record.offset >= printed_to)
+        {
+            consumer.acknowledge(record.offset, Acknowledgement::Release);
+        }
+    }
+    printer.flush()
+}

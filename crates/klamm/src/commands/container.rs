@@ -1,0 +1,145 @@
+//! `klamm container`: the entry command and the health check of an image that stands in for Kafka's.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Instant;
+
+use clap::{Args, Subcommand, ValueEnum};
+use klamm_broker::InitialController;
+use klamm_config::load::Options;
+use klamm_node::container::ImageStart;
+use klamm_node::process::supervisor;
+
+use crate::commands::{format, start};
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+
+const EXAMPLES: &str = "\
+Examples:
+  # one node for clients on localhost:9092, data in /var/lib/kafka/data
+  klamm container start
+  KAFKA_NUM_PARTITIONS=3 klamm container start
+
+It reads the variables and mounted files of apache/kafka, bitnami/kafka and
+confluentinc/cp-kafka. Outside an image, use klamm start --from-env.";
+
+const READY: &str = "Kafka Server started (Transitioning from RECOVERY to RUNNING)";
+
+/// Start and check a node inside a container image
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:\n  klamm container start\n  klamm container health")]
+pub(crate) enum ContainerCommand {
+    Start(Start),
+    /// Exit with 0 if this container's node is ready; needs no credentials
+    #[command(after_help = "Examples:\n  klamm container health")]
+    Health,
+    /// Print the paths of Kafka's scripts that this binary acts as when it is called by their names
+    #[command(after_help = "Examples:\n  klamm container links")]
+    Links,
+    /// Run the node of a pod that Strimzi's operator has made
+    #[command(after_help = "Examples:\n  klamm container strimzi")]
+    Strimzi,
+}
+
+/// Run a node from KAFKA_* variables; the first start formats its data folders
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Start {
+    /// A Kafka server.properties, instead of a mounted one; variables override it
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// A setting that overrides the variables; may be repeated
+    #[arg(short, long, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+
+    /// The first voters of a new cluster, as klamm format takes them
+    #[arg(long, value_name = "ID@HOST:PORT:DIRECTORY,…", value_delimiter = ',')]
+    initial_controllers: Vec<InitialController>,
+
+    /// A SCRAM user that a new cluster begins with, as klamm format takes it; @FILE reads one from each line
+    #[arg(long, value_name = "USER")]
+    add_scram: Vec<String>,
+
+    /// The folder below which the images' paths are looked for
+    #[arg(long, hide = true, default_value = "/")]
+    root: PathBuf,
+
+    /// Take only this step of Confluent's start script
+    #[arg(long, hide = true)]
+    step: Option<Step>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Step {
+    Configure,
+    Ensure,
+    Launch,
+}
+
+impl ContainerCommand {
+    /// `links` returns the paths of the scripts that the binary stands in for.
+    pub(crate) fn run(&self, links: fn() -> Vec<String>) -> Result<(), Failure> {
+        match self {
+            Self::Start(command) => command.run(),
+            Self::Health => Ok(supervisor::check_health()?),
+            Self::Strimzi => run_in_strimzi(),
+            Self::Links => {
+                let mut output = Output::stdout();
+                links().iter().try_for_each(|path| output.line(path))?;
+                output.flush()
+            }
+        }
+    }
+}
+
+fn run_in_strimzi() -> Result<(), Failure> {
+    let (began, stop) = (
+        Instant::now(),
+        Box::pin(crate::signals::asked_to_stop_or(None)),
+    );
+    let ready = Box::new(move |server: &klamm_broker::Server| start::tell_ready(server, began));
+    Ok(klamm_node::strimzi::run(
+        crate::logging::level(),
+        stop,
+        ready,
+    )?)
+}
+
+impl Start {
+    fn run(&self) -> Result<(), Failure> {
+        let began = Instant::now();
+        let options = Options {
+            file: self.config.clone(),
+            set: self.set.clone(),
+            ..Options::default()
+        };
+        // Reading may start the process again, and a file of users may be a pipe that is read only once.
+        let mut image = ImageStart::read(options, &self.root)?;
+        match self.step {
+            Some(Step::Configure) => return Ok(image.configure()?),
+            Some(Step::Ensure) => return Ok(image.ensure()?),
+            Some(Step::Launch) => image.take_configured()?,
+            None => {}
+        }
+        let loaded = image.prepare(
+            format::initial_users(&self.add_scram)?,
+            &self.initial_controllers,
+        )?;
+        start::run_node(
+            loaded,
+            crate::signals::asked_to_stop_or(None),
+            move |server| {
+                start::tell_ready(server, began);
+                // Scripts and Testcontainers wait for one of these phrases of Kafka's in a container's log.
+                // Some read only standard output, where Kafka logs, and others only the rest of this node's log.
+                note(READY);
+                let _ = writeln!(
+                    io::stdout(),
+                    "[KafkaServer id={}] started: {READY}",
+                    server.node_id()
+                );
+            },
+        )
+    }
+}

@@ -1,0 +1,298 @@
+//! `klamm export` and `klamm apply`: a cluster's definitions in a file for version control.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options, Plan};
+use klamm_text::encoding::{TextReader, read_file};
+use serde_json::{Value, json};
+
+use crate::commands::registry::RegistryAddress;
+use crate::connection::Connection;
+use crate::terminal::count::counted;
+use crate::terminal::failure::{Context, Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+use crate::terminal::question::{Consent, listed};
+
+const EXPORT_EXAMPLES: &str = "\
+Examples:
+  klamm export > cluster.yaml
+  # with the schemas
+  klamm export --registry http://127.0.0.1:8081 > cluster.yaml
+  klamm export --only topics,acls
+
+Records, offsets and passwords are not in the file; klamm backup keeps those.";
+
+const APPLY_EXAMPLES: &str = "\
+Examples:
+  # the plan; nothing is changed
+  klamm apply cluster.yaml
+  klamm apply cluster.yaml --execute
+  # also remove what the file does not name
+  klamm apply cluster.yaml --prune --execute
+  # for a pipeline: refuse a plan that can destroy records
+  klamm apply cluster.yaml --protect-records --execute
+  # for a pipeline: exit code 1 if the cluster differs from the file
+  klamm apply cluster.yaml --check";
+
+/// Print topics, settings, ACLs, quotas and schemas for klamm apply
+#[derive(Args, Debug)]
+#[command(after_help = EXPORT_EXAMPLES)]
+pub(crate) struct Export {
+    #[command(flatten)]
+    parts: Parts,
+
+    #[command(flatten)]
+    registry: RegistryAddress,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Make a cluster match a file of klamm export
+#[derive(Args, Debug)]
+#[command(after_help = APPLY_EXAMPLES)]
+pub(crate) struct Apply {
+    /// A YAML or JSON file, as klamm export prints it; - for standard input
+    file: PathBuf,
+
+    /// Carry the plan out
+    #[arg(short = 'x', long)]
+    execute: bool,
+
+    /// Remove what the file does not name, in each part that it has
+    #[arg(long)]
+    prune: bool,
+
+    /// Change nothing, and fail if the plan has a change
+    #[arg(long, conflicts_with = "execute")]
+    check: bool,
+
+    /// Refuse a plan that can destroy records, as `protect-records: true` in the file does
+    #[arg(long)]
+    protect_records: bool,
+
+    /// Carry out such a plan although the file has `protect-records: true`
+    #[arg(long, conflicts_with = "protect_records")]
+    allow_data_loss: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    parts: Parts,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    registry: RegistryAddress,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+struct Parts {
+    /// Only these parts; several are separated by commas
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    only: Vec<Part>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Part {
+    Topics,
+    Brokers,
+    Groups,
+    ClientMetrics,
+    Acls,
+    Quotas,
+    Schemas,
+}
+
+impl Parts {
+    fn select(&self, all: Definitions) -> Definitions {
+        let has = |part| self.only.is_empty() || self.only.contains(&part);
+        Definitions {
+            topics: all.topics.filter(|_| has(Part::Topics)),
+            brokers: all.brokers.filter(|_| has(Part::Brokers)),
+            groups: all.groups.filter(|_| has(Part::Groups)),
+            client_metrics: all.client_metrics.filter(|_| has(Part::ClientMetrics)),
+            acls: all.acls.filter(|_| has(Part::Acls)),
+            quotas: all.quotas.filter(|_| has(Part::Quotas)),
+            schemas: all.schemas.filter(|_| has(Part::Schemas)),
+            unread: all.unread,
+        }
+    }
+}
+
+impl Export {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let is_asked = self.registry.is_named() || self.parts.only.contains(&Part::Schemas);
+        let (admin, registry) = (
+            self.connection.admin()?,
+            is_asked.then(|| self.registry.client()).transpose()?,
+        );
+        let cluster = Cluster {
+            admin: &admin,
+            registry: registry.as_ref(),
+        };
+        let mut definitions =
+            Definitions::read_like(cluster, &self.parts.select(Definitions::empty())).await?;
+        let has_schemas = definitions
+            .topics
+            .as_ref()
+            .is_some_and(|topics| topics.contains_key("_schemas"));
+        if has_schemas && !is_asked && self.parts.only.is_empty() {
+            definitions
+                .unread
+                .push("the schemas are left out; name their registry with --registry".to_owned());
+        }
+        definitions
+            .unread
+            .iter()
+            .for_each(|sentence| note(sentence));
+        let mut output = Output::stdout();
+        output.bytes(File::protecting(definitions).to_yaml().as_bytes())?;
+        output.flush()
+    }
+}
+
+impl Apply {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let file = self.read()?;
+        let protects_records =
+            self.protect_records || file.protects_records && !self.allow_data_loss;
+        let want = self.parts.select(file.definitions);
+        if want == Definitions::default() {
+            return Err(Failure::usage(
+                "the file has none of the parts that --only names",
+            ));
+        }
+        // The default address would belong to another cluster than one that is named, so there is none.
+        let registry = (want.schemas.is_some() && self.registry.is_named())
+            .then(|| self.registry.client())
+            .transpose()?;
+        if want.schemas.is_some() && registry.is_none() {
+            return Err(Failure::usage(
+                "the file has schemas; name their registry with --registry, or choose parts with --only",
+            ));
+        }
+        let admin = self.connection.admin()?;
+        let cluster = Cluster {
+            admin: &admin,
+            registry: registry.as_ref(),
+        };
+        let mut plan = Plan::make(cluster, &want, &Options::pruning(self.prune)).await?;
+        if protects_records {
+            let remedy = if self.protect_records {
+                "leave out --protect-records, and add"
+            } else {
+                "add"
+            };
+            let refusals = plan.destructive.iter().map(|consequence| {
+                format!(
+                    "{consequence}, and records are protected; if that is meant, {remedy} --allow-data-loss"
+                )
+            });
+            plan.obstacles.extend(refusals);
+        }
+        let mut output = Output::stdout();
+        if !self.json {
+            print_plan(&mut output, &plan)?;
+        }
+        let mut made = 0;
+        let outcome = self.carry_out(cluster, &plan, &mut made).await;
+        if self.json {
+            output.json(&as_json(&plan, made))?;
+        } else if outcome.is_ok() {
+            output.line(match plan.changes.len() as u64 {
+                0 => "No change is needed.".to_owned(),
+                count if self.execute => format!("Made {}.", counted(count, "change")),
+                count => format!(
+                    "Nothing was changed; add --execute to make {}.",
+                    counted(count, "change")
+                ),
+            })?;
+        }
+        output.flush().and(outcome)
+    }
+
+    fn read(&self) -> Result<File, Failure> {
+        let is_piped = self.file == Path::new("-");
+        let text = if is_piped {
+            io::read_to_string(TextReader::new(io::stdin()))
+        } else {
+            read_file(&self.file)
+        };
+        let text = text.context(|| format!("cannot read {}", self.file.display()))?;
+        let folder = self.file.parent().unwrap_or(Path::new(""));
+        File::parse(&text, &|name| read_file(&folder.join(name)))
+            .context(|| self.file.display().to_string())
+    }
+
+    async fn carry_out(
+        &self,
+        cluster: Cluster<'_>,
+        plan: &Plan,
+        made: &mut usize,
+    ) -> Result<(), Failure> {
+        let changes = counted(plan.changes.len() as u64, "change");
+        if !plan.obstacles.is_empty() {
+            return Err(Failure::new(format!(
+                "the file cannot be applied, and nothing was changed:{}",
+                listed(&plan.obstacles)
+            )));
+        }
+        if self.check && !plan.changes.is_empty() {
+            return Err(Failure::new(format!(
+                "the cluster differs from the file by {changes}"
+            )));
+        }
+        if !self.execute {
+            return Ok(());
+        }
+        if !plan.irreversible.is_empty() {
+            self.consent
+                .confirm(|| format!("This cannot be taken back:{}", listed(&plan.irreversible)))?;
+        }
+        let outcome = plan
+            .apply(cluster, &mut |_| *made += 1)
+            .await
+            .map_err(Failure::from);
+        outcome.context(|| {
+            format!("stopped after {made} of {changes}, and the same command continues")
+        })
+    }
+}
+
+fn print_plan(output: &mut Output, plan: &Plan) -> Result<(), Failure> {
+    plan.changes
+        .iter()
+        .try_for_each(|change| output.line(printable(&change.to_string())))?;
+    plan.irreversible
+        .iter()
+        .try_for_each(|it| output.line(format!("! {}", printable(it))))?;
+    if !plan.spared.is_empty() {
+        output.line(format!(
+            "The cluster has more than the file; --prune shows {} to remove it.",
+            counted(plan.spared.len() as u64, "change")
+        ))?;
+    }
+    output.flush()
+}
+
+fn as_json(plan: &Plan, made: usize) -> Value {
+    let lines = |changes: &[Change]| changes.iter().map(ToString::to_string).collect::<Value>();
+    json!({
+        "changes": lines(&plan.changes),
+        "irreversible": plan.irreversible,
+        "destructive": plan.destructive,
+        "obstacles": plan.obstacles,
+        "not_in_file": lines(&plan.spared),
+        "made": made,
+    })
+}

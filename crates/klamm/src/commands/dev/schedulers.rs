@@ -1,0 +1,94 @@
+//! Runs a scheduler for each inbox, also for those that appear later.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use klamm_client::{Admin, AdminConfig};
+use klamm_operations::schedules::{self, Inbox, NewInbox};
+use klamm_scheduler::Config;
+use tokio::sync::SetOnce;
+use tokio::time::sleep;
+
+/// A record of a new inbox is late by up to this, beside the start of its scheduler.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause before an inbox is tried again whose scheduler has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Returns once `stop` is set and all schedulers have left their groups.
+pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
+    let Ok(config) = AdminConfig::from_properties([("bootstrap.servers", broker)]) else {
+        return;
+    };
+    let admin = Admin::new(config);
+    let (mut running, mut served) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut last_errors = BTreeMap::new();
+    let look = || async {
+        sleep(LOOK_INTERVAL).await;
+        schedules::list(&admin).await.unwrap_or_default()
+    };
+    let mut looking = Box::pin(look());
+    loop {
+        tokio::select! {
+            biased;
+            _ = stop.wait() => break,
+            Some((inbox, error)) = running.next() => {
+                served.remove(&inbox);
+                if last_errors.get(&inbox) != Some(&error) {
+                    tracing::warn!(
+                        target: "klamm::dev::schedulers",
+                        "nothing is delivered from {}: {error}",
+                        Inbox::name(&inbox)
+                    );
+                    last_errors.insert(inbox, error);
+                }
+            }
+            inboxes = &mut looking => {
+                // An inbox with a name of its own has a scheduler of its own, which knows its target.
+                for inbox in inboxes.into_iter().filter(|inbox| inbox.usual_target().is_some()) {
+                    if served.insert(inbox.clone()) {
+                        running.push(serve(&admin, broker, state_dir(data), inbox, stop));
+                    }
+                }
+                looking = Box::pin(look());
+            }
+        }
+    }
+    while running.next().await.is_some() {}
+}
+
+/// Returns the inbox with the reason why its scheduler has ended.
+async fn serve(
+    admin: &Admin,
+    broker: &str,
+    state_dir: PathBuf,
+    inbox: Inbox,
+    stop: &SetOnce<()>,
+) -> (Inbox, String) {
+    let target = inbox.usual_target().unwrap_or_default();
+    let mut config = Config::new(target, broker);
+    config.settings.push((
+        "state.dir".to_owned(),
+        state_dir.to_string_lossy().into_owned(),
+    ));
+    let served = async {
+        // A prepared inbox is left as it is, so that a target which was deleted stays deleted.
+        if !schedules::check(admin, &inbox).await?.is_empty() {
+            schedules::create(admin, &NewInbox::of(target)).await?;
+        }
+        klamm_scheduler::run(config, async { _ = stop.wait().await }).await
+    };
+    let error = served
+        .await
+        .err()
+        .map(|error| error.to_string())
+        .unwrap_or_default();
+    let _ = tokio::time::timeout(RETRY_PAUSE, stop.wait()).await;
+    (inbox, error)
+}
+
+fn state_dir(data: &Path) -> PathBuf {
+    data.join("scheduler")
+}

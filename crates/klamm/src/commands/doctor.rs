@@ -1,0 +1,139 @@
+//! `klamm doctor`.
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use klamm_operations::doctor::{self, Finding, Options, Report, Severity};
+use klamm_operations::time::parse_duration;
+use serde_json::{Value, json};
+
+use crate::connection::Connection;
+use crate::runtime::noting_delay;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+
+/// The lines of one mend that a person gets.
+const MEND_LINES_MAX: usize = 8;
+
+const EXAMPLES: &str = "\
+The exit code is 1 if a finding is critical or a warning.
+
+Examples:
+  klamm doctor
+  # watch disks and groups for a while; Apache Kafka remembers neither
+  klamm doctor --sample 1m
+  klamm doctor --max-lag 30s --skip single-replica --json";
+
+/// Find problems and risks, with the commands that fix them
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Doctor {
+    /// A group is behind if its oldest unread record is older [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    max_lag: Option<i64>,
+
+    /// A transaction is reported if it has been open for longer [default: 15m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    max_transaction: Option<i64>,
+
+    /// Watch the growth of disks and the members of groups for this long
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    sample: Option<i64>,
+
+    /// Leave out the findings of these checks, which are named in brackets; several are separated by commas
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = PossibleValuesParser::new(doctor::checks()), hide_possible_values = true)]
+    skip: Vec<String>,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Doctor {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let (admin, mut options) = (self.connection.admin()?, Options::default());
+        options.lag_ms_max = self.max_lag.unwrap_or(options.lag_ms_max);
+        options.transaction_ms_max = self.max_transaction.unwrap_or(options.transaction_ms_max);
+        options.sample = Duration::from_millis(self.sample.unwrap_or(0).unsigned_abs());
+        let mut report =
+            noting_delay(async { Ok(doctor::examine(&admin, &options).await?) }).await?;
+        report
+            .findings
+            .retain(|finding| !self.skip.iter().any(|check| check == finding.check));
+        show(&report, self.json, "Nothing is wrong in what was checked.")?;
+        match report
+            .findings
+            .iter()
+            .filter(|finding| finding.severity != Severity::Notice)
+            .count()
+        {
+            0 => Ok(()),
+            count => Err(Failure::new(format!(
+                "{} to act on",
+                counted(count as u64, "finding")
+            ))),
+        }
+    }
+}
+
+fn show(report: &Report, is_json: bool, all_well: &str) -> Result<(), Failure> {
+    let mut output = Output::stdout();
+    if is_json {
+        output.json(&as_json(report))?;
+    } else {
+        print(&mut output, report)?;
+        if report
+            .findings
+            .iter()
+            .all(|finding| finding.severity == Severity::Notice)
+        {
+            output.line(all_well)?;
+        }
+    }
+    output.flush()
+}
+
+/// Prints each finding as a paragraph, and then the subjects that were left out.
+pub(crate) fn print(output: &mut Output, report: &Report) -> Result<(), Failure> {
+    for Finding {
+        severity,
+        check,
+        what,
+        why,
+        mend,
+        ..
+    } in &report.findings
+    {
+        output.line(format!(
+            "{}: {} [{check}]",
+            severity.name(),
+            printable(what)
+        ))?;
+        output.line(format!("  {}", printable(why)))?;
+        mend.iter()
+            .take(MEND_LINES_MAX)
+            .try_for_each(|line| output.line(format!("    {}", printable(line))))?;
+        if mend.len() > MEND_LINES_MAX {
+            output.line(format!(
+                "    # --json has {} more",
+                mend.len() - MEND_LINES_MAX
+            ))?;
+        }
+        output.line("")?;
+    }
+    report
+        .unchecked
+        .iter()
+        .try_for_each(|subject| output.line(format!("not checked: {}", printable(subject))))
+}
+
+pub(crate) fn as_json(report: &Report) -> Value {
+    let finding = |it: &Finding| json!({ "severity": it.severity.name(), "check": it.check, "what": it.what, "why": it.why, "mend": it.mend });
+    json!({ "findings": report.findings.iter().map(finding).collect::<Value>(), "unchecked": report.unchecked })
+}

@@ -1,0 +1,239 @@
+//! `klamm group describe`.
+
+use clap::Args;
+use klamm_client::{Admin, GroupDescription, GroupMember};
+use klamm_operations::lag::{self, Position};
+use klamm_operations::time::now_ms;
+use serde_json::{Value, json};
+
+use super::{seconds, shown_age};
+use crate::connection::Connection;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+Examples:
+  # offsets and lag of every partition
+  klamm group describe billing
+  # who is in it, and has which partitions
+  klamm group describe billing --members
+  # all groups
+  klamm group describe --json
+
+BEHIND is the age of the oldest record that the group has yet to read. It needs
+the right to read the topic.";
+
+/// Show a group's offsets and lag, or its members
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Describe {
+    /// Names of groups [default: all]
+    #[arg(value_name = "GROUP")]
+    groups: Vec<String>,
+
+    /// Show the members instead of the offsets
+    #[arg(short, long)]
+    members: bool,
+
+    /// Print JSON: offsets and members
+    #[arg(long, conflicts_with = "members")]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// A group with its offsets, each with the end of its partition.
+struct Described {
+    group: GroupDescription,
+    offsets: Vec<Position>,
+}
+
+impl Describe {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let mut described = Vec::new();
+        for name in self.names(&admin).await? {
+            described.push(describe(&admin, &name, !self.members).await?);
+        }
+        let mut output = Output::stdout();
+        if self.json {
+            output.json(&described.iter().map(as_json).collect())?;
+        } else {
+            described
+                .iter()
+                .try_for_each(|group| self.print(&mut output, group))?;
+        }
+        output.flush()
+    }
+
+    async fn names(&self, admin: &Admin) -> Result<Vec<String>, Failure> {
+        if !self.groups.is_empty() {
+            return Ok(self.groups.clone());
+        }
+        Ok(admin
+            .list_groups(&[], &[])
+            .await?
+            .into_iter()
+            .map(|group| group.id)
+            .collect())
+    }
+
+    fn print(&self, output: &mut Output, described: &Described) -> Result<(), Failure> {
+        let group = &described.group;
+        let assignor = if group.assignor.is_empty() {
+            String::new()
+        } else {
+            format!("  {}", group.assignor)
+        };
+        output.line(format!(
+            "{}  {}  {}{assignor}  coordinator {}",
+            printable(&group.id),
+            group.state,
+            counted(group.members.len() as u64, "member"),
+            group.coordinator
+        ))?;
+        if !self.members && !described.offsets.is_empty() {
+            output.line(lag_line(described))?;
+        }
+        let table = if self.members {
+            members_table(group)
+        } else {
+            offsets_table(described)
+        };
+        output.line(table.render())
+    }
+}
+
+async fn describe(admin: &Admin, name: &str, with_times: bool) -> Result<Described, Failure> {
+    let group = admin.describe_group(name).await?;
+    let mut offsets = lag::positions(admin, &group).await?;
+    if with_times {
+        lag::with_times(admin, &mut offsets, now_ms()).await?;
+    }
+    Ok(Described { group, offsets })
+}
+
+fn offsets_table(described: &Described) -> Table {
+    let mut table = Table::new(&[
+        "TOPIC",
+        ">PARTITION",
+        ">OFFSET",
+        ">END",
+        ">LAG",
+        "MEMBER",
+        "CLIENT",
+        "HOST",
+        ">BEHIND",
+    ]);
+    let number =
+        |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+    for Position {
+        partition,
+        offset,
+        end,
+        lag,
+        behind_ms,
+        ..
+    } in &described.offsets
+    {
+        let member = described
+            .group
+            .members
+            .iter()
+            .find(|member| member.assignment.contains(partition));
+        let of_member = |field: fn(&GroupMember) -> &String| {
+            member.map_or("-", |member| field(member)).to_owned()
+        };
+        table.row([
+            partition.topic.to_string(),
+            partition.partition.to_string(),
+            number(*offset),
+            number(*end),
+            number(*lag),
+            of_member(|member| &member.id),
+            of_member(|member| &member.client_id),
+            of_member(|member| &member.client_host),
+            shown_age(*behind_ms),
+        ]);
+    }
+    table
+}
+
+fn members_table(group: &GroupDescription) -> Table {
+    let mut table = Table::new(&["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"]);
+    for member in &group.members {
+        let partitions: Vec<String> = member.assignment.iter().map(ToString::to_string).collect();
+        table.row([
+            member.id.clone(),
+            member.instance_id.clone().unwrap_or_else(|| "-".to_owned()),
+            member.client_id.clone(),
+            member.client_host.clone(),
+            if partitions.is_empty() {
+                "-".to_owned()
+            } else {
+                partitions.join(" ")
+            },
+        ]);
+    }
+    table
+}
+
+/// The lag of the whole group, and of each topic where there are several.
+fn lag_line(described: &Described) -> String {
+    let topics = lag::by_topic(&described.offsets);
+    let total: i64 = topics.values().sum();
+    match topics.len() {
+        1 => format!("lag {total}"),
+        _ => {
+            let topics = topics.iter().map(|(topic, lag)| format!("{topic} {lag}"));
+            format!("lag {total}: {}", topics.collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+fn as_json(described: &Described) -> Value {
+    let group = &described.group;
+    let offset = |Position {
+                      partition,
+                      offset,
+                      end,
+                      lag,
+                      behind_ms,
+                      ..
+                  }: &Position| {
+        json!({
+            "topic": *partition.topic,
+            "partition": partition.partition,
+            "offset": offset,
+            "end": end,
+            "lag": lag,
+            "lag_seconds": seconds(*behind_ms),
+        })
+    };
+    let member = |member: &GroupMember| {
+        json!({
+            "member": member.id,
+            "instance": member.instance_id,
+            "client": member.client_id,
+            "host": member.client_host,
+            "topics": member.subscribed_topics,
+            "partitions": member.assignment.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        })
+    };
+    json!({
+        "group": group.id,
+        "state": group.state,
+        "protocol": group.protocol_type,
+        "assignor": group.assignor,
+        "coordinator": group.coordinator,
+        "lag": lag::by_topic(&described.offsets).values().sum::<i64>(),
+        "lag_seconds": seconds(lag::behind_ms(&described.offsets)),
+        "lag_by_topic": lag::by_topic(&described.offsets),
+        "offsets": described.offsets.iter().map(offset).collect::<Value>(),
+        "members": group.members.iter().map(member).collect::<Value>(),
+    })
+}

@@ -1,0 +1,123 @@
+//! `klamm group list`.
+
+use std::cmp::Reverse;
+
+use clap::Args;
+use klamm_client::{Admin, GroupListing};
+use klamm_operations::lag::GroupLag;
+use klamm_operations::time::now_ms;
+use serde_json::{Value, json};
+
+use super::{seconds, shown_age};
+use crate::connection::Connection;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::table::Table;
+
+/// List groups
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm group list\n  klamm group list --lag --state Stable")]
+pub(crate) struct List {
+    /// Only groups in these states, as Stable or Empty; several are separated by commas
+    #[arg(long, value_name = "STATE", value_delimiter = ',')]
+    state: Vec<String>,
+
+    /// Only groups of these types; several are separated by commas
+    #[arg(
+        long = "type",
+        alias = "group-type",
+        value_name = "TYPE",
+        value_delimiter = ',',
+        ignore_case = true
+    )]
+    #[arg(value_parser = ["classic", "consumer", "share", "streams"])]
+    types: Vec<String>,
+
+    /// With the lag in records and in time, the group that is furthest behind first
+    #[arg(long)]
+    lag: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl List {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let states: Vec<&str> = self.state.iter().map(String::as_str).collect();
+        let types: Vec<&str> = self.types.iter().map(String::as_str).collect();
+        let admin = self.connection.admin()?;
+        let groups = admin.list_groups(&states, &types).await?;
+        let mut output = Output::stdout();
+        if self.lag {
+            self.print_lags(&admin, groups, &mut output).await?;
+        } else if self.json {
+            output.json(&groups.iter().map(as_json).collect())?;
+        } else if groups.is_empty() && !states.is_empty() && types.is_empty() {
+            output.line(format!("no group is {}", states.join(" or ")))?;
+        } else {
+            output.bytes(table_of(groups).render().as_bytes())?;
+        }
+        output.flush()
+    }
+
+    async fn print_lags(
+        &self,
+        admin: &Admin,
+        groups: Vec<GroupListing>,
+        output: &mut Output,
+    ) -> Result<(), Failure> {
+        let mut lags = GroupLag::of(admin, groups).await?;
+        GroupLag::measure_times(admin, &mut lags, now_ms()).await?;
+        lags.sort_by_cached_key(|it| Reverse((it.behind_ms(), it.records())));
+        lags.iter()
+            .filter_map(|it| it.error.as_ref())
+            .for_each(|error| note(error));
+        if self.json {
+            let with_lag = |it: &GroupLag| {
+                let mut group = as_json(&it.group);
+                (group["lag"], group["lag_seconds"]) =
+                    (json!(it.records()), json!(seconds(it.behind_ms())));
+                group
+            };
+            return output.json(&lags.iter().map(with_lag).collect());
+        }
+        let mut table = Table::new(&["GROUP", "STATE", "KIND", ">LAG", ">BEHIND"]);
+        for it in lags {
+            let (records, behind) = (
+                it.records()
+                    .map_or_else(|| "-".to_owned(), |it| it.to_string()),
+                shown_age(it.behind_ms()),
+            );
+            table.row([it.group.id, it.group.state, it.group.kind, records, behind]);
+        }
+        output.bytes(table.render().as_bytes())
+    }
+}
+
+fn table_of(groups: Vec<GroupListing>) -> Table {
+    let mut table = Table::new(&["GROUP", "STATE", "KIND", "PROTOCOL", ">COORDINATOR"]);
+    for group in groups {
+        table.row([
+            group.id,
+            group.state,
+            group.kind,
+            group.protocol_type,
+            group.coordinator.to_string(),
+        ]);
+    }
+    table
+}
+
+fn as_json(group: &GroupListing) -> Value {
+    json!({
+        "group": group.id,
+        "state": group.state,
+        "kind": group.kind,
+        "protocol": group.protocol_type,
+        "coordinator": group.coordinator,
+    })
+}

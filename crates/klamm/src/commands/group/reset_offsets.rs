@@ -1,0 +1,281 @@
+//! `klamm group reset-offsets`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use klamm_client::{Admin, TopicPartition};
+use klamm_operations::offsets::{GroupOffsets, Offsets};
+use klamm_operations::reset::{self, Reset, Target};
+use klamm_operations::time;
+use klamm_text::encoding;
+use serde_json::{Value, json};
+
+use crate::commands::group::offsets_file;
+use crate::commands::topic::{nearest_name, partitions_of};
+use crate::connection::Connection;
+use crate::terminal::advice::sort_out;
+use crate::terminal::arguments::TopicPartitions;
+use crate::terminal::failure::{Context, Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::question::{Consent, listed};
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm group reset-offsets billing --topic orders --to-earliest
+  klamm group reset-offsets billing --all-topics --execute \\
+      --to-datetime 2026-03-31T18:00:00Z
+  klamm group reset-offsets billing --topic orders:0,3-5 --shift-by -100
+  # keep the offsets of today, and go back to them later
+  klamm group reset-offsets billing --all-topics --to-current --export > today
+  klamm group reset-offsets billing --from-file today --execute
+
+The group must have no members: stop its consumers first.";
+
+/// Move the offsets of a group without members: print the plan, or carry it out
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES, override_usage = "klamm group reset-offsets <GROUP> <--topic <TOPIC>|--all-topics|--from-file <FILE>> <WHERE TO> [OPTIONS]")]
+pub(crate) struct ResetOffsets {
+    /// Name of the group
+    group: String,
+
+    /// A topic, or some partitions of one, as orders:0,2-4; may be repeated
+    #[arg(short, long, value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present_any = ["all_topics", "from_file"])]
+    topic: Vec<TopicPartitions>,
+
+    /// All topics the group has offsets for
+    #[arg(long, conflicts_with = "topic")]
+    all_topics: bool,
+
+    /// Carry the plan out
+    #[arg(short = 'x', long)]
+    execute: bool,
+
+    /// Print the plan and change nothing; this is the default
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    /// Print the plan as lines of topic,partition,offset, which --from-file reads
+    #[arg(long, conflicts_with = "json")]
+    export: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    target: TargetArgs,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+#[group(required = true, multiple = false)]
+#[command(next_help_heading = "Where to (one of)")]
+struct TargetArgs {
+    /// The oldest records there are
+    #[arg(long)]
+    to_earliest: bool,
+
+    /// The end: only what arrives from now on
+    #[arg(long)]
+    to_latest: bool,
+
+    /// Where the offsets are; the end for partitions without one
+    #[arg(long)]
+    to_current: bool,
+
+    /// This offset
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    to_offset: Option<i64>,
+
+    /// The first record at or after a time; UTC unless it names a zone
+    #[arg(long, value_name = "DATETIME", value_parser = datetime)]
+    to_datetime: Option<i64>,
+
+    /// The first record not older than this, as 2h, 7d or PT2H
+    #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+    by_duration: Option<i64>,
+
+    /// So many records forwards, or backwards with -N
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    shift_by: Option<i64>,
+
+    /// The offsets in a file: lines of topic,partition,offset
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
+    from_file: Option<PathBuf>,
+}
+
+fn datetime(text: &str) -> Result<i64, String> {
+    time::parse_datetime(text)
+        .ok_or_else(|| "expected a datetime, as 2026-03-31T18:00:00Z".to_owned())
+}
+
+impl TargetArgs {
+    /// The one that was given; ages count from `now_ms`.
+    fn target(&self, now_ms: i64, listed: Option<Offsets>) -> Target {
+        let flags = [
+            (self.to_earliest, Target::Earliest),
+            (self.to_latest, Target::Latest),
+            (self.to_current, Target::Current),
+        ];
+        let given = flags
+            .into_iter()
+            .find_map(|(given, target)| given.then_some(target));
+        given
+            .or(self.to_offset.map(Target::Offset))
+            .or(self.to_datetime.map(Target::Time))
+            .or(self
+                .by_duration
+                .map(|age_ms| Target::Time(now_ms.saturating_sub(age_ms))))
+            .or(self.shift_by.map(Target::ShiftBy))
+            .or(listed.map(Target::Listed))
+            .expect("the command line has exactly one of the targets")
+    }
+}
+
+impl ResetOffsets {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let target = self.target.target(time::now_ms(), self.listed()?);
+        let offsets = GroupOffsets::of(&admin, &self.group).await?;
+        let committed = offsets.list().await?;
+        if committed.is_empty() {
+            self.note_if_new(&admin).await?;
+        }
+        let partitions = match &target {
+            Target::Listed(listed) => listed.keys().cloned().collect(),
+            _ => self.partitions(&admin, &committed).await?,
+        };
+        let plan = reset::prepare(&admin, &target, &partitions, &committed).await?;
+        for reset in &plan {
+            if let Some(wanted) = reset.out_of_range {
+                let Reset {
+                    partition, after, ..
+                } = reset;
+                note(&format!(
+                    "{partition} does not reach to {wanted}: its offset is {after} then"
+                ));
+            }
+        }
+        if self.execute {
+            self.consent.confirm(|| {
+                let before = |it: &Reset| {
+                    it.before
+                        .map_or_else(|| "none".to_owned(), |offset| offset.to_string())
+                };
+                let resets = plan
+                    .iter()
+                    .map(|it| format!("{}: {} -> {}", it.partition, before(it), it.after));
+                format!(
+                    "The offsets of group {} are overwritten:{}",
+                    self.group,
+                    listed(resets)
+                )
+            })?;
+            sort_out(
+                offsets.alter(reset::offsets_of(&plan)).await?,
+                ToString::to_string,
+            )
+            .1?;
+        }
+        let mut output = Output::stdout();
+        self.print(&mut output, &plan)?;
+        output.flush()
+    }
+
+    /// The offsets of the file, if there is one.
+    fn listed(&self) -> Result<Option<Offsets>, Failure> {
+        let Some(file) = &self.target.from_file else {
+            return Ok(None);
+        };
+        let shown = file.display();
+        let text = encoding::read_file(file).context(|| format!("cannot read {shown}"))?;
+        offsets_file::parse(&text, &self.group)
+            .map(Some)
+            .context(|| format!("{shown}"))
+    }
+
+    /// Setting offsets makes a group, also one of a typing error.
+    async fn note_if_new(&self, admin: &Admin) -> Result<(), Failure> {
+        let groups = admin.list_groups(&[], &[]).await?;
+        if groups.iter().all(|group| group.id != self.group) {
+            let nearest = nearest_name(&self.group, groups.iter().map(|group| group.id.as_str()));
+            let hint =
+                nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
+            note(&format!(
+                "there is no group {} yet: --execute makes it{hint}",
+                self.group
+            ));
+        }
+        Ok(())
+    }
+
+    /// The partitions that were asked for.
+    async fn partitions(
+        &self,
+        admin: &Admin,
+        committed: &Offsets,
+    ) -> Result<Vec<TopicPartition>, Failure> {
+        if self.all_topics {
+            if committed.is_empty() {
+                return Err(Failure::new(format!(
+                    "group {} has no offsets; name topics with --topic",
+                    self.group
+                )));
+            }
+            return Ok(committed.keys().cloned().collect());
+        }
+        Ok(partitions_of(admin, &self.topic)
+            .await?
+            .into_keys()
+            .collect())
+    }
+
+    fn print(&self, output: &mut Output, plan: &[Reset]) -> Result<(), Failure> {
+        if self.json {
+            let line = |reset: &Reset| {
+                json!({
+                    "topic": *reset.partition.topic,
+                    "partition": reset.partition.partition,
+                    "before": reset.before,
+                    "after": reset.after,
+                })
+            };
+            let resets: Value = plan.iter().map(line).collect();
+            return output.json(
+                &json!({ "group": self.group, "executed": self.execute, "offsets": resets }),
+            );
+        }
+        if self.export {
+            let line = |reset: &Reset| {
+                format!(
+                    "{},{},{}",
+                    reset.partition.topic, reset.partition.partition, reset.after
+                )
+            };
+            return plan.iter().try_for_each(|reset| output.line(line(reset)));
+        }
+        let mut table = Table::new(&["TOPIC", ">PARTITION", ">BEFORE", ">AFTER"]);
+        for reset in plan {
+            table.row([
+                reset.partition.topic.to_string(),
+                reset.partition.partition.to_string(),
+                reset
+                    .before
+                    .map_or_else(|| "-".to_owned(), |before| before.to_string()),
+                reset.after.to_string(),
+            ]);
+        }
+        output.bytes(table.render().as_bytes())?;
+        if self.execute {
+            Ok(())
+        } else {
+            output.line("Nothing was changed; add --execute to do it.")
+        }
+    }
+}

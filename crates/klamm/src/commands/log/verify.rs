@@ -1,0 +1,251 @@
+//! `klamm log verify`: partitions' folders, or the segments in the remote store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use klamm_broker::segment_objects;
+use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
+use klamm_config::RemoteConfig;
+use klamm_config::load::{Options, load};
+use klamm_log::disk::{Disk, RealDisk};
+use klamm_log::remote::{
+    RemoteStore, SegmentReader, StoreError, parse_segment_folder, partition_folder,
+};
+use klamm_metadata::TopicIdPartition;
+use klamm_operations::units::shown_bytes;
+use klamm_replica::tier::{Catalog, RemoteLog};
+
+use super::dump::verify_folder;
+use super::findings::Report;
+use super::index::unreadable;
+use crate::commands::start::all_problems;
+use crate::commands::topic::remote_catalog::read_catalog;
+use crate::commands::topic::topics_matching;
+use crate::connection::Connection;
+use crate::terminal::advice::sort_out;
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::Output;
+
+const EXAMPLES: &str = "\
+Examples:
+  # the folders of a stopped broker
+  klamm log verify klamm-data
+  # all remote segments of a running cluster, or those of some topics
+  klamm log verify --remote --config server.properties
+  klamm log verify --remote --config server.properties orders '^payments-'
+
+--remote takes the list of segments from the cluster and downloads each from the
+store. Nothing is changed. The exit code is 1 if a line begins with WRONG.";
+
+/// Check checksums, offsets and indexes of partitions, on disk or in tiered storage
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Verify {
+    /// Folders; with --remote, names of topics or ^PATTERN, and all topics if none is given
+    #[arg(value_name = "DIR|TOPIC", required_unless_present = "remote")]
+    names: Vec<String>,
+
+    /// Check the remote store
+    #[arg(long)]
+    remote: bool,
+
+    /// A broker's server.properties, for its klamm.remote.* settings
+    #[arg(short, long, value_name = "FILE", requires = "remote")]
+    config: Option<PathBuf>,
+
+    /// A klamm.remote.* setting; may be repeated
+    #[arg(short, long, value_name = "NAME=VALUE", requires = "remote")]
+    set: Vec<String>,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Verify {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let mut report = Report::new(Output::stdout());
+        if self.remote {
+            self.verify_remote(&mut report).await?;
+        } else {
+            for folder in &self.names {
+                if verify_below(&mut report, Path::new(folder))? == 0 {
+                    return Err(Failure::new(format!("{folder} holds no partition's files")));
+                }
+                report.note_journal(Path::new(folder))?;
+            }
+        }
+        report.finish()
+    }
+
+    async fn verify_remote(&self, report: &mut Report) -> Result<(), Failure> {
+        let options = Options {
+            file: self.config.clone(),
+            set: self.set.clone(),
+            ..Options::default()
+        };
+        let config = RemoteConfig::new(&load(&options).map_err(all_problems)?.layers);
+        let store = klamm_remote::open(&config)
+            .context(|| "--config and --set name no store".to_owned())?;
+        let admin = self.connection.admin()?;
+        let mut partitions = BTreeMap::new();
+        for topic in self.topics(&admin).await? {
+            for partition in topic.partitions.iter().map(|it| it.index) {
+                partitions.insert(
+                    TopicPartition::new(&topic.name, partition),
+                    TopicIdPartition {
+                        topic_id: topic.id,
+                        partition,
+                    },
+                );
+            }
+        }
+        // In this order, neither eviction nor retention can look like a gap.
+        let local_starts = offsets(&admin, &partitions, OffsetSpec::EarliestLocal).await?;
+        let catalog = read_catalog(&self.connection).await?;
+        let starts = offsets(&admin, &partitions, OffsetSpec::Earliest).await?;
+        let cluster_id = admin.describe_cluster(false).await?.cluster_id;
+        let remote = Remote {
+            store,
+            cluster_id,
+            catalog,
+            connection: &self.connection,
+        };
+        for (name, id) in &partitions {
+            let Some((start, local_start)) = starts.get(name).zip(local_starts.get(name)) else {
+                continue;
+            };
+            if remote.catalog.home(*id).is_some() {
+                remote.verify(report, name, *id).await?;
+            } else if !self.names.is_empty() {
+                report.line(format!("{name}: no remote segments"))?;
+            }
+            let reached = covered_to(remote.catalog.log(*id), *start);
+            if reached < *local_start {
+                report.problem(format!(
+                    "offset {reached} of {name} is neither local nor in a remote segment"
+                ))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn topics(&self, admin: &Admin) -> Result<Vec<Arc<Topic>>, Failure> {
+        if self.names.is_empty() {
+            return Ok(admin.list_topics(false).await?);
+        }
+        let described = admin
+            .describe_topics(&topics_matching(admin, &self.names).await?)
+            .await?;
+        let (found, missing) = sort_out(described, |name| format!("topic {name}"));
+        missing.map(|()| found.into_iter().map(|(_, topic)| topic).collect())
+    }
+}
+
+/// Returns how many partitions there are in and below a folder.
+fn verify_below(report: &mut Report, folder: &Path) -> Result<usize, Failure> {
+    let entries = RealDisk
+        .list(folder)
+        .map_err(|error| unreadable(folder, &error))?;
+    if entries
+        .iter()
+        .any(|entry| klamm_log::parse_file_name(&entry.name).is_some())
+    {
+        report.file(folder)?;
+        return verify_folder(report, folder).map(|()| 1);
+    }
+    entries
+        .iter()
+        .filter(|entry| entry.is_dir)
+        .map(|entry| verify_below(report, &folder.join(&entry.name)))
+        .sum()
+}
+
+async fn offsets(
+    admin: &Admin,
+    partitions: &BTreeMap<TopicPartition, TopicIdPartition>,
+    spec: OffsetSpec,
+) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    let mut asked = BTreeMap::new();
+    asked.extend(partitions.keys().map(|name| (name.clone(), spec)));
+    let listed = admin
+        .list_offsets(&asked, IsolationLevel::ReadUncommitted)
+        .await?;
+    let (found, missing) = sort_out(listed, |name| format!("partition {name}"));
+    missing.map(|()| {
+        found
+            .into_iter()
+            .map(|(name, at)| (name, at.offset.unwrap_or(0)))
+            .collect()
+    })
+}
+
+fn covered_to(log: &RemoteLog, start: i64) -> i64 {
+    log.copied_beyond(start).fold(start, |end, next| {
+        if next.offsets.start <= end {
+            next.offsets.end
+        } else {
+            end
+        }
+    })
+}
+
+struct Remote<'a> {
+    store: Arc<dyn RemoteStore>,
+    cluster_id: String,
+    catalog: Catalog,
+    connection: &'a Connection,
+}
+
+impl Remote<'_> {
+    async fn verify(
+        &self,
+        report: &mut Report,
+        name: &TopicPartition,
+        id: TopicIdPartition,
+    ) -> Result<(), Failure> {
+        let folder = partition_folder(&self.cluster_id, &name.topic, id.partition, id.topic_id);
+        let mut unlisted = self
+            .store
+            .folders(&folder)
+            .await
+            .context(|| name.to_string())?;
+        let (mut count, mut bytes, mut faults) = (0, 0, BTreeMap::new());
+        for segment in self.catalog.log(id).copied_beyond(0) {
+            let objects = segment_objects(&self.cluster_id, &name.topic, id, segment);
+            match SegmentReader::new(&objects, &*self.store).verify().await {
+                Ok(()) => (count, bytes) = (count + 1, bytes + segment.bytes()),
+                Err(StoreError::Failed(reason)) => return Err(Failure::new(reason)),
+                Err(fault) => _ = faults.insert(segment.id, fault),
+            }
+        }
+        report.line(format!(
+            "{name}: {count} sound remote segments, {}",
+            shown_bytes(bytes)
+        ))?;
+        keep_unlisted(&mut unlisted, self.catalog.log(id));
+        if !faults.is_empty() || !unlisted.is_empty() {
+            // The cluster has copied and removed segments meanwhile.
+            let now = read_catalog(self.connection).await?;
+            for fault in now
+                .log(id)
+                .copied_beyond(0)
+                .filter_map(|segment| faults.get(&segment.id))
+            {
+                report.problem(fault.to_string())?;
+            }
+            keep_unlisted(&mut unlisted, now.log(id));
+            unlisted.iter().try_for_each(|it| {
+                report.line(format!("  not listed by the cluster: {it:?} in {folder}"))
+            })?;
+        }
+        report.output.flush()
+    }
+}
+
+fn keep_unlisted(folders: &mut Vec<String>, log: &RemoteLog) {
+    let mut listed = BTreeSet::new();
+    listed.extend(log.segments().map(|(segment, _)| segment.id));
+    folders.retain(|name| parse_segment_folder(name).is_none_or(|(_, id)| !listed.contains(&id)));
+}

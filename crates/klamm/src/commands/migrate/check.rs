@@ -1,0 +1,134 @@
+//! `klamm migrate check`.
+
+use clap::Args;
+use klamm_operations::definitions::{Options, Plan};
+use klamm_operations::doctor::{Report, Severity};
+use klamm_operations::migration::{Inventory, Way};
+use klamm_operations::units::shown_bytes;
+use serde_json::json;
+
+use super::sides::Clusters;
+use crate::commands::doctor;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::question::listed;
+
+/// Show which parts of a Kafka cluster would not work on Klamm, and how to move it
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The exit code is 1 if something forbids the move.
+
+Examples:
+  klamm migrate check --from kafka:9092 --from-config admin.properties
+  # also whether the new cluster is fit
+  klamm migrate check --from kafka:9092 --to klamm:9092")]
+pub(super) struct Check {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    clusters: Clusters,
+}
+
+impl Check {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let (old, mut obstacles) = (self.clusters.old()?.inventory().await?, Vec::new());
+        let report = match self.clusters.new_if_named()? {
+            None => old.check(None),
+            Some(side) => {
+                let new = side.inventory().await?;
+                obstacles = Plan::make(
+                    side.cluster(),
+                    &old.definitions_for(&new),
+                    &Options::default(),
+                )
+                .await?
+                .obstacles;
+                old.check(Some(&new))
+            }
+        };
+        let (way, advice) = advice(old.way());
+        if self.json {
+            let mut answer = doctor::as_json(&report);
+            (answer["software"], answer["way"]) = (json!(old.software), json!(way));
+            (answer["users_without_password"], answer["obstacles"]) =
+                (json!(old.users), json!(obstacles));
+            output.json(&answer)?;
+        } else {
+            output.line(format!("{}\n", summary(&old)))?;
+            doctor::print(output, &report)?;
+            output.line(advice)?;
+        }
+        refuse_if_forbidden(&report, &obstacles)
+    }
+}
+
+fn advice(way: Way) -> (&'static str, &'static str) {
+    match way {
+        Way::NodeByNode => (
+            "node-by-node",
+            "The way: node by node. Stop a node, run `klamm start --config server.properties` on its disks, and wait for \
+             `klamm cluster health`.\nClients keep their addresses, and users their passwords. `klamm migrate` into a new cluster works too.",
+        ),
+        Way::ExactMirror => (
+            "exact-mirror",
+            "The way: an exact mirror into a new cluster, with `klamm migrate --from OLD --to NEW`. Clients keep their offsets.",
+        ),
+        _ => (
+            "mirror-maker",
+            "The way: an upgrade of Kafka first, or `klamm mirror`, which translates the groups' offsets.",
+        ),
+    }
+}
+
+pub(super) fn summary(old: &Inventory) -> String {
+    let (topics, definitions): (Vec<_>, _) = (old.moved_topics().collect(), &old.definitions);
+    let bytes = topics
+        .iter()
+        .filter_map(|topic| old.sizes.get(&*topic.name))
+        .sum();
+    let counts = [
+        (Some(topics.len()), "topic"),
+        (
+            Some(topics.iter().map(|topic| topic.partitions.len()).sum()),
+            "partition",
+        ),
+        (Some(old.groups.len()), "group"),
+        (definitions.acls.as_ref().map(|it| it.len()), "ACL"),
+        (definitions.quotas.as_ref().map(Vec::len), "quota"),
+        (
+            definitions.schemas.as_ref().map(|it| it.subjects.len()),
+            "subject",
+        ),
+    ];
+    let counts: Vec<_> = counts
+        .into_iter()
+        .filter_map(|(count, noun)| Some(counted(count? as u64, noun)))
+        .collect();
+    format!(
+        "{}, {}: {} in {}",
+        old.software,
+        counted(old.brokers as u64, "broker"),
+        shown_bytes(bytes),
+        counts.join(", ")
+    )
+}
+
+pub(super) fn refuse_if_forbidden(report: &Report, obstacles: &[String]) -> Result<(), Failure> {
+    let critical = report
+        .findings
+        .iter()
+        .filter(|it| it.severity == Severity::Critical)
+        .map(|it| &it.what);
+    let reasons: Vec<_> = critical.chain(obstacles).collect();
+    if reasons.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(format!(
+            "the cluster cannot be moved as it is:{}",
+            listed(reasons)
+        )))
+    }
+}

@@ -1,0 +1,77 @@
+//! `klamm migrate`: the move from Apache Kafka by an exact mirror, in steps that can each be repeated.
+//!
+//! The command keeps no state. The roles of the target's topics say how far a move is.
+
+mod check;
+mod copy;
+mod finish;
+mod sides;
+
+use clap::{Args, Subcommand};
+
+use self::sides::Clusters;
+use crate::terminal::arguments::rate;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::question::Consent;
+
+const EXAMPLES: &str = "\
+Examples:
+  # what would not work, and which way to take
+  klamm migrate check --from kafka:9092
+  # the plan; then copy, while the clients go on with Kafka
+  klamm migrate --from kafka:9092 --to klamm:9092
+  klamm migrate --from kafka:9092 --to klamm:9092 --execute
+  # with the clients stopped: compare both sides, and switch over
+  klamm migrate finish --from kafka:9092 --to klamm:9092";
+
+/// Move topics, groups, ACLs, quotas and schemas from Apache Kafka
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
+pub(crate) struct Migrate {
+    #[command(subcommand)]
+    step: Option<Step>,
+
+    /// Copy, and keep the copies up to date until the move is finished; the old cluster is only read
+    #[arg(short = 'x', long)]
+    execute: bool,
+
+    /// End once the copies have caught up
+    #[arg(long, requires = "execute")]
+    once: bool,
+
+    /// Bytes per second to copy at most, as 50MB
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    throttle: Option<i64>,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    clusters: Clusters,
+}
+
+#[derive(Subcommand, Debug)]
+enum Step {
+    Check(check::Check),
+    Finish(finish::Finish),
+    Compare(finish::Compare),
+    /// Let the old cluster take writes again after a finish that gave up
+    #[command(after_help = "Examples:\n  klamm migrate cancel --from kafka:9092 --to klamm:9092")]
+    Cancel(Clusters),
+}
+
+impl Migrate {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        klamm_node::process::raise_open_files_limit();
+        let mut output = Output::stdout();
+        let outcome = match &self.step {
+            None => self.plan_and_copy(&mut output).await,
+            Some(Step::Check(command)) => command.run(&mut output).await,
+            Some(Step::Finish(command)) => command.run(&mut output).await,
+            Some(Step::Compare(command)) => command.run(&mut output).await,
+            Some(Step::Cancel(clusters)) => finish::cancel(clusters, &mut output).await,
+        };
+        outcome.and(output.flush())
+    }
+}

@@ -1,0 +1,74 @@
+//! `klamm mirror drill`: practises a fail-over without changing anything.
+
+use clap::Args;
+
+use super::FileOptions;
+use super::losses::{self, Tense};
+use super::status::Watched;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+
+/// Practise a fail-over without changing anything, and show what it would lose at this moment
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  klamm mirror drill --config mm2.properties
+  # for a scheduled check: exits with 1 at a problem or a larger loss
+  klamm mirror drill --max-lost 1000 --json")]
+pub(super) struct Drill {
+    #[command(flatten)]
+    file: FileOptions,
+
+    /// Fail if more offsets than this are not copied, or if their number is unknown
+    #[arg(long, value_name = "N")]
+    max_lost: Option<u64>,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl Drill {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let mut reports = Vec::new();
+        for mut watched in Watched::all(&self.file)? {
+            let Some(mut report) = watched.report().await else {
+                continue;
+            };
+            if report.status.is_exact {
+                report
+                    .status
+                    .problems
+                    .extend(watched.exact.rehearse().await?);
+            }
+            if !self.json {
+                output.line(format!(
+                    "{}: if the source failed now",
+                    printable(&report.status.flow)
+                ))?;
+                output.line(losses::render(&report, Tense::Conditional))?;
+            }
+            reports.push(report);
+        }
+        if self.json {
+            output.json(&reports.iter().map(losses::to_json).collect())?;
+        }
+        let problems: usize = reports
+            .iter()
+            .map(|report| report.status.problems.len())
+            .sum();
+        let lost: Option<u64> = reports.iter().map(losses::lost).sum();
+        match self.max_lost {
+            _ if problems > 0 => Err(Failure::new(format!(
+                "the drill found {}",
+                counted(problems as u64, "problem")
+            ))),
+            Some(max) if lost.is_none_or(|lost| lost > max) => Err(Failure::new(format!(
+                "more than --max-lost {max} could be lost"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The losses of a fail-over, as `promote` and `drill` print them.
+
+use klamm_mirror::exact::Report;
+use serde_json::{Value, json};
+
+use super::status;
+use crate::terminal::count::counted;
+use crate::terminal::printable::printable;
+use crate::terminal::table::Table;
+
+/// Whether the fail-over has happened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tense {
+    Past,
+    Conditional,
+}
+
+/// Returns the number of offsets that are not copied; `None` if that of a topic is unknown.
+pub(super) fn lost(report: &Report) -> Option<u64> {
+    let is_read = !report.status.topics.is_empty() || report.status.problems.is_empty();
+    let lags = report
+        .status
+        .topics
+        .iter()
+        .map(|topic| topic.lag_records.map(i64::unsigned_abs));
+    lags.sum::<Option<u64>>().filter(|_| is_read)
+}
+
+pub(super) fn render(report: &Report, tense: Tense) -> String {
+    let mut lines = vec![summary(report, tense)];
+    lines.extend(
+        report
+            .status
+            .problems
+            .iter()
+            .map(|problem| format!("problem: {problem}")),
+    );
+    if tense == Tense::Past && !report.active_groups.is_empty() {
+        let groups = report.active_groups.join(", ");
+        lines.push(format!(
+            "These groups still have members in the source, whose later commits are not copied: {groups}"
+        ));
+    }
+    let mut text: String = lines
+        .iter()
+        .map(|line| format!("{}\n", printable(line)))
+        .collect();
+    let aborted = if tense == Tense::Past {
+        "TRANSACTION ABORTED IN"
+    } else {
+        "TRANSACTION OPEN IN"
+    };
+    let open = report.open_transactions.iter();
+    let groups = report.status.groups.iter();
+    text += &missing(report);
+    text += &table(
+        [aborted, ">PRODUCER", ">FROM"],
+        open.map(|it| {
+            [
+                it.partition.to_string(),
+                it.producer_id.to_string(),
+                it.first_offset.to_string(),
+            ]
+        }),
+    );
+    text += &table(
+        ["GROUP", ">READS AGAIN", "STATE"],
+        groups.map(|it| {
+            [
+                it.group.clone(),
+                number(it.repeated_records),
+                it.state.clone(),
+            ]
+        }),
+    );
+    text + &table(
+        ["LEFT OUT", "WHY"],
+        report
+            .status
+            .skipped
+            .iter()
+            .map(|it| [format!("{} {}", it.kind, it.name), it.reason.clone()]),
+    )
+}
+
+fn summary(report: &Report, tense: Tense) -> String {
+    let amount = lost(report).map_or_else(
+        || "an unknown number of offsets".to_owned(),
+        |it| counted(it, "offset"),
+    );
+    let label = if tense == Tense::Past {
+        "Not copied"
+    } else {
+        "Would be lost"
+    };
+    match report.silence_ms.filter(|_| report.source_error.is_some()) {
+        Some(ms) => format!(
+            "{label}: {amount}, and all that the source took after the mirror last saw it, {:.1} s ago.",
+            ms as f64 / 1000.0
+        ),
+        None => format!("{label}: {amount}."),
+    }
+}
+
+fn missing(report: &Report) -> String {
+    if report.status.is_exact {
+        let rows = report.missing.iter().map(|(name, range)| {
+            [
+                name.to_string(),
+                range.start.to_string(),
+                (range.end - 1).to_string(),
+            ]
+        });
+        return table(["NOT COPIED", ">FROM", ">TO"], rows);
+    }
+    let behind = report
+        .status
+        .topics
+        .iter()
+        .filter(|topic| topic.lag_records != Some(0));
+    table(
+        ["NOT COPIED", ">OFFSETS"],
+        behind.map(|topic| [topic.topic.clone(), number(topic.lag_records)]),
+    )
+}
+
+fn number(number: Option<i64>) -> String {
+    number.map_or_else(|| "unknown".to_owned(), |it| it.to_string())
+}
+
+/// Returns nothing for a table without rows.
+fn table<const N: usize>(
+    head: [&'static str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    let (mut table, mut rows) = (Table::new(&head), rows.peekable());
+    if rows.peek().is_none() {
+        return String::new();
+    }
+    for row in rows {
+        table.row(row);
+    }
+    format!("\n{}", table.render())
+}
+
+pub(super) fn to_json(report: &Report) -> Value {
+    let missing = report.missing.iter().map(|(name, range)| {
+        json!({ "topic": &*name.topic, "partition": name.partition, "from": range.start, "to": range.end - 1 })
+    });
+    let open = report.open_transactions.iter().map(|it| {
+        let name = &it.partition;
+        json!({ "topic": &*name.topic, "partition": name.partition, "producer_id": it.producer_id, "from": it.first_offset })
+    });
+    let ends = report.copy_ends.iter().map(
+        |(name, end)| json!({ "topic": &*name.topic, "partition": name.partition, "offset": end }),
+    );
+    let mut value = status::to_json(&report.status);
+    value["lost_offsets"] = lost(report).into();
+    value["copy_ends"] = ends.collect();
+    value["missing"] = missing.collect();
+    value["open_transactions"] = open.collect();
+    value["source_error"] = report.source_error.clone().into();
+    value["source_fenced"] = report.is_source_fenced.into();
+    value["source_seen_ms_ago"] = report.silence_ms.into();
+    value["groups_active_in_source"] = report.active_groups.clone().into();
+    value
+}

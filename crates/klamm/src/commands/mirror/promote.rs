@@ -1,0 +1,167 @@
+//! `klamm mirror promote`: makes the copies of an exact mirror writable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use klamm_mirror::exact::{Mirror, MirrorRole, Promotion, Report};
+
+use super::FileOptions;
+use super::losses::{self, Tense};
+use crate::terminal::count::counted;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+use crate::terminal::question::Consent;
+
+/// Fail over to an exact mirror: fence the source, copy the rest, and make the copies writable
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  # planned: nothing is lost, and the old side becomes the copy
+  klamm mirror promote --config mm2.properties --reverse
+  # the source is gone
+  klamm mirror promote --force --reverse
+  # back to cluster A, one topic only
+  klamm mirror promote --clusters A --set 'A->B.topics=orders' --reverse")]
+pub(super) struct Promote {
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    file: FileOptions,
+
+    /// Promote even if the source cannot be reached or copied to its end
+    #[arg(long)]
+    force: bool,
+
+    /// Make the old side a copy of the new one; records that only it has are saved in a topic
+    #[arg(long)]
+    reverse: bool,
+
+    /// Lift the fences of a promotion that failed
+    #[arg(long, conflicts_with_all = ["force", "reverse", "json"])]
+    cancel: bool,
+
+    /// How long each step is tried, such as the wait for open transactions [default: 90, with --force 15]
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u32>,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl Promote {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let mut reports = Vec::new();
+        for mirror in self.chosen().await? {
+            if self.cancel {
+                let topics = counted(mirror.cancel_promotion().await?.len() as u64, "topic");
+                output.line(format!(
+                    "Lifted the fence of {topics} in cluster {}.",
+                    printable(&mirror.flow().source)
+                ))?;
+                continue;
+            }
+            let report = self.promote(&mirror).await?;
+            if !self.json {
+                output.bytes(self.render(&mirror, &report).as_bytes())?;
+            }
+            reports.push(losses::to_json(&report));
+        }
+        if self.json {
+            output.json(&reports.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the flows with copies to promote. The way back has to be named, so that a repeated command
+    /// does not fail back.
+    async fn chosen(&self) -> Result<Vec<Arc<Mirror>>, Failure> {
+        let mut mirrors = self.file.exact_mirrors()?;
+        mirrors.retain(|mirror| mirror.is_enabled() || !self.file.clusters.is_empty());
+        let target = mirrors[0].flow().target.clone();
+        if mirrors.iter().any(|mirror| mirror.flow().target != target) {
+            return Err(Failure::usage(
+                "the flows have several targets; name the one to promote with --clusters",
+            ));
+        }
+        let (mut chosen, mut has_promoted) = (Vec::new(), false);
+        for mirror in mirrors {
+            let roles = mirror.roles().await?;
+            has_promoted |= !roles.is_empty();
+            if roles
+                .iter()
+                .any(|role| role.is_mirrored() || self.reverse && *role == MirrorRole::Promoted)
+            {
+                chosen.push(mirror);
+            }
+        }
+        match (chosen.is_empty(), has_promoted) {
+            (false, _) => Ok(chosen),
+            (true, true) => Err(Failure::new(format!(
+                "cluster {target} is promoted already; to fail back, name the other one with --clusters"
+            ))),
+            (true, false) => Err(Failure::new(format!(
+                "cluster {target} has no copies to promote; `klamm mirror --exact` makes them"
+            ))),
+        }
+    }
+
+    async fn promote(&self, mirror: &Arc<Mirror>) -> Result<Report, Failure> {
+        let seconds = self.timeout.unwrap_or(if self.force { 15 } else { 90 });
+        self.consent.confirm(|| {
+            let (source, target) = (&mirror.flow().source, &mirror.flow().target);
+            let loss = if self.force { " Records that are not copied yet are lost." } else { "" };
+            format!("Cluster {source} stops taking writes, and cluster {target} takes them instead.{loss}")
+        })?;
+        note(&format!(
+            "promoting {}; each step is tried for up to {seconds} s",
+            mirror.flow()
+        ));
+        let timeout = Duration::from_secs(seconds.into());
+        let promoted = mirror
+            .promote(Promotion {
+                force: self.force,
+                reverse: self.reverse,
+                timeout,
+            })
+            .await;
+        let advice = match self.force {
+            true => "run the command again to continue",
+            false => {
+                "try again, or add --force to accept the loss that `klamm mirror drill` shows; --cancel lifts any fence"
+            }
+        };
+        promoted.map_err(|error| {
+            Failure::new(format!(
+                "{} is not promoted: {error}\n{advice}",
+                mirror.flow()
+            ))
+        })
+    }
+
+    fn render(&self, mirror: &Mirror, report: &Report) -> String {
+        let (source, target) = (
+            printable(&mirror.flow().source),
+            printable(&mirror.flow().target),
+        );
+        let topics = counted(report.status.topics.len() as u64, "topic");
+        let mut text =
+            format!("Promoted {topics} in cluster {target}. Restart clients with its address.\n");
+        text += &match report.is_source_fenced {
+            true => format!("Cluster {source} is fenced.\n"),
+            false => format!(
+                "Cluster {source} is NOT fenced. Keep `klamm mirror --exact` running: it fences {source} as soon as it can.\n"
+            ),
+        };
+        if self.reverse {
+            text += &format!(
+                "A running `klamm mirror --exact` then copies from {target} to {source}.\n"
+            );
+        }
+        text + &losses::render(report, Tense::Past)
+    }
+}

@@ -1,0 +1,35 @@
+//! `klamm partition`: where partitions are, and who leads them.
+
+mod elect_leader;
+mod list_offline;
+mod move_dir;
+pub(crate) mod moving;
+mod reassign;
+
+use clap::Subcommand;
+
+use crate::terminal::failure::Failure;
+
+/// Move partitions, elect their leaders, and list offline ones
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Examples:
+  klamm partition reassign --topic orders --to 1,2,4
+  klamm partition list-offline")]
+pub(crate) enum PartitionCommand {
+    Reassign(reassign::Reassign),
+    MoveDir(move_dir::MoveDir),
+    ElectLeader(elect_leader::ElectLeader),
+    ListOffline(list_offline::ListOffline),
+}
+
+impl PartitionCommand {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        match self {
+            Self::Reassign(command) => command.run().await,
+            Self::MoveDir(command) => command.run().await,
+            Self::ElectLeader(command) => command.run().await,
+            Self::ListOffline(command) => command.run().await,
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Hands records to the producer and watches what becomes of them.
+
+use std::collections::VecDeque;
+
+use klamm_client::{
+    Delivered, Delivery, DeliveryError, ErrorCode, Producer, ProducerRecord, SendError,
+};
+use klamm_records::Header;
+use tokio::sync::mpsc;
+
+use crate::commands::produce::record::NewRecord;
+use crate::commands::produce::source::{Chunk, Place};
+use crate::terminal::advice::explain_code;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::progress_line::ProgressLine;
+
+/// Records on their way to one topic.
+pub(crate) struct Deliverer<'a> {
+    producer: &'a Producer,
+    topic: &'a str,
+    /// Where to print partition and offset of each record, if at all.
+    output: Option<Output>,
+    /// Sent and not known to be written yet, in the order of the input.
+    pending: VecDeque<Delivery>,
+    written: u64,
+    /// Whether what was written counts only if all of it is.
+    all_or_nothing: bool,
+    progress: ProgressLine,
+}
+
+impl<'a> Deliverer<'a> {
+    /// `is_typed` says whether somebody types the records in, `all_or_nothing` whether they are those of a
+    /// transaction.
+    pub(crate) fn new(
+        producer: &'a Producer,
+        topic: &'a str,
+        output: Option<Output>,
+        is_typed: bool,
+        all_or_nothing: bool,
+    ) -> Self {
+        let progress = ProgressLine::new(!is_typed && output.is_none());
+        Self {
+            producer,
+            topic,
+            output,
+            pending: VecDeque::new(),
+            written: 0,
+            all_or_nothing,
+            progress,
+        }
+    }
+
+    /// Sends everything and waits until all of it is written. The first thing that goes wrong ends it; what
+    /// was sent before it is written all the same. Returns how many records were written.
+    pub(crate) async fn deliver_all(
+        &mut self,
+        mut chunks: mpsc::Receiver<Chunk>,
+    ) -> Result<u64, Failure> {
+        let sent = self.send_all(&mut chunks).await;
+        let written = self.settle_all().await;
+        match (sent.and(written), self.written) {
+            (Ok(()), count) => Ok(count),
+            (Err(failure), 0) => Err(failure),
+            (Err(failure), _) if self.all_or_nothing => Err(Failure::new(format!(
+                "{failure} (nothing went to {})",
+                self.topic
+            ))),
+            (Err(failure), count) => {
+                let written = counted(count, "record");
+                Err(Failure::new(format!(
+                    "{failure} (before that, {written} went to {})",
+                    self.topic
+                )))
+            }
+        }
+    }
+
+    async fn send_all(&mut self, chunks: &mut mpsc::Receiver<Chunk>) -> Result<(), Failure> {
+        loop {
+            tokio::select! {
+                biased;
+                chunk = chunks.recv() => match chunk {
+                    Some(chunk) => self.send_chunk(chunk?).await?,
+                    None => return Ok(()),
+                },
+                outcome = settled(&self.pending), if !self.pending.is_empty() => {
+                    self.pending.pop_front();
+                    self.note(outcome)?;
+                }
+            }
+            self.note_settled()?;
+        }
+    }
+
+    async fn send_chunk(&mut self, records: Vec<(Place, NewRecord)>) -> Result<(), Failure> {
+        for (place, record) in records {
+            let headers: Vec<Header<'_>> = record.headers.iter().map(header).collect();
+            let record = ProducerRecord {
+                topic: self.topic,
+                partition: record.partition,
+                timestamp_ms: record.timestamp_ms,
+                key: record.key.as_deref(),
+                value: record.value.as_deref(),
+                headers: &headers,
+            };
+            let delivery = self
+                .producer
+                .send(record)
+                .await
+                .map_err(|error| not_sent(&place, error))?;
+            self.pending.push_back(delivery);
+        }
+        Ok(())
+    }
+
+    /// Notes all outcomes that are known, in order, without waiting.
+    fn note_settled(&mut self) -> Result<(), Failure> {
+        while let Some(outcome) = self.pending.front().and_then(Delivery::try_get) {
+            self.pending.pop_front();
+            self.note(outcome)?;
+        }
+        self.progress
+            .show(|| format!("{} written", counted(self.written, "record")));
+        match &mut self.output {
+            Some(output) => output.flush(),
+            None => Ok(()),
+        }
+    }
+
+    async fn settle_all(&mut self) -> Result<(), Failure> {
+        self.producer.flush().await;
+        while let Some(delivery) = self.pending.pop_front() {
+            self.note(delivery.await)?;
+        }
+        self.note_settled()
+    }
+
+    fn note(&mut self, outcome: Result<Delivered, DeliveryError>) -> Result<(), Failure> {
+        let delivered = outcome.map_err(not_written)?;
+        self.written += 1;
+        let Some(output) = &mut self.output else {
+            return Ok(());
+        };
+        let offset = delivered
+            .offset
+            .map_or_else(|| "-".to_owned(), |offset| offset.to_string());
+        output.line(format!("{} {offset}", delivered.partition))
+    }
+}
+
+/// The outcome of the oldest.
+async fn settled(pending: &VecDeque<Delivery>) -> Result<Delivered, DeliveryError> {
+    match pending.front() {
+        Some(delivery) => delivery.clone().await,
+        None => std::future::pending().await,
+    }
+}
+
+fn header((name, value): &(String, Option<Vec<u8>>)) -> Header<'_> {
+    Header {
+        key: name.as_bytes(),
+        value: value.as_deref(),
+    }
+}
+
+fn not_sent(place: &Place, error: SendError) -> Failure {
+    match error {
+        SendError::UnknownTopic { topic, code } => {
+            Failure::new(format!("topic {topic}: {}", explain_code(code)))
+        }
+        SendError::Lookup { source, .. } => source.into(),
+        SendError::TooLarge { size, .. } => Failure::new(format!(
+            "{place}: {error}; allow more with --property max.request.size={size}, and with the topic's max.message.bytes"
+        )),
+        SendError::NoSuchPartition { .. } => Failure::new(format!("{place}: {error}")),
+        _ => Failure::new(error.to_string()),
+    }
+}
+
+fn not_written(error: DeliveryError) -> Failure {
+    let advice = match &error {
+        DeliveryError::Refused {
+            code: ErrorCode::MESSAGE_TOO_LARGE,
+            ..
+        } => "; klamm topic alter --config max.message.bytes=N allows more",
+        DeliveryError::Refused {
+            code: ErrorCode::INVALID_RECORD,
+            message: Some(message),
+            ..
+        } if message.contains("key") => "; --key or --key-separator gives records one",
+        DeliveryError::Refused {
+            code: ErrorCode::INVALID_PRODUCER_EPOCH,
+            ..
+        } => {
+            "; the transaction was aborted, --property transaction.timeout.ms=N gives it more time"
+        }
+        _ => "",
+    };
+    Failure::new(format!("{error}{advice}"))
+}

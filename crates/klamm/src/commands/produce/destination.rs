@@ -1,0 +1,37 @@
+//! Checks the topic's name for typing errors, since a broker creates any topic that is written to.
+
+use klamm_client::{Admin, NewTopic};
+use klamm_protocol::ErrorCode;
+
+use crate::commands::topic::nearest_topic;
+use crate::terminal::advice::{explain, sort_out};
+use crate::terminal::failure::Failure;
+
+/// Returns whether the topic exists. A name that does not exist is an error if it is nearly one that does,
+/// unless `create` says that it is meant; then the topic exists afterwards.
+pub(super) async fn check(admin: &Admin, topic: &str, create: bool) -> Result<bool, Failure> {
+    let described = admin.describe_topics([topic]).await?;
+    let refusal = match described.into_iter().next() {
+        Some((_, Err(refusal))) => refusal,
+        _ => return Ok(true),
+    };
+    match refusal.code {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if create => {
+            let created = admin.create_topics(&[NewTopic::new(topic)], false).await?;
+            sort_out(created, |name| format!("topic {name}")).1?;
+            Ok(false)
+        }
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => match nearest_topic(admin, topic).await? {
+            Some(nearest) => Err(Failure::new(format!(
+                "there is no topic {topic}; did you mean {nearest}? --create makes a new one"
+            ))),
+            None => Ok(false),
+        },
+        ErrorCode::INVALID_TOPIC_EXCEPTION => Err(Failure::new(format!(
+            "topic {topic}: {}",
+            explain(&refusal)
+        ))),
+        // Whoever may not see a topic may still be allowed to write to it.
+        _ => Ok(true),
+    }
+}

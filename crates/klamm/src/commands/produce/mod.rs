@@ -1,0 +1,304 @@
+//! `klamm produce`: records from standard input or files into a topic.
+
+mod deliver;
+mod destination;
+mod input;
+pub(crate) mod json;
+pub(crate) mod record;
+mod schedule;
+mod schema;
+mod source;
+pub(crate) mod text;
+
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+
+use clap::Args;
+use klamm_client::{Producer, TransactionError};
+use klamm_operations::time;
+
+use crate::commands::produce::deliver::Deliverer;
+use crate::commands::produce::input::Delimiter;
+use crate::commands::produce::record::{Defaults, Header};
+use crate::commands::produce::source::Format;
+use crate::commands::produce::text::TextFormat;
+use crate::connection::Connection;
+use crate::runtime::noting_delay;
+use crate::signals::asked_to_stop;
+use crate::terminal::count::counted;
+use crate::terminal::escapes::{separator, unescape};
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use klamm_node::random_uuid;
+
+const EXAMPLES: &str = "\
+Examples:
+  echo hello | klamm produce greetings
+  echo 'alice:hello' | klamm produce greetings --key-separator :
+  printf 'trace=1,lang=en|alice:hello\\n' |
+      klamm produce greetings --headers-separator '|' --key-separator :
+  echo | klamm produce users --key 42 --null-marker ''  # a tombstone
+  echo '{\"id\": 1}' | klamm produce orders --schema order.avsc
+  echo remind | klamm produce mails --delay 10m
+  klamm produce pictures --whole-files a.png b.png
+  klamm produce orders --transactional orders.txt  # all of it, or nothing
+  klamm consume orders --from-beginning --until-end --json |
+      klamm produce copy --json
+
+With --json every line is an object; all fields are optional, and bytes that
+are no text come as value_base64:
+  {\"key\": \"k\", \"value\": \"v\", \"headers\": {\"h\": \"1\"}, \"partition\": 0}";
+
+/// Write each line of standard input or of files to a topic
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Produce {
+    /// The topic to write to
+    topic: String,
+
+    /// Files to read, one after the other [default: standard input]
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+
+    #[command(flatten)]
+    input: InputArgs,
+
+    #[command(flatten)]
+    record: RecordArgs,
+
+    #[command(flatten)]
+    delivery: DeliveryArgs,
+
+    #[command(flatten)]
+    schedule: schedule::ScheduleArgs,
+
+    #[command(flatten)]
+    schema: schema::SchemaArgs,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "How the input is read")]
+struct InputArgs {
+    /// The end of a record, byte for byte; \n \t \0 \xHH stand for bytes [default: the end of a line, as Unix
+    /// or as Windows writes it]
+    #[arg(short = 'D', long, value_name = "TEXT", value_parser = separator)]
+    delimiter: Option<Bytes>,
+
+    /// The separator between key and value; without it records have no key
+    #[arg(short = 'K', long, value_name = "TEXT", value_parser = separator)]
+    key_separator: Option<Bytes>,
+
+    /// The separator after the headers, which then come first, as name=value,name=value
+    #[arg(long, value_name = "TEXT", value_parser = separator)]
+    headers_separator: Option<Bytes>,
+
+    /// A key, value or header value that equals this is null; an empty one to make empty values null
+    #[arg(short = 'Z', long, value_name = "TEXT", value_parser = unescape)]
+    null_marker: Option<Bytes>,
+
+    /// Every line is a JSON object
+    #[arg(short = 'J', long, conflicts_with_all = ["key_separator", "headers_separator", "null_marker", "whole_files"])]
+    json: bool,
+
+    /// Every file is the value of one record
+    #[arg(long, requires = "files", conflicts_with_all = ["delimiter", "key_separator", "headers_separator"])]
+    whole_files: bool,
+}
+
+/// An argument that stands for bytes; named, so that clap does not take it for a list.
+type Bytes = Vec<u8>;
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "For every record")]
+struct RecordArgs {
+    /// This key, where the input gives none
+    #[arg(short, long, value_name = "TEXT")]
+    key: Option<String>,
+
+    /// A header before those of the input; may be repeated. A name alone is a header of null
+    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = text::header_argument)]
+    header: Vec<Header>,
+
+    /// This partition, where the input names none; otherwise the key decides
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Option<i32>,
+
+    /// This create time, where the input gives none: a datetime, milliseconds since 1970, or an age
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| time::parse_time(text, time::now_ms()))]
+    timestamp: Option<i64>,
+}
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "How records are sent")]
+struct DeliveryArgs {
+    /// Compress batches with none, gzip, snappy, lz4 or zstd
+    #[arg(short = 'z', long, value_name = "CODEC")]
+    compression: Option<String>,
+
+    /// Replicas that must acknowledge a record: 0 none, 1 the leader, all in-sync replicas
+    #[arg(long, value_name = "0|1|all")]
+    acks: Option<String>,
+
+    /// Write all of the input or nothing: readers of committed records see it as a whole, at the end
+    #[arg(long, conflicts_with = "acks")]
+    transactional: bool,
+
+    /// Print where every record went, as partition and offset
+    #[arg(long)]
+    print_offsets: bool,
+
+    /// Create the topic if it does not exist, even if another has a similar name
+    #[arg(long)]
+    create: bool,
+}
+
+impl Produce {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let config = self.connection.producer_config(&self.delivery.settings())?;
+        let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
+        let admin = producer.admin();
+        let route = noting_delay(
+            self.schedule
+                .route(&admin, &self.topic, self.delivery.create),
+        )
+        .await?;
+        let exists = noting_delay(destination::check(
+            &admin,
+            &route.topic,
+            self.delivery.create,
+        ))
+        .await?;
+        let encoding = self.schema.encoding(&route.target).await?;
+        self.schema.warn_of_unused_schemas(&route.target).await;
+        let is_transactional = self.delivery.transactional;
+        if is_transactional {
+            producer.init_transactions().await.map_err(not_ended)?;
+            producer.begin_transaction().map_err(not_ended)?;
+        }
+        let mut defaults = self.record.defaults();
+        defaults.headers.extend(self.schedule.headers());
+        let chunks = source::start(self.files.clone(), self.input.format(), defaults, encoding)?;
+        let output = self.delivery.print_offsets.then(Output::stdout);
+        let is_typed = self.files.is_empty() && io::stdin().is_terminal();
+        let mut deliverer =
+            Deliverer::new(&producer, &route.topic, output, is_typed, is_transactional);
+        let delivered = tokio::select! {
+            biased;
+            // An open transaction would hold up read_committed consumers until its time-out.
+            Ok(()) = asked_to_stop(), if is_transactional => {
+                Err(Failure::new(format!("interrupted (nothing went to {})", route.topic)))
+            }
+            delivered = deliverer.deliver_all(chunks) => delivered,
+        };
+        if is_transactional {
+            match &delivered {
+                Ok(_) => producer.commit_transaction().await.map_err(not_ended)?,
+                // The failure that led to it is what the user has to know; the cluster aborts by itself
+                // otherwise.
+                Err(_) => drop(producer.abort_transaction().await),
+            }
+        }
+        let written = delivered?;
+        self.schedule.note_unserved(&admin, &route).await;
+        producer.close().await;
+        if written > 0 && !exists && !self.delivery.create {
+            note(&format!(
+                "made the topic {}, which did not exist",
+                route.topic
+            ));
+        }
+        if !is_typed && io::stderr().is_terminal() {
+            note(&format!(
+                "{} written to {}",
+                counted(written, "record"),
+                route.topic
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Sends each line of standard input, and waits until all are written.
+pub(crate) async fn send_standard_input(
+    producer: Producer,
+    topic: &str,
+    format: TextFormat,
+) -> Result<(), Failure> {
+    let format = Format::Text {
+        delimiter: Delimiter::LineEnd,
+        format,
+    };
+    let chunks = source::start(
+        Vec::new(),
+        format,
+        Defaults::default(),
+        schema::Encoding::default(),
+    )?;
+    Deliverer::new(&producer, topic, None, io::stdin().is_terminal(), false)
+        .deliver_all(chunks)
+        .await?;
+    producer.close().await;
+    Ok(())
+}
+
+fn not_ended(error: TransactionError) -> Failure {
+    match error {
+        TransactionError::Request(error) => error.into(),
+        error => Failure::new(error.to_string()),
+    }
+}
+
+impl InputArgs {
+    fn format(&self) -> Format {
+        let delimiter = self
+            .delimiter
+            .clone()
+            .map_or(Delimiter::LineEnd, Delimiter::Bytes);
+        match (self.whole_files, self.json) {
+            (true, _) => Format::WholeFiles,
+            (_, true) => Format::Json { delimiter },
+            _ => Format::Text {
+                delimiter,
+                format: TextFormat {
+                    headers_separator: self.headers_separator.clone(),
+                    key_separator: self.key_separator.clone(),
+                    null_marker: self.null_marker.clone(),
+                    header_signs: None,
+                },
+            },
+        }
+    }
+}
+
+impl RecordArgs {
+    fn defaults(&self) -> Defaults {
+        Defaults {
+            key: self.key.clone().map(String::into_bytes),
+            headers: self.header.clone(),
+            partition: self.partition,
+            timestamp_ms: self.timestamp,
+        }
+    }
+}
+
+impl DeliveryArgs {
+    /// The client settings that these options stand for.
+    fn settings(&self) -> Vec<(&'static str, String)> {
+        // Nobody else has this id: two of these commands do not fence each other.
+        let id = self
+            .transactional
+            .then(|| format!("klamm-produce-{}", random_uuid()));
+        let options = [
+            ("compression.type", &self.compression),
+            ("acks", &self.acks),
+            ("transactional.id", &id),
+        ];
+        options
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value.clone()?)))
+            .collect()
+    }
+}

@@ -1,0 +1,154 @@
+//! `--schema` and `--key-schema`: keys and values are given as JSON, and written in the registry's wire
+//! format.
+
+use std::path::Path;
+use std::time::Duration;
+
+use clap::Args;
+use klamm_registry::{KEY_HEADER, Schema, SchemaType, Serializer, VALUE_HEADER};
+use serde_json::value::RawValue;
+
+use crate::commands::produce::record::NewRecord;
+use crate::commands::registry::RegistryAddress;
+use crate::terminal::failure::{Context, Failure, note};
+
+/// The longest wait for a registry that is asked only for the sake of a warning.
+const WARNING_PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Schema registry")]
+pub(super) struct SchemaArgs {
+    /// Encode values, given as JSON: with an .avsc, .json or .proto file, which is registered, or with latest
+    /// or a version number
+    #[arg(long, value_name = "FILE|VERSION")]
+    schema: Option<String>,
+
+    /// The same for keys, under the subject TOPIC-key
+    #[arg(long, value_name = "FILE|VERSION")]
+    key_schema: Option<String>,
+
+    /// The subject of --schema [default: TOPIC-value]
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    subject: Option<String>,
+
+    /// The Protobuf message of values [default: the first]
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
+
+    #[command(flatten)]
+    address: RegistryAddress,
+}
+
+/// The serializers that were asked for.
+#[derive(Default)]
+pub(crate) struct Encoding {
+    key: Option<Serializer>,
+    value: Option<Serializer>,
+}
+
+impl SchemaArgs {
+    pub(super) async fn encoding(&self, topic: &str) -> Result<Encoding, Failure> {
+        let mut encoding = Encoding::default();
+        if let Some(source) = &self.key_schema {
+            encoding.key = Some(self.serializer(source, &format!("{topic}-key")).await?);
+        }
+        if let Some(source) = &self.schema {
+            let serializer = self
+                .serializer(
+                    source,
+                    self.subject.as_ref().unwrap_or(&format!("{topic}-value")),
+                )
+                .await?;
+            encoding.value = Some(match &self.message {
+                Some(name) => serializer
+                    .with_message(name)
+                    .context(|| "--message".to_owned())?,
+                None => serializer,
+            });
+        }
+        Ok(encoding)
+    }
+
+    /// Warns if a registry that the user has named knows a schema for a part that is written without one.
+    pub(super) async fn warn_of_unused_schemas(&self, topic: &str) {
+        let Some(Ok(client)) = self.address.is_named().then(|| self.address.client()) else {
+            return;
+        };
+        let parts = [
+            ("key", "--key-schema", &self.key_schema),
+            ("value", "--schema", &self.schema),
+        ];
+        for (part, option, _) in parts.into_iter().filter(|(.., source)| source.is_none()) {
+            let subject = format!("{topic}-{part}");
+            match tokio::time::timeout(WARNING_PATIENCE, client.versions(&subject)).await {
+                Ok(Ok(_)) => note(&format!(
+                    "{subject} has a schema, but each {part} is written as it is; {option} latest encodes JSON with it"
+                )),
+                Ok(Err(_)) => {}
+                Err(_) => return,
+            }
+        }
+    }
+
+    async fn serializer(&self, source: &str, subject: &str) -> Result<Serializer, Failure> {
+        let (client, what) = (self.address.client()?, || {
+            format!("schema {source} of {subject}")
+        });
+        let version = match source.parse() {
+            _ if source == "latest" => client.latest(subject).await,
+            Ok(number) => client.version(subject, number).await,
+            Err(_) => client.register(subject, &read(Path::new(source))?).await,
+        };
+        Serializer::new(&client, &version.context(what)?)
+            .await
+            .context(what)
+    }
+}
+
+fn read(path: &Path) -> Result<Schema, Failure> {
+    let schema_type = match path
+        .extension()
+        .unwrap_or_default()
+        .to_ascii_lowercase()
+        .to_str()
+    {
+        Some("avsc") => SchemaType::Avro,
+        Some("json") => SchemaType::Json,
+        Some("proto") => SchemaType::Protobuf,
+        _ => {
+            let wanted = "a schema is latest, a version number, or a file that ends in .avsc, .json or .proto";
+            return Err(Failure::usage(format!("{}: {wanted}", path.display())));
+        }
+    };
+    let text = klamm_text::encoding::read_file(path)
+        .context(|| format!("cannot read {}", path.display()))?;
+    Ok(Schema::new(schema_type, text))
+}
+
+impl Encoding {
+    pub(super) fn has_values(&self) -> bool {
+        self.value.is_some()
+    }
+
+    /// Null keys and values stay null.
+    pub(super) fn encode(&self, mut record: NewRecord) -> Result<NewRecord, String> {
+        let parts = [
+            ("key", KEY_HEADER, &self.key, &mut record.key),
+            ("value", VALUE_HEADER, &self.value, &mut record.value),
+        ];
+        for (part, header, serializer, bytes) in parts {
+            let (Some(serializer), Some(bytes)) = (serializer, bytes) else {
+                continue;
+            };
+            let json: &RawValue =
+                serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))
+                    .map_err(|error| format!("the {part} is not JSON in UTF-8: {error}"))?;
+            *bytes = serializer
+                .serialize_json(json.get())
+                .map_err(|error| format!("the {part}: {error}"))?;
+            // A copied record's old header would count over the new id.
+            record.headers.retain(|(name, _)| name != header);
+        }
+        Ok(record)
+    }
+}

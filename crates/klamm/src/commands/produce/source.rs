@@ -1,0 +1,319 @@
+//! The source of records: a thread that reads files or standard input, and may block.
+
+use std::fmt::{self, Display};
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+
+use tokio::sync::mpsc;
+
+use crate::commands::produce::input::{Delimiter, Pieces};
+use crate::commands::produce::json;
+use crate::commands::produce::record::{Defaults, NewRecord};
+use crate::commands::produce::schema::Encoding;
+use crate::commands::produce::text::TextFormat;
+use crate::terminal::failure::{Context, Failure};
+
+/// How input becomes records.
+#[derive(Clone, Debug)]
+pub(crate) enum Format {
+    /// A record for every piece between delimiters.
+    Text {
+        delimiter: Delimiter,
+        format: TextFormat,
+    },
+    /// A JSON object for every piece between delimiters.
+    Json { delimiter: Delimiter },
+    /// A record for every file.
+    WholeFiles,
+}
+
+/// Records that were read together, each with its place in the input, or why there are no more.
+pub(crate) type Chunk = Result<Vec<(Place, NewRecord)>, Failure>;
+
+/// Where a record stands in the input.
+#[derive(Clone, Debug)]
+pub(crate) struct Place {
+    /// The file, or standard input.
+    source: Arc<str>,
+    /// The record's number, the first being 1; 0 for a whole file.
+    number: u64,
+    /// What has a number: a line, or a record that ends otherwise.
+    unit: &'static str,
+}
+
+impl Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.number {
+            0 => f.write_str(&self.source),
+            number => write!(f, "{}, {} {number}", self.source, self.unit),
+        }
+    }
+}
+
+/// Records of a chunk, at most.
+const CHUNK_RECORDS: usize = 1_000;
+/// Bytes of a chunk after which no further record is added to it.
+const CHUNK_BYTES: usize = 1024 * 1024;
+/// Chunks that wait for the producer, at most; then reading waits.
+const CHUNKS_WAITING: usize = 4;
+
+/// Begins to read the files, or standard input where there are none.
+pub(crate) fn start(
+    files: Vec<PathBuf>,
+    format: Format,
+    defaults: Defaults,
+    encoding: Encoding,
+) -> Result<mpsc::Receiver<Chunk>, Failure> {
+    let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
+    let read = move || {
+        let source = Source {
+            sender,
+            format,
+            defaults,
+            encoding,
+        };
+        if let Err(failure) = source.read_all(&files) {
+            // Where nobody listens any more there is nobody to tell.
+            let _ = source.sender.blocking_send(Err(failure));
+        }
+    };
+    thread::Builder::new()
+        .name("input".to_owned())
+        .spawn(read)
+        .context(|| "cannot begin to read".to_owned())?;
+    Ok(receiver)
+}
+
+struct Source {
+    sender: mpsc::Sender<Chunk>,
+    format: Format,
+    defaults: Defaults,
+    encoding: Encoding,
+}
+
+impl Source {
+    fn read_all(&self, files: &[PathBuf]) -> Result<(), Failure> {
+        if files.is_empty() {
+            return self.read(io::stdin(), "standard input");
+        }
+        files.iter().try_for_each(|path| self.read_file(path))
+    }
+
+    fn read_file(&self, path: &Path) -> Result<(), Failure> {
+        let name = path.display().to_string();
+        let mut file = File::open(path).context(|| format!("cannot read {name}"))?;
+        if !matches!(self.format, Format::WholeFiles) {
+            return self.read(file, &name);
+        }
+        let mut value = Vec::new();
+        file.read_to_end(&mut value)
+            .context(|| format!("cannot read {name}"))?;
+        let place = Place {
+            source: name.into(),
+            number: 0,
+            unit: "",
+        };
+        let record = self
+            .complete(of_value(value))
+            .context(|| place.to_string())?;
+        self.send(vec![(place, record)]);
+        Ok(())
+    }
+
+    fn read(&self, stream: impl Read, name: &str) -> Result<(), Failure> {
+        let delimiter = self.delimiter();
+        let unit = if delimiter == Delimiter::LineEnd {
+            "line"
+        } else {
+            "record"
+        };
+        let mut place = Place {
+            source: name.into(),
+            number: 0,
+            unit,
+        };
+        let mut pieces = Pieces::new(stream, delimiter);
+        let (mut chunk, mut bytes) = (Vec::new(), 0);
+        while let Some(piece) = pieces
+            .next_piece()
+            .context(|| format!("cannot read {name}"))?
+        {
+            place.number += 1;
+            bytes += piece.len();
+            if pieces.has_returns_only(&piece) {
+                return Err(Failure::new(format!(
+                    "{name}: its lines end in \\r alone; -D '\\r' reads them"
+                )));
+            }
+            match self
+                .parse(piece)
+                .and_then(|record| record.map(|record| self.complete(record)).transpose())
+            {
+                Ok(record) => chunk.extend(record.map(|record| (place.clone(), record))),
+                Err(problem) => {
+                    self.send(chunk);
+                    return Err(Failure::new(format!("{place}: {problem}")));
+                }
+            }
+            if !pieces.has_more_at_hand() || chunk.len() >= CHUNK_RECORDS || bytes >= CHUNK_BYTES {
+                bytes = 0;
+                if !self.send(std::mem::take(&mut chunk)) {
+                    return Ok(());
+                }
+            }
+        }
+        self.send(chunk);
+        Ok(())
+    }
+
+    fn complete(&self, record: NewRecord) -> Result<NewRecord, String> {
+        self.encoding.encode(self.defaults.complete(record))
+    }
+
+    fn delimiter(&self) -> Delimiter {
+        match &self.format {
+            Format::Text { delimiter, .. } | Format::Json { delimiter } => delimiter.clone(),
+            Format::WholeFiles => Delimiter::LineEnd,
+        }
+    }
+
+    /// `None` for a blank line where it cannot be a record, as at the end of many files.
+    fn parse(&self, piece: Vec<u8>) -> Result<Option<NewRecord>, String> {
+        let is_blank = piece.trim_ascii().is_empty();
+        match &self.format {
+            Format::Json { .. } if is_blank => Ok(None),
+            Format::Text { format, .. } if is_blank && format.needs_separators(&piece) => Ok(None),
+            Format::Text { format, .. } => {
+                let record = format.parse(piece).map_err(|error| error.to_string())?;
+                let lacks_json = is_blank && self.encoding.has_values() && record.value.is_some();
+                Ok((!lacks_json).then_some(record))
+            }
+            Format::Json { .. } => json::parse(&piece)
+                .map(Some)
+                .map_err(|error| error.to_string()),
+            Format::WholeFiles => Ok(Some(of_value(piece))),
+        }
+    }
+
+    /// Whether anybody still wants records.
+    fn send(&self, chunk: Vec<(Place, NewRecord)>) -> bool {
+        chunk.is_empty() || self.sender.blocking_send(Ok(chunk)).is_ok()
+    }
+}
+
+fn of_value(value: Vec<u8>) -> NewRecord {
+    NewRecord {
+        value: Some(value),
+        ..NewRecord::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// All records of these files, and the failure that ended them.
+    fn read(files: &[(&str, &str)], format: Format) -> (Vec<NewRecord>, Option<String>) {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = files.iter().map(|(name, content)| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, content).unwrap();
+            path
+        });
+        let mut chunks = start(
+            paths.collect(),
+            format,
+            Defaults::default(),
+            Encoding::default(),
+        )
+        .unwrap();
+        let mut records = Vec::new();
+        while let Some(chunk) = chunks.blocking_recv() {
+            match chunk {
+                Ok(chunk) => records.extend(chunk.into_iter().map(|(_, record)| record)),
+                Err(failure) => return (records, Some(failure.to_string())),
+            }
+        }
+        (records, None)
+    }
+
+    fn values(records: &[NewRecord]) -> Vec<&[u8]> {
+        records
+            .iter()
+            .map(|record| record.value.as_deref().unwrap())
+            .collect()
+    }
+
+    #[test]
+    fn files_are_read_one_after_the_other() {
+        let format = Format::Text {
+            delimiter: Delimiter::LineEnd,
+            format: TextFormat::default(),
+        };
+        let (records, failure) = read(&[("a", "1\n2"), ("b", "3\n")], format);
+        assert_eq!(
+            (values(&records), failure),
+            (vec![&b"1"[..], b"2", b"3"], None)
+        );
+        let (records, failure) = read(&[("a", "1\n2"), ("b", "3\n")], Format::WholeFiles);
+        assert_eq!(
+            (values(&records), failure),
+            (vec![&b"1\n2"[..], b"3\n"], None)
+        );
+    }
+
+    #[test]
+    fn what_comes_before_a_wrong_record_is_kept() {
+        let format = Format::Json {
+            delimiter: Delimiter::LineEnd,
+        };
+        let (records, failure) = read(&[("a", "{\"value\":\"1\"}\nx\n{}\n")], format);
+        assert_eq!(values(&records), [b"1"]);
+        let failure = failure.unwrap();
+        assert!(failure.contains("a, line 2: it is no JSON"), "{failure}");
+    }
+
+    #[test]
+    fn a_file_of_an_old_mac_is_not_one_record() {
+        let format = Format::Text {
+            delimiter: Delimiter::LineEnd,
+            format: TextFormat::default(),
+        };
+        let (records, failure) = read(&[("a", "1\r2\r")], format.clone());
+        assert!(records.is_empty() && failure.is_some_and(|failure| failure.contains("-D '\\r'")));
+        assert_eq!(values(&read(&[("a", "1\r")], format).0), [b"1\r"]);
+    }
+
+    #[test]
+    fn blank_lines_that_cannot_be_records_are_passed_over() {
+        let text = |key_separator: Option<&[u8]>| Format::Text {
+            delimiter: Delimiter::LineEnd,
+            format: TextFormat {
+                key_separator: key_separator.map(Into::into),
+                ..TextFormat::default()
+            },
+        };
+        let table = [
+            (
+                Format::Json {
+                    delimiter: Delimiter::LineEnd,
+                },
+                "\n{\"value\":\"1\"}\r\n \n\r\n",
+                vec!["1"],
+            ),
+            (text(Some(b":")), "k:1\n\n", vec!["1"]),
+            (text(Some(b"\t")), "\t\n\n", vec![""]),
+            (text(None), "1\n\n", vec!["1", ""]),
+        ];
+        for (format, content, expected) in table {
+            let (records, failure) = read(&[("a", content)], format);
+            assert_eq!(
+                (values(&records), failure),
+                (expected.iter().map(|v| v.as_bytes()).collect(), None)
+            );
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! `klamm schedule cancel`.
+
+use clap::{ArgGroup, Args};
+use klamm_client::Producer;
+use klamm_operations::schedules::{self, Cancellation, Cancelled, Position};
+
+use super::Queue;
+use crate::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm schedule cancel orders --key customer-7 --id reminder
+  # a record without an id, by its ENTRY in klamm schedule list
+  klamm schedule cancel orders --entry 0-1790000000000-17
+
+The exit status is 1 if no such record was pending.";
+
+/// Cancel a pending record
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("record").required(true).args(["id", "entry"]))]
+pub(crate) struct Cancel {
+    #[command(flatten)]
+    queue: Queue,
+
+    /// The record's key [default: it has none]
+    #[arg(short, long, value_name = "TEXT", conflicts_with = "entry")]
+    key: Option<String>,
+
+    /// The record's klamm-schedule-id
+    #[arg(long, value_name = "TEXT")]
+    id: Option<String>,
+
+    /// The record's ENTRY, as klamm schedule list shows it
+    #[arg(long, value_name = "ENTRY")]
+    entry: Option<Position>,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Cancel {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let producer = Producer::new(self.connection.producer_config(&[])?)
+            .map_err(|error| Failure::new(error.to_string()))?;
+        let (key, id) = (
+            self.key.as_deref().map(str::as_bytes),
+            self.id.as_deref().unwrap_or_default().as_bytes(),
+        );
+        let cancellation = self
+            .entry
+            .map_or(Cancellation::ById { key, id }, Cancellation::At);
+        let said = match schedules::cancel(&producer, &self.queue.inbox(), cancellation).await? {
+            Cancelled::Yes => "The record is cancelled.",
+            Cancelled::NotPending => {
+                return Err(Failure::new(
+                    "no such record is pending; it has been delivered or cancelled, or has another key or id",
+                ));
+            }
+            _ => {
+                "The cancellation is in the inbox, and no scheduler has confirmed it yet. It cancels a record that is not due yet."
+            }
+        };
+        let mut output = Output::stdout();
+        output.line(said)?;
+        output.flush()
+    }
+}

@@ -1,0 +1,120 @@
+//! `klamm schedule create`.
+
+use clap::Args;
+use klamm_client::AclFilter;
+use klamm_operations::doctor::word;
+use klamm_operations::schedules::{self, Inbox, NewInbox};
+
+use super::{Queue, command_for};
+use crate::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm schedule create orders
+  # with the ACLs for these two users in its output
+  klamm schedule create orders --scheduler-user timer --producer-user shop
+
+It can be repeated. It then creates what is missing, and corrects settings and
+partition counts.";
+
+/// Create a topic's inbox, dead-letter topic and changelogs
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Create {
+    #[command(flatten)]
+    queue: Queue,
+
+    /// The inbox's partitions [default: as many as the target has]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+
+    /// The replicas of the new topics [default: as many as the target has]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+
+    /// Go on although the changelog with the pending records has been deleted
+    #[arg(long)]
+    accept_loss: bool,
+
+    /// The scheduler's user in the ACLs that are printed
+    #[arg(long, value_name = "USER", default_value = "scheduler")]
+    scheduler_user: String,
+
+    /// The user of an application that schedules records, in those ACLs
+    #[arg(long, value_name = "USER", default_value = "application")]
+    producer_user: String,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Create {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let (admin, mut new) = (self.connection.admin()?, NewInbox::of(&self.queue.target()));
+        new.inbox = self.queue.inbox();
+        new.partitions = self.partitions;
+        new.replication_factor = self.replication_factor;
+        new.accepts_loss = self.accept_loss;
+        let mut output = Output::stdout();
+        schedules::create(&admin, &new)
+            .await?
+            .iter()
+            .try_for_each(|done| output.line(done))?;
+        output.line(format!(
+            "\nRecords for {} go to {}. This delivers them:",
+            new.target,
+            new.inbox.name()
+        ))?;
+        output.line(format!("  {}", command_for("run", &new.target, &new.inbox)))?;
+        let has_acls = admin
+            .describe_acls(&AclFilter::default())
+            .await
+            .is_ok_and(|acls| !acls.is_empty());
+        output.line(if has_acls {
+            "\nIt needs these ACLs:"
+        } else {
+            "\nA cluster with ACLs needs these:"
+        })?;
+        self.acls(&new.target, &new.inbox)
+            .iter()
+            .try_for_each(|acl| output.line(format!("  {acl}")))?;
+        output.line(format!(
+            "Whoever may write to the inbox or its changelogs can write to {}.",
+            new.target
+        ))?;
+        output.flush()
+    }
+
+    fn acls(&self, target: &str, inbox: &Inbox) -> [String; 7] {
+        let (scheduler, producer) = (word(&self.scheduler_user), word(&self.producer_user));
+        let (name, dead_letters) = (inbox.name(), inbox.dead_letters());
+        let changelogs = inbox
+            .changelogs()
+            .map(|changelog| format!("--topic {changelog}"))
+            .join(" ");
+        [
+            (
+                &scheduler,
+                format!("read,write,delete,describe-configs --topic {name}"),
+            ),
+            (
+                &scheduler,
+                format!("read,write,describe-configs {changelogs}"),
+            ),
+            (
+                &scheduler,
+                format!("write,describe-configs --topic {target}"),
+            ),
+            (&scheduler, format!("write --topic {dead_letters}")),
+            (&scheduler, format!("read --group {name}")),
+            (
+                &scheduler,
+                format!("write --transactional-id {name}- --prefixed"),
+            ),
+            (&producer, format!("write --topic {name}")),
+        ]
+        .map(|(user, rights)| format!("klamm acl add --allow {user} --operation {rights}"))
+    }
+}

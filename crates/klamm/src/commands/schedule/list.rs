@@ -1,0 +1,109 @@
+//! `klamm schedule list`.
+
+use clap::Args;
+use klamm_operations::schedules::{self, Pending, Selection};
+use klamm_operations::time::{format_time, now_ms};
+use serde_json::{Value, json};
+
+use super::Queue;
+use crate::connection::Connection;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm schedule list orders
+  klamm schedule list orders --key customer-7 --json
+
+It reads all pending records once, which takes a while for millions.";
+
+/// List pending records, in the order of their delivery
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct List {
+    #[command(flatten)]
+    queue: Queue,
+
+    /// Only records with this key
+    #[arg(short, long, value_name = "TEXT")]
+    key: Option<String>,
+
+    /// Only records with this klamm-schedule-id
+    #[arg(long, value_name = "TEXT")]
+    id: Option<String>,
+
+    /// The most records to show
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    max_count: usize,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl List {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let (admin, inbox, mut selection) = (
+            self.connection.admin()?,
+            self.queue.inbox(),
+            Selection::default(),
+        );
+        selection.key = self.key.clone().map(String::into_bytes);
+        selection.id = self.id.clone().map(String::into_bytes);
+        selection.limit = self.max_count;
+        let listing = schedules::pending(&admin, &inbox, &selection).await?;
+        let mut output = Output::stdout();
+        if self.json {
+            output.json(&listing.records.iter().map(as_json).collect())?;
+        } else {
+            let mut table = Table::new(&["DUE", "KEY", "ID", ">BYTES", "ENTRY"]);
+            for record in &listing.records {
+                let [key, id] = [&record.key, &record.id]
+                    .map(|bytes| text(bytes.as_deref()).unwrap_or("-".to_owned()));
+                table.row([
+                    format_time(record.due_ms),
+                    key,
+                    id,
+                    record.value_bytes.to_string(),
+                    record.position.to_string(),
+                ]);
+            }
+            output.bytes(table.render().as_bytes())?;
+        }
+        output.flush()?;
+        if listing.has_more {
+            note("later records are not shown; --max-count shows more");
+        }
+        // The listing stands, also for a user who may not see the group.
+        if let Ok(schedule) = schedules::describe(&admin, &inbox, now_ms()).await
+            && schedule.unread > 0
+            && (schedule.schedulers == 0 || schedule.unread_age_ms > 1000)
+        {
+            note(&format!(
+                "no scheduler has read the last {} offsets of the inbox, so they are not listed",
+                schedule.unread
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn text(bytes: Option<&[u8]>) -> Option<String> {
+    bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+}
+
+fn as_json(record: &Pending) -> Value {
+    json!({
+        "entry": record.position.to_string(),
+        "due_ms": record.due_ms,
+        "key": text(record.key.as_deref()),
+        "id": text(record.id.as_deref()),
+        "value_bytes": record.value_bytes,
+        "partition": record.partition,
+        "offset": record.offset,
+    })
+}

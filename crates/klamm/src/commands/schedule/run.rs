@@ -1,0 +1,178 @@
+//! `klamm schedule run`.
+
+use std::future::pending;
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use klamm_client::{Admin, AdminConfig};
+use klamm_operations::schedules::{self, NewInbox};
+use klamm_operations::time::{ParseError, parse_duration};
+use klamm_scheduler::{Config, Error};
+use klamm_text::endpoint::HostPort;
+use tokio::net::TcpListener;
+
+use super::{Queue, command_for};
+use crate::connection::Connection;
+use crate::signals;
+use crate::terminal::failure::{Context, Failure, note};
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm schedule run orders
+  # at most 500 deliveries a second, with /metrics
+  klamm schedule run orders --max-rate 500 --metrics 127.0.0.1:9404
+
+Run it twice or more for a standby: the instances share the inbox's partitions,
+and take over from each other. --property also takes the settings of Streams.";
+
+/// More instances on one folder are a mistake in a script.
+const INSTANCES_PER_FOLDER_MAX: u32 = 64;
+
+/// Deliver the records of an inbox when they are due
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Run {
+    #[command(flatten)]
+    queue: Queue,
+
+    /// First do what klamm schedule create does
+    #[arg(long)]
+    create: bool,
+
+    /// A record that asks for a longer delay goes to the dead letters
+    #[arg(long, value_name = "DURATION", default_value = "400d", value_parser = duration)]
+    max_delay: Duration,
+
+    /// The delay of a record without a header [default: it goes to the dead letters]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    default_delay: Option<Duration>,
+
+    /// The most records that this instance delivers in a second
+    #[arg(long, value_name = "N")]
+    max_rate: Option<NonZeroU32>,
+
+    /// How long records that were read stay in the inbox, for backups and mirrors
+    #[arg(long, value_name = "DURATION", default_value = "2d", value_parser = duration)]
+    inbox_retention: Duration,
+
+    /// The folder for this instance's copy of the pending records; losing it only costs time
+    #[arg(long, value_name = "DIR", default_value = "klamm-scheduler")]
+    state_dir: PathBuf,
+
+    /// Serve /metrics, /health and /ready at this address
+    #[arg(long, value_name = "HOST:PORT")]
+    metrics: Option<HostPort>,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+fn duration(text: &str) -> Result<Duration, ParseError> {
+    parse_duration(text).map(|ms| Duration::from_millis(ms.unsigned_abs()))
+}
+
+impl Run {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let config = self.config()?;
+        let admin = admin_of(&config)?;
+        if self.create {
+            let mut new = NewInbox::of(&config.target);
+            new.inbox = config.inbox.clone();
+            schedules::create(&admin, &new)
+                .await?
+                .iter()
+                .for_each(|done| note(done));
+        }
+        let mut serving = format!(
+            "the scheduler delivers from {} to {}",
+            config.inbox.name(),
+            config.target
+        );
+        let mut listener = None;
+        if let Some(HostPort { host, port }) = &self.metrics {
+            let what = || "cannot listen on --metrics".to_owned();
+            let bound = TcpListener::bind((host.as_str(), *port))
+                .await
+                .context(what)?;
+            serving += &format!(
+                "; metrics at http://{}/metrics",
+                bound.local_addr().context(what)?
+            );
+            listener = Some((bound, host.clone()));
+        }
+        note(&serving);
+        let metrics = async {
+            match listener {
+                Some((listener, host)) => {
+                    klamm_scheduler::serve_metrics(listener, host, admin, &config).await
+                }
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            ended = self.serve(&config) => ended,
+            never = metrics => match never {},
+        }
+    }
+
+    fn config(&self) -> Result<Config, Failure> {
+        if self
+            .default_delay
+            .is_some_and(|delay| delay > self.max_delay)
+        {
+            return Err(Failure::usage("--default-delay is longer than --max-delay"));
+        }
+        let mut config = Config::new(&self.queue.target(), "");
+        config.inbox = self.queue.inbox();
+        config.delay_max = self.max_delay;
+        config.default_delay = self.default_delay;
+        config.rate_max = self.max_rate.map(NonZeroU32::get);
+        config.inbox_retention = self.inbox_retention;
+        config.settings = self.connection.server_settings()?;
+        Ok(config)
+    }
+
+    /// Further instances on one machine take numbered folders beside the first one's.
+    async fn serve(&self, config: &Config) -> Result<(), Failure> {
+        for instance in 1..=INSTANCES_PER_FOLDER_MAX {
+            let (mut config, folder) = (config.clone(), self.state_dir.join(instance.to_string()));
+            config.settings.insert(
+                0,
+                (
+                    "state.dir".to_owned(),
+                    folder.to_string_lossy().into_owned(),
+                ),
+            );
+            let create = command_for("create", &config.target, &config.inbox);
+            match klamm_scheduler::run(config, async { _ = signals::server_asked_to_stop().await })
+                .await
+            {
+                Ok(()) => return Ok(()),
+                Err(error) if error.is_folder_in_use() => {}
+                Err(error @ Error::NotPrepared(_)) => {
+                    return Err(Failure::new(format!("{error}; run {create}")));
+                }
+                Err(Error::Cluster(error)) => return Err(error.into()),
+                Err(error) => return Err(Failure::new(error.to_string())),
+            }
+        }
+        Err(Failure::new(
+            "other instances use the state folder; give this one its own with --state-dir",
+        ))
+    }
+}
+
+fn admin_of(config: &Config) -> Result<Admin, Failure> {
+    let known = AdminConfig::names();
+    let settings = config
+        .settings
+        .iter()
+        .filter(|(name, _)| known.contains(&name.as_str()));
+    let config =
+        AdminConfig::from_properties(settings.map(|(name, value)| (name.as_str(), value.as_str())));
+    Ok(Admin::new(
+        config.map_err(|error| Failure::new(error.to_string()))?,
+    ))
+}

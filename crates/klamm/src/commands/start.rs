@@ -1,0 +1,116 @@
+//! `klamm start`: the broker.
+
+use std::path::PathBuf;
+use std::time::Instant;
+
+use clap::Args;
+use klamm_broker::Server;
+use klamm_config::load::{LoadError, Loaded, Options};
+use klamm_node::container;
+use klamm_node::process::{self, supervisor};
+
+use crate::terminal::failure::{Failure, note};
+use crate::{logging, signals};
+
+const EXAMPLES: &str = "\
+Examples:
+  # on 127.0.0.1:9092, data in ./klamm-data
+  klamm start
+  klamm start --data /var/lib/klamm --listen 192.168.1.7:9092
+  # a Kafka broker's file, as it is
+  klamm start --config server.properties
+  klamm start --set num.partitions=3 --set log.retention.hours=24
+
+--set overrides --data, and both override the file. The first start of a node
+that is a cluster of its own formats its data folder; the nodes of a larger
+cluster are formatted with klamm format. Ctrl-C or SIGTERM stops a node that is
+alone within a second. SIGHUP reloads certificates.
+All settings: klamm settings";
+
+/// Run a node: broker, controller, or both
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Start {
+    /// A Kafka server.properties
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// A setting; may be repeated
+    #[arg(short, long, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+
+    /// The folder for all data (log.dirs) [default: that of the settings, or ./klamm-data]
+    #[arg(short, long, value_name = "DIR")]
+    data: Option<PathBuf>,
+
+    /// The address to serve clients on [default: that of the settings, or 127.0.0.1:9092]
+    #[arg(short, long, value_name = "HOST:PORT")]
+    listen: Option<String>,
+
+    /// Read KAFKA_* variables and CLUSTER_ID as Kafka's images do, and format new data folders
+    #[arg(long)]
+    from_env: bool,
+
+    /// Stop as soon as standard input is closed, which it is when the process that holds its other end has
+    /// ended
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+impl Start {
+    /// Runs the broker until it is asked to stop, or cannot go on.
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        let (began, loaded) = (Instant::now(), self.load()?);
+        let stop = signals::asked_to_stop_or(self.stop_with_stdin.then(signals::stdin_closed));
+        run_node(loaded, stop, move |server| tell_ready(server, began))
+    }
+
+    /// The settings of file and flags, checked; what has no effect is said in the log.
+    fn load(&self) -> Result<Loaded, Failure> {
+        let options = Options {
+            file: self.config.clone(),
+            set: self.set.clone(),
+            data: self.data.clone(),
+            listen: self.listen.clone(),
+        };
+        if self.from_env {
+            return Ok(container::load_from_variables(options)?);
+        }
+        container::warn_of_unread_variables("klamm start --from-env reads them");
+        Ok(process::load_settings(&options)?)
+    }
+}
+
+/// Runs a node with this process's log until `stop`, or until it cannot go on. Calls `ready` once it serves.
+pub(crate) fn run_node(
+    loaded: Loaded,
+    stop: impl Future<Output = ()> + Send + 'static,
+    ready: impl FnOnce(&Server) + Send + 'static,
+) -> Result<(), Failure> {
+    Ok(process::run(
+        loaded,
+        logging::level(),
+        Box::pin(stop),
+        Box::new(ready),
+    )?)
+}
+
+/// Returns a failure with a line for each problem of the settings.
+pub(crate) fn all_problems(error: LoadError) -> Failure {
+    klamm_node::Error::from(error).into()
+}
+
+/// Tells systemd, and writes the one line that a healthy broker writes.
+pub(crate) fn tell_ready(server: &Server, began: Instant) {
+    supervisor::notify("READY=1");
+    let addresses: Vec<_> = server
+        .addresses()
+        .iter()
+        .map(|(name, address)| format!("{name}://{address}"))
+        .collect();
+    let (node, cluster) = (server.node_id(), server.cluster_id());
+    let (addresses, took) = (addresses.join(", "), began.elapsed().as_millis());
+    note(&format!(
+        "node {node} of cluster {cluster} is ready on {addresses} after {took} ms"
+    ));
+}

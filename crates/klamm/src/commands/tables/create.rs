@@ -1,0 +1,59 @@
+//! `klamm table create`: creates a connector with the settings that a topic's table needs.
+
+use clap::Args;
+use klamm_connectors::iceberg::table_name;
+use serde_json::json;
+
+use super::options::Options;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+
+const EXAMPLES: &str = "\
+Examples:
+  # with klamm dev: the topic, from its first record on
+  klamm table create orders
+  # a topic of changes, or a compacted one: each key's latest row
+  klamm table create shop.public.users
+  klamm table create clicks --columns 'at timestamptz' --partition-by 'day(at)'
+  klamm table create orders --catalog https://lake.example.com/api/catalog \\
+    --config login.properties --dead-letters orders-rejected";
+
+/// Keep a topic as a table that stays current
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Create {
+    /// The topic
+    topic: String,
+
+    /// The table [default: default.TOPIC, with _ for dots and dashes]
+    #[arg(long, value_name = "NAMESPACE.TABLE")]
+    name: Option<String>,
+
+    #[command(flatten)]
+    options: Options,
+}
+
+impl Create {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let settings = self
+            .options
+            .of_new(&self.topic, self.name.as_deref())
+            .await?;
+        self.options.validate(&settings).await?;
+        self.options.create_connector(&settings).await?;
+        let rows = if settings["mode"] == "upsert" {
+            "each key's latest row"
+        } else {
+            "a row for each record"
+        };
+        let (name, table) = (
+            &settings["name"],
+            table_name(&settings["table"], &self.topic),
+        );
+        output.line(format!(
+            "created connector {name}: the table {table} gets {rows} of {}\n",
+            self.topic
+        ))?;
+        output.line(self.options.catalog.queries(&self.topic, &json!(settings)))
+    }
+}

@@ -1,0 +1,385 @@
+//! The options of `klamm table create` and `rebuild`, and the settings that follow from them and from the topic.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use klamm_client::ConfigResource;
+use klamm_connect::config::Settings;
+use klamm_operations::tables::CONNECTOR_CLASS;
+use klamm_text::{encoding, properties};
+use serde_json::json;
+
+use super::detect::{self, Format};
+use super::queries::Catalog;
+use super::sinks::DEFAULT_TABLE;
+use crate::commands::connect::{Api, validate};
+use crate::commands::registry::RegistryAddress;
+use crate::connection::Connection;
+use crate::terminal::advice::sort_out;
+use crate::terminal::arguments::key_value;
+use crate::terminal::failure::{Context, Failure, note};
+
+#[derive(Args, Debug)]
+pub(super) struct Options {
+    /// A row for each record or for each key [default: upsert for changes and compacted topics]
+    #[arg(long, value_parser = ["append", "upsert"])]
+    mode: Option<String>,
+
+    /// How values are written [default: found out from the first records]
+    #[arg(long)]
+    format: Option<Format>,
+
+    /// The same for keys
+    #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
+    key_format: Option<Format>,
+
+    /// Columns with their types, such as 'id long, price decimal(9,2)'; others are inferred
+    #[arg(long, value_name = "LIST")]
+    columns: Option<String>,
+
+    /// Further columns: any of topic, partition, offset, timestamp, key and headers
+    #[arg(long, value_name = "LIST")]
+    with: Option<String>,
+
+    /// The partitions of a new table, such as 'day(placed), bucket(16, id)'
+    #[arg(long, value_name = "LIST")]
+    partition_by: Option<String>,
+
+    /// The topic for records that do not fit; without it, such a record stops the table
+    #[arg(long, value_name = "TOPIC")]
+    dead_letters: Option<String>,
+
+    /// A column for the values that fit no other, as JSON; their rows are kept
+    #[arg(long, value_name = "COLUMN")]
+    rescue_column: Option<String>,
+
+    /// Tasks that share the topic's partitions [default: 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    tasks: Option<u16>,
+
+    #[command(flatten)]
+    pub(super) catalog: Catalog,
+
+    /// A properties file with further settings of the connector
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// A setting of the connector, which overrides all others
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
+    set: Vec<(String, String)>,
+
+    #[command(flatten)]
+    pub(super) api: Api,
+
+    #[command(flatten)]
+    registry: RegistryAddress,
+
+    #[command(flatten)]
+    pub(super) connection: Connection,
+}
+
+impl Options {
+    /// Returns the settings of a new connector.
+    pub(super) async fn of_new(
+        &self,
+        topic: &str,
+        table: Option<&str>,
+    ) -> Result<Settings, Failure> {
+        let mut given = self.given(table)?;
+        let mut settings = self.of_topic(topic, &mut given).await?;
+        if let Some((name, value)) = self.catalog.setting_beside(&given).await? {
+            // Somebody who tries tables out wants to see rows soon, and files in a folder cost little.
+            settings.extend(
+                name.ends_with("warehouse")
+                    .then(|| ("commit.interval.ms".to_owned(), "2000".to_owned())),
+            );
+            settings.insert(name.to_owned(), value);
+        }
+        settings.extend(given);
+        Ok(settings)
+    }
+
+    /// Returns a connector's settings with the options applied to them.
+    pub(super) async fn changed(&self, topic: &str, old: &Settings) -> Result<Settings, Failure> {
+        let (mut kept, given) = (old.clone(), self.given(None)?);
+        if let Some((name, value)) = self.catalog.setting_beside(old).await?
+            && old.get(name) != Some(&value)
+        {
+            return Err(Failure::usage(
+                "--catalog names another catalog than the table is in",
+            ));
+        }
+        kept.entry("mode".to_owned())
+            .or_insert_with(|| "append".to_owned());
+        let uses_key = |settings: &Settings| {
+            settings.get("mode").is_some_and(|mode| mode == "upsert")
+                || settings
+                    .get("kafka.columns")
+                    .is_some_and(|columns| columns.contains("key"))
+        };
+        // Without a use for keys their format was not looked at.
+        let has_new_key = self.key_format.is_some() || (uses_key(&given) && !uses_key(old));
+        let replaced_parts = [
+            has_new_key.then_some("key"),
+            self.format.is_some().then_some("value"),
+        ];
+        for part in replaced_parts.into_iter().flatten() {
+            kept.retain(|name, _| {
+                !name.starts_with(&format!("{part}.converter")) && *name != format!("{part}.format")
+            });
+        }
+        kept.extend(given);
+        // The columns of texts were declared by `of_topic`, which does not look at their format again.
+        let old_columns = old.get("columns").map_or("", String::as_str).split(", ");
+        for text in old_columns.take_while(|it| it.starts_with('`') && it.ends_with("` string")) {
+            let name = text.trim_start_matches('`').trim_end_matches("` string");
+            if let Some(columns) = kept
+                .get_mut("columns")
+                .filter(|it| !names(it, name) && self.format.is_none())
+            {
+                *columns = format!("{text}, {columns}");
+            }
+        }
+        if self.format.is_none() && !has_new_key {
+            return Ok(kept);
+        }
+        let mut settings = self.of_topic(topic, &mut kept).await?;
+        settings.extend(kept);
+        Ok(settings)
+    }
+
+    pub(super) async fn validate(&self, settings: &Settings) -> Result<(), Failure> {
+        let problems = validate(&self.api, &settings["name"], settings, true).await?;
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::new(problems.join("\nklamm: ")))
+        }
+    }
+
+    pub(super) async fn create_connector(&self, settings: &Settings) -> Result<(), Failure> {
+        let name = &settings["name"];
+        // The group of an earlier connector with this name remembers a table that may be gone, which would stop the
+        // task. A table has its offsets itself. If the group stays, the task's error says what to do.
+        if !self
+            .api
+            .get(&["connectors"])
+            .await?
+            .as_array()
+            .is_some_and(|all| all.contains(&json!(name)))
+        {
+            let _ = self
+                .connection
+                .admin()?
+                .delete_groups([format!("connect-{name}")])
+                .await;
+        }
+        let body = json!({ "name": name, "config": settings });
+        self.api
+            .call("POST", &["connectors"], "", Some(&body))
+            .await
+            .map(drop)
+    }
+
+    /// Returns the settings that the user has chosen.
+    fn given(&self, table: Option<&str>) -> Result<Settings, Failure> {
+        let mut settings = self
+            .config
+            .as_deref()
+            .map(read_settings)
+            .transpose()?
+            .unwrap_or_default();
+        // A file may serve many tables, so it does not name their connectors.
+        settings.remove("name");
+        let with_letters = |value: &str| self.dead_letters.as_ref().map(|_| value.to_owned());
+        let options = [
+            ("table", table.map(str::to_owned)),
+            ("tasks.max", self.tasks.map(|count| count.to_string())),
+            ("rescue.column", self.rescue_column.clone()),
+            ("mode", self.mode.clone()),
+            ("columns", self.columns.clone()),
+            ("kafka.columns", self.with.clone()),
+            ("partition.by", self.partition_by.clone()),
+            (
+                "errors.deadletterqueue.topic.name",
+                self.dead_letters.clone(),
+            ),
+            (
+                "errors.deadletterqueue.topic.replication.factor",
+                with_letters("-1"),
+            ),
+            (
+                "errors.deadletterqueue.context.headers.enable",
+                with_letters("true"),
+            ),
+            ("errors.tolerance", with_letters("all")),
+        ];
+        settings.extend(
+            options
+                .into_iter()
+                .filter_map(|(name, value)| Some((name.to_owned(), value?))),
+        );
+        settings.extend(self.set.iter().cloned());
+        Ok(settings)
+    }
+
+    /// Returns the settings that follow from the topic. A text's column is added to the given ones.
+    async fn of_topic(&self, topic: &str, given: &mut Settings) -> Result<Settings, Failure> {
+        let (registry, partitions) = (self.registry.client()?, self.partition_count(topic).await?);
+        let [keys, values] = detect::sample(&self.connection, topic, partitions).await?;
+        let unknown = |flag: &str| {
+            Failure::new(format!(
+                "{topic} has no records that tell their format; give {flag}"
+            ))
+        };
+        let (format, is_change) = match (
+            self.format,
+            detect::format(&values, &registry, &format!("{topic}-value")).await,
+        ) {
+            (Some(format), found) => (format, matches!(found, Ok(Some((_, true))))),
+            (None, _) if given.contains_key("value.converter") => (Format::Bytes, false),
+            (None, found) => {
+                found?.ok_or_else(|| unknown("--format, and --mode upsert for changes"))?
+            }
+        };
+        let mode = match given.get("mode") {
+            Some(mode) => mode.clone(),
+            None if (is_change && !keys.is_empty())
+                || self.cleanup_policy(topic).await?.contains("compact") =>
+            {
+                "upsert".to_owned()
+            }
+            None => "append".to_owned(),
+        };
+        let has_key = mode == "upsert"
+            || given
+                .get("kafka.columns")
+                .is_some_and(|it| it.contains("key"));
+        let ignored = [
+            (
+                self.format.is_some() && given.contains_key("value.converter"),
+                "--format has no effect beside value.converter",
+            ),
+            (
+                self.key_format.is_some() && given.contains_key("key.converter"),
+                "--key-format has no effect beside key.converter",
+            ),
+        ];
+        if let Some((_, reason)) = ignored.into_iter().find(|(is_ignored, _)| *is_ignored) {
+            return Err(Failure::usage(reason));
+        }
+        // Nothing in the table depends on it, and released scripts have it.
+        if self.key_format.is_some() && !has_key {
+            note("warning: --key-format has no effect without --mode upsert or --with key");
+        }
+        let key_format = match self.key_format {
+            Some(format) => format,
+            None if !has_key || given.contains_key("key.converter") => Format::Bytes,
+            None => {
+                detect::format(&keys, &registry, &format!("{topic}-key"))
+                    .await?
+                    .ok_or_else(|| unknown("--key-format"))?
+                    .0
+            }
+        };
+        let basics = [
+            ("name", format!("table-{topic}")),
+            ("connector.class", CONNECTOR_CLASS.to_owned()),
+            ("topics", topic.to_owned()),
+            ("tasks.max", "1".to_owned()),
+            ("table", DEFAULT_TABLE.to_owned()),
+            ("mode", mode.clone()),
+            ("header.converter", "ByteArrayConverter".to_owned()),
+        ];
+        let mut settings = Settings::from(basics.map(|(name, value)| (name.to_owned(), value)));
+        let key_column = given
+            .get("key.column")
+            .filter(|_| mode == "upsert")
+            .map_or("_kafka_key", String::as_str)
+            .to_owned();
+        for (part, format, column) in [
+            ("key", key_format, &*key_column),
+            ("value", format, "value"),
+        ] {
+            if given.contains_key(&format!("{part}.converter")) {
+                continue;
+            }
+            settings.extend(
+                format
+                    .settings()
+                    .iter()
+                    .map(|(name, value)| (format!("{part}.{name}"), (*value).to_owned())),
+            );
+            if format.uses_registry() {
+                settings.extend(
+                    self.registry
+                        .settings()?
+                        .into_iter()
+                        .map(|(name, value)| (format!("{part}.converter.{name}"), value)),
+                );
+            }
+            // The column checks that the bytes are UTF-8. StringConverter would replace those that are not.
+            let columns = given.get("columns").cloned().unwrap_or_default();
+            if format == Format::Text && (part == "value" || has_key) && !names(&columns, column) {
+                given.insert(
+                    "columns".to_owned(),
+                    format!("`{column}` string, {columns}")
+                        .trim_end_matches([',', ' '])
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(settings)
+    }
+
+    pub(super) async fn partition_count(&self, topic: &str) -> Result<usize, Failure> {
+        let topics = self.connection.admin()?.describe_topics([topic]).await?;
+        let (found, described) = sort_out(topics, |name| format!("topic {name}"));
+        described.map(|()| found.iter().map(|(_, it)| it.partitions.len()).sum())
+    }
+
+    pub(super) async fn cleanup_policy(&self, topic: &str) -> Result<String, Failure> {
+        let configs = self
+            .connection
+            .admin()?
+            .describe_configs(&[ConfigResource::topic(topic)], false)
+            .await?;
+        let (found, described) = sort_out(configs, |_| format!("the settings of {topic}"));
+        described?;
+        let policy = found
+            .iter()
+            .flat_map(|(_, entries)| entries)
+            .find(|it| it.name == "cleanup.policy");
+        Ok(policy
+            .and_then(|it| it.value.clone())
+            .unwrap_or_else(|| "delete".to_owned()))
+    }
+}
+
+/// Whether a value of the setting `columns` has this name.
+fn names(columns: &str, column: &str) -> bool {
+    columns.split([',', ' ', '`']).any(|word| word == column)
+}
+
+/// The file has only some settings, such as a login, so it is no connector's file.
+pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
+    let failed = || format!("cannot read {}", path.display());
+    let text = encoding::read_file(path).context(failed)?;
+    if text.trim_start().starts_with('{') {
+        return Err(Failure::new(format!(
+            "{}: it is JSON; write a line NAME=VALUE for each setting",
+            failed()
+        )));
+    }
+    // The parser reads bytes without a mark as ISO 8859-1.
+    let marked = Vec::from_iter(
+        format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes),
+    );
+    Ok(properties::parse(&marked)
+        .context(failed)?
+        .into_iter()
+        .map(|it| (it.key, it.value))
+        .collect())
+}

@@ -1,0 +1,174 @@
+//! `klamm table list` and `describe`.
+
+use clap::Args;
+use klamm_http::exposition::{Kind, Page};
+use klamm_operations::tables::Table;
+use klamm_operations::time::{format_time, now_ms, shown_duration};
+use klamm_operations::units::shown_bytes;
+use serde_json::{Value, json};
+
+use super::queries::Catalog;
+use super::sinks::{Sink, Sinks, no_table};
+use crate::commands::connect::Api;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+
+/// List tables with their rows, files, delay, last commit and errors
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm table list\n  klamm table list --json")]
+pub(crate) struct List {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    /// Print metrics in Prometheus' text format
+    #[arg(long, conflicts_with = "json")]
+    prometheus: bool,
+
+    #[command(flatten)]
+    api: Api,
+}
+
+impl List {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let all = Vec::from_iter(
+            Sinks::read(&self.api)
+                .await?
+                .0
+                .into_iter()
+                .map(|sink| sink.status),
+        );
+        match self.json {
+            _ if self.prometheus => output.bytes(metrics(&all).as_bytes()),
+            true => output.json(&all.iter().map(as_json).collect()),
+            false => output.bytes(rendered(&Vec::from_iter(&all)).as_bytes()),
+        }
+    }
+}
+
+/// Show a topic's table, its problems, and how to query it
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm table describe orders")]
+pub(crate) struct Describe {
+    /// The topic, or NAMESPACE.TABLE
+    topic: String,
+
+    #[command(flatten)]
+    catalog: Catalog,
+
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Describe {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let all = Sinks::read(&self.api).await?;
+        let found = all.named(&self.topic);
+        if found.is_empty() {
+            return Err(no_table(&self.topic));
+        }
+        for Sink {
+            status: table,
+            settings,
+        } in found
+        {
+            output.line(rendered(&[table]))?;
+            for line in table.error.iter().chain(&table.warnings) {
+                output.line(line)?;
+            }
+            output.line(format!(
+                "connector {}\n\n{}",
+                table.connector,
+                self.catalog.queries(&table.topic, &json!(settings))
+            ))?;
+        }
+        Ok(())
+    }
+}
+
+/// A table lacks the figures that no task has reported.
+fn metrics(tables: &[Table]) -> String {
+    let (mut page, now_ms) = (Page::default(), now_ms());
+    let mut gauge = |name: &str, help: &str, figure: &dyn Fn(&Table) -> Option<f64>| {
+        page.family(&format!("klamm_table_{name}"), Kind::Gauge, help);
+        for (table, value) in tables
+            .iter()
+            .filter_map(|table| Some((table, figure(table)?)))
+        {
+            page.sample(
+                &[("connector", &*table.connector), ("topic", &*table.topic)],
+                &value,
+            );
+        }
+    };
+    let count = |number: Option<i64>| number.map(|number| number as f64);
+    let seconds = |ms: Option<i64>| ms.map(|ms| ms as f64 / 1000.0);
+    let is_up = |table: &Table| table.state == "RUNNING" && table.error.is_none();
+    gauge("up", "1 if the connector runs without an error.", &|it| {
+        Some(f64::from(u8::from(is_up(it))))
+    });
+    gauge("warnings", "Warnings, such as skipped records.", &|it| {
+        Some(it.warnings.len() as f64)
+    });
+    gauge("rows", "Rows that a query sees.", &|it| count(it.rows));
+    gauge("files", "Data and delete files.", &|it| count(it.files));
+    gauge("bytes", "The size of these files.", &|it| count(it.bytes));
+    gauge("lag", "Offsets that the table does not have yet.", &|it| {
+        count(it.lag)
+    });
+    gauge(
+        "delay_seconds",
+        "The age of the oldest record that waits.",
+        &|it| seconds(it.delay_ms(now_ms)),
+    );
+    gauge(
+        "last_commit_seconds",
+        "The time of the last commit.",
+        &|it| seconds(it.commit_ms),
+    );
+    page.into_string()
+}
+
+fn as_json(table: &Table) -> Value {
+    let mut json = json!(table);
+    json["delay_ms"] = json!(table.delay_ms(now_ms()));
+    json
+}
+
+fn rendered(tables: &[&Table]) -> String {
+    let header = [
+        "TOPIC",
+        "TABLE",
+        "MODE",
+        "STATE",
+        ">ROWS",
+        ">FILES",
+        ">SIZE",
+        ">DELAY",
+        "LAST COMMIT",
+        "PROBLEM",
+    ];
+    let mut rows = crate::terminal::table::Table::new(&header);
+    let shown = |number: Option<i64>, show: fn(i64) -> String| number.map_or("-".to_owned(), show);
+    for table in tables {
+        rows.row([
+            table.topic.clone(),
+            table.table.clone(),
+            table.mode.clone(),
+            table.state.clone(),
+            shown(table.rows, |it| it.to_string()),
+            shown(table.files, |it| it.to_string()),
+            shown(table.bytes, |it| shown_bytes(it as u64)),
+            shown(table.delay_ms(now_ms()), shown_duration),
+            shown(table.commit_ms, format_time),
+            table
+                .error
+                .iter()
+                .chain(&table.warnings)
+                .next()
+                .cloned()
+                .unwrap_or_default(),
+        ]);
+    }
+    rows.render()
+}

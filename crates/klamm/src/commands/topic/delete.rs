@@ -1,0 +1,75 @@
+//! `klamm topic delete`.
+
+use clap::Args;
+use klamm_client::Refusal;
+use klamm_protocol::ErrorCode;
+
+use crate::commands::topic::topics_matching;
+use crate::connection::Connection;
+use crate::terminal::advice::sort_out;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::question::{Consent, listed};
+
+/// Delete topics and all their records
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  klamm topic delete orders
+  # list the topics that a pattern would delete
+  klamm topic delete '^test-' --dry-run")]
+pub(crate) struct Delete {
+    /// Names of the topics, or ^PATTERN
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+
+    /// Skip topics that do not exist, without an error
+    #[arg(long)]
+    if_exists: bool,
+
+    /// Only list the topics that would be deleted
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Delete {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let topics = topics_matching(&admin, &self.topics).await?;
+        let mut output = Output::stdout();
+        if self.dry_run {
+            topics
+                .iter()
+                .try_for_each(|name| output.line(format!("would delete {name}")))?;
+            return output.flush();
+        }
+        self.consent.confirm(|| {
+            format!(
+                "These topics are deleted with all their records:{}",
+                listed(&topics)
+            )
+        })?;
+        let mut outcomes = admin.delete_topics(&topics).await?;
+        if self.if_exists {
+            outcomes.retain(|(_, outcome)| !is_missing(outcome));
+        }
+        let (deleted, result) = sort_out(outcomes, |name| format!("topic {name}"));
+        deleted
+            .iter()
+            .try_for_each(|(name, ())| output.line(format!("deleted {name}")))?;
+        output.flush()?;
+        result
+    }
+}
+
+fn is_missing(outcome: &Result<(), Refusal>) -> bool {
+    outcome
+        .as_ref()
+        .is_err_and(|refusal| refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+}

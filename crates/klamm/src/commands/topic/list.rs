@@ -1,0 +1,58 @@
+//! `klamm topic list`.
+
+use clap::Args;
+use klamm_client::Topic;
+use serde_json::{Value, json};
+
+use crate::commands::topic::topics_matching;
+use crate::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+
+/// List the names of topics
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm topic list\n  klamm topic list '^payments-'")]
+pub(crate) struct List {
+    /// Names of topics, or ^PATTERN [default: all]
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+
+    /// List internal topics too, such as __consumer_offsets
+    #[arg(short, long)]
+    internal: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl List {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let wanted = topics_matching(&admin, &self.topics).await?;
+        let mut topics = admin.list_topics(self.internal).await?;
+        topics.retain(|topic| wanted.is_empty() || wanted.iter().any(|name| *name == *topic.name));
+        let mut output = Output::stdout();
+        if self.json {
+            output.json(&topics.iter().map(|topic| as_json(topic)).collect())?;
+        } else {
+            topics
+                .iter()
+                .try_for_each(|topic| output.line(&topic.name))?;
+        }
+        output.flush()
+    }
+}
+
+fn as_json(topic: &Topic) -> Value {
+    json!({
+        "name": *topic.name,
+        "id": topic.id.to_string(),
+        "internal": topic.is_internal,
+        "partitions": topic.partitions.len(),
+        "replication_factor": topic.partitions.first().map_or(0, |partition| partition.replicas.len()),
+    })
+}

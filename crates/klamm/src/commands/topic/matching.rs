@@ -1,0 +1,93 @@
+//! Topics by pattern: `^orders-.*` on a command line stands for every topic whose name matches it.
+//!
+//! A topic's name never begins with `^`, so the two cannot be mixed up; kcat does the same.
+
+use klamm_client::Admin;
+use klamm_text::pattern::Pattern;
+
+use crate::terminal::failure::Failure;
+
+/// Whether this stands for several topics.
+pub(crate) fn is_pattern(name: &str) -> bool {
+    name.starts_with('^')
+}
+
+/// The names with those in place of each pattern that match it, each once. A pattern that matches nothing is
+/// an error.
+pub(crate) async fn topics_matching(
+    admin: &Admin,
+    names: &[String],
+) -> Result<Vec<String>, Failure> {
+    if !names.iter().any(|name| is_pattern(name)) {
+        return Ok(names.to_vec());
+    }
+    let existing = admin.list_topics(false).await?;
+    expand(
+        names,
+        &existing
+            .iter()
+            .map(|topic| &*topic.name)
+            .collect::<Vec<_>>(),
+    )
+}
+
+fn expand(names: &[String], existing: &[&str]) -> Result<Vec<String>, Failure> {
+    let mut topics: Vec<String> = Vec::new();
+    for name in names {
+        let mut found = match is_pattern(name) {
+            true => matching(name, existing)?,
+            false => vec![name.clone()],
+        };
+        found.retain(|topic| !topics.contains(topic));
+        topics.append(&mut found);
+    }
+    Ok(topics)
+}
+
+fn matching(pattern: &str, existing: &[&str]) -> Result<Vec<String>, Failure> {
+    let regex = Pattern::new(pattern).map_err(|error| {
+        Failure::usage(format!("'{pattern}' is not a regular expression: {error}"))
+    })?;
+    let mut found = Vec::new();
+    for &name in existing {
+        if regex
+            .is_found_in(name)
+            .map_err(|error| Failure::new(error.to_string()))?
+        {
+            found.push(name.to_owned());
+        }
+    }
+    match found.is_empty() {
+        true => Err(Failure::new(format!(
+            "no topic matches {pattern}; klamm topic list shows the topics"
+        ))),
+        false => Ok(found),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_stand_for_the_topics_that_match() {
+        let existing = ["orders-de", "orders-fr", "payments"];
+        let table: [(&[&str], Option<&[&str]>); 6] = [
+            (&["^orders-"], Some(&["orders-de", "orders-fr"])),
+            (
+                &["orders-fr", "^orders-.*$", "new"],
+                Some(&["orders-fr", "orders-de", "new"]),
+            ),
+            (&["^(?!orders-de)\\w+-"], Some(&["orders-fr"])),
+            (&["orders"], Some(&["orders"])),
+            (&["^nothing"], None),
+            (&["^("], None),
+        ];
+        for (names, expected) in table {
+            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+            let expected =
+                expected.map(|topics| topics.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>());
+            assert_eq!(expand(&names, &existing).ok(), expected, "{names:?}");
+        }
+    }
+}

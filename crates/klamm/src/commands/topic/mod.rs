@@ -1,0 +1,55 @@
+//! `klamm topic`: topics, made, shown, changed, deleted.
+
+mod alter;
+mod create;
+mod delete;
+mod delete_records;
+mod describe;
+mod list;
+mod matching;
+mod nearest;
+mod offsets;
+mod partitions;
+pub(crate) mod remote_catalog;
+mod size;
+mod tiers;
+
+use clap::Subcommand;
+
+pub(crate) use self::matching::topics_matching;
+pub(crate) use self::nearest::{nearest_name, nearest_topic};
+pub(crate) use self::partitions::{named_partitions, partitions_of};
+use crate::terminal::failure::Failure;
+
+/// Create, list, describe, alter and delete topics
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Examples:
+  klamm topic create orders --partitions 3
+  klamm topic list
+  klamm topic describe orders")]
+pub(crate) enum TopicCommand {
+    Create(create::Create),
+    List(list::List),
+    Describe(describe::Describe),
+    Alter(alter::Alter),
+    Delete(delete::Delete),
+    Offsets(offsets::Offsets),
+    Size(size::Size),
+    DeleteRecords(delete_records::DeleteRecords),
+}
+
+impl TopicCommand {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        match self {
+            Self::Create(command) => command.run().await,
+            Self::List(command) => command.run().await,
+            Self::Describe(command) => command.run().await,
+            Self::Alter(command) => command.run().await,
+            Self::Delete(command) => command.run().await,
+            Self::Offsets(command) => command.run().await,
+            Self::Size(command) => command.run().await,
+            Self::DeleteRecords(command) => command.run().await,
+        }
+    }
+}

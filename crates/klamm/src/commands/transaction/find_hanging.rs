@@ -1,0 +1,76 @@
+//! `klamm transaction find-hanging`.
+
+use clap::Args;
+use klamm_client::OpenTransaction;
+use klamm_operations::hanging;
+use klamm_operations::time;
+use serde_json::{Value, json};
+
+use crate::connection::Connection;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+An open transaction that its coordinator does not know is never ended: consumers with
+isolation.level=read_committed wait behind it for ever. klamm transaction abort ends it.
+
+Examples:
+  klamm transaction find-hanging
+  klamm transaction find-hanging orders";
+
+/// Find open transactions that no coordinator will end
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct FindHanging {
+    /// Topics to look at [default: all]
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+
+    /// Only those without a record for this long
+    #[arg(long, value_name = "MS", default_value_t = 900_000)]
+    longer_than_ms: i64,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl FindHanging {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let hanging =
+            hanging::find(&admin, &self.topics, self.longer_than_ms, time::now_ms()).await?;
+        let mut output = Output::stdout();
+        if self.json {
+            output.json(&hanging.iter().map(as_json).collect())?;
+        } else if hanging.is_empty() {
+            output.line("no transaction was left behind")?;
+        } else {
+            let mut table = Table::new(&["PARTITION", ">PRODUCER", ">EPOCH", ">COORDINATOR EPOCH"]);
+            for it in &hanging {
+                table.row([
+                    it.partition.to_string(),
+                    it.producer_id.to_string(),
+                    it.producer_epoch.to_string(),
+                    it.coordinator_epoch.to_string(),
+                ]);
+            }
+            output.bytes(table.render().as_bytes())?;
+        }
+        output.flush()
+    }
+}
+
+fn as_json(it: &OpenTransaction) -> Value {
+    json!({
+        "topic": *it.partition.topic,
+        "partition": it.partition.partition,
+        "producer_id": it.producer_id,
+        "producer_epoch": it.producer_epoch,
+        "coordinator_epoch": it.coordinator_epoch,
+    })
+}

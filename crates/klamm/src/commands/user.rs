@@ -1,0 +1,266 @@
+//! `klamm user`: the users that log in by SCRAM.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use klamm_broker::environment::{Random, SystemRandom};
+use klamm_client::{Admin, ScramCredentialInfo, ScramMechanism};
+use klamm_security::sasl::scram::ITERATIONS_MIN;
+use klamm_text::encoding::{TextReader, read_file};
+use serde_json::json;
+
+use crate::connection::Connection;
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::output::Output;
+use crate::terminal::question::Consent;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm user create alice                      # prints a random password
+  klamm user create bob --password-file bob.txt
+  klamm user create bob --replace              # a new password
+  klamm user delete bob
+
+A new user has no rights: klamm acl add gives them.";
+
+/// Create, list and delete SCRAM users
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(crate) enum UserCommand {
+    Create(Create),
+    List(List),
+    Delete(Delete),
+}
+
+impl UserCommand {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let mut output = Output::stdout();
+        let result = match self {
+            Self::Create(command) => command.run(&mut output).await,
+            Self::List(command) => command.run(&mut output).await,
+            Self::Delete(command) => command.run(&mut output).await,
+        };
+        result.and(output.flush())
+    }
+}
+
+/// Create a user, with a random password unless one is given
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  # prints a random password
+  klamm user create alice
+  klamm user create bob --password-file bob.txt")]
+pub(crate) struct Create {
+    /// The user's name, without User:
+    #[arg(value_parser = user_name)]
+    name: String,
+
+    /// The password; other users of this machine can see it while the command runs
+    #[arg(long, conflicts_with = "password_file", allow_hyphen_values = true)]
+    password: Option<String>,
+
+    /// A file with the password as its only line; - for standard input
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+
+    /// SCRAM-SHA-256 or SCRAM-SHA-512 [default: both]
+    #[arg(long, value_parser = mechanism)]
+    mechanism: Option<ScramMechanism>,
+
+    /// How often the password is hashed, up to 16384
+    #[arg(long, value_name = "N", default_value_t = ITERATIONS_MIN)]
+    iterations: u32,
+
+    /// Replace the password of a user that exists
+    #[arg(long)]
+    replace: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// List users and their mechanisms
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm user list")]
+pub(crate) struct List {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Delete a user; its ACLs, tokens and open connections stay
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm user delete bob")]
+pub(crate) struct Delete {
+    /// The user's name
+    name: String,
+
+    /// Only its password for this mechanism
+    #[arg(long, value_parser = mechanism)]
+    mechanism: Option<ScramMechanism>,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Create {
+    async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let given = self
+            .password_file
+            .as_deref()
+            .map(read_password)
+            .transpose()?
+            .or(self.password.clone());
+        let generated = given
+            .is_none()
+            .then(|| format!("{:032x}", SystemRandom.next_u128()));
+        let password = given.or(generated.clone()).unwrap_or_default();
+        let (admin, name) = (self.connection.admin()?, &self.name);
+        let exists = !mechanisms_of(&admin, name, self.mechanism)
+            .await?
+            .is_empty();
+        if exists && !self.replace {
+            return Err(Failure::new(format!(
+                "user {name} exists already; --replace gives it a new password"
+            )));
+        }
+        if exists {
+            self.consent
+                .confirm(|| format!("The present password of user {name} stops working."))?;
+        }
+        for &mechanism in self
+            .mechanism
+            .as_ref()
+            .map_or(ScramMechanism::ALL, std::slice::from_ref)
+        {
+            let info = ScramCredentialInfo {
+                mechanism,
+                iterations: self.iterations,
+            };
+            admin
+                .set_user_scram_credential(name, info, &password)
+                .await?;
+        }
+        let done = if exists { "replaced" } else { "created" };
+        match generated {
+            _ if self.json => {
+                output.json(&json!({ "user": name, "generated_password": generated }))
+            }
+            Some(password) => output.line(format!("{done} {name} with password {password}")),
+            None => output.line(format!("{done} {name}")),
+        }
+    }
+}
+
+impl List {
+    async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let users = self
+            .connection
+            .admin()?
+            .describe_user_scram_credentials(&[])
+            .await?;
+        let rows = users.iter().flat_map(|(user, infos)| {
+            infos
+                .iter()
+                .map(move |it| (user, it.mechanism.mechanism_name(), it.iterations))
+        });
+        if self.json {
+            let as_json = |(user, mechanism, count)| json!({ "user": user, "mechanism": mechanism, "iterations": count });
+            return output.json(&rows.map(as_json).collect());
+        }
+        let mut table = Table::new(&["USER", "MECHANISM", ">ITERATIONS"]);
+        rows.for_each(|(user, mechanism, count)| {
+            table.row([user.clone(), mechanism.to_owned(), count.to_string()])
+        });
+        output.bytes(table.render().as_bytes())
+    }
+}
+
+impl Delete {
+    async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let (admin, name) = (self.connection.admin()?, &self.name);
+        let mechanisms = mechanisms_of(&admin, name, self.mechanism).await?;
+        if mechanisms.is_empty() {
+            return Err(Failure::new(format!(
+                "user {name} has no password to delete; klamm user list shows the users"
+            )));
+        }
+        self.consent
+            .confirm(|| format!("The password of user {name} is deleted."))?;
+        for mechanism in mechanisms {
+            admin.delete_user_scram_credential(name, mechanism).await?;
+            output.line(format!("deleted {name} for {}", mechanism.mechanism_name()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the mechanisms that a user has a password for.
+async fn mechanisms_of(
+    admin: &Admin,
+    user: &str,
+    only: Option<ScramMechanism>,
+) -> Result<Vec<ScramMechanism>, Failure> {
+    let infos = admin
+        .describe_user_scram_credentials(&[user])
+        .await?
+        .into_values()
+        .flatten();
+    Ok(infos
+        .map(|info| info.mechanism)
+        .filter(|it| only.is_none_or(|only| only == *it))
+        .collect())
+}
+
+pub(crate) fn read_password(path: &Path) -> Result<String, Failure> {
+    let text = if path == Path::new("-") {
+        io::read_to_string(TextReader::new(io::stdin()))
+    } else {
+        read_file(path)
+    };
+    let text = text.context(|| path.display().to_string())?;
+    match text
+        .split(['\r', '\n'])
+        .filter(|line| !line.is_empty())
+        .collect::<Vec<_>>()[..]
+    {
+        [password] => Ok(password.to_owned()),
+        _ => Err(Failure::new(format!(
+            "{}: expected one line, with the password",
+            path.display()
+        ))),
+    }
+}
+
+fn user_name(text: &str) -> Result<String, &'static str> {
+    match text {
+        _ if text.starts_with("User:") => Err("write the name without User:"),
+        _ if !text.is_ascii() => Err("SCRAM logs in only names in ASCII"),
+        _ => Ok(text.to_owned()),
+    }
+}
+
+fn mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
+    let found = ScramMechanism::ALL
+        .iter()
+        .find(|it| it.mechanism_name().eq_ignore_ascii_case(text));
+    found
+        .copied()
+        .ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")
+}

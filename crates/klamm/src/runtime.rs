@@ -1,0 +1,47 @@
+//! Runs a client command to its end.
+
+use std::pin::{Pin, pin};
+use std::time::Duration;
+
+use crate::terminal::failure::{Context, Failure};
+use crate::terminal::progress_line::ProgressLine;
+
+/// After which a command that only asks and answers says that it still waits.
+pub(crate) const DELAY_NOTED: Duration = Duration::from_secs(2);
+
+/// Client commands run on one thread: they wait more than they compute.
+pub(crate) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    block_on_erased(pin!(command))
+}
+
+/// The runtime's loop is generic over its future. This way it is compiled once, and not for each command.
+#[inline(never)]
+fn block_on_erased(
+    command: Pin<&mut dyn Future<Output = Result<(), Failure>>>,
+) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context(|| "cannot start the runtime".to_owned())?;
+    runtime.block_on(command)
+}
+
+/// Tells a person who waits that it is the cluster that takes so long.
+pub(crate) fn noting_delay<'a, T: 'a>(
+    command: impl Future<Output = Result<T, Failure>> + 'a,
+) -> impl Future<Output = Result<T, Failure>> {
+    noting_delay_erased(Box::pin(command))
+}
+
+async fn noting_delay_erased<T>(
+    mut command: Pin<Box<dyn Future<Output = Result<T, Failure>> + '_>>,
+) -> Result<T, Failure> {
+    let mut line = ProgressLine::new(true);
+    loop {
+        tokio::select! {
+            result = &mut command => return result,
+            () = tokio::time::sleep(DELAY_NOTED) => line.show(|| "waiting for the cluster; Ctrl-C gives up".to_owned()),
+        }
+    }
+}
+

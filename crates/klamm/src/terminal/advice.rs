@@ -1,0 +1,224 @@
+//! Advice for the user when the cluster refuses a request or cannot be reached.
+
+use klamm_client::{AdminError, ConnectError, Outcomes, Refusal, RequestError};
+use klamm_operations::Error;
+use klamm_protocol::ErrorCode;
+
+use crate::terminal::failure::Failure;
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let advice = match error {
+            Error::Admin(error) => return error.into(),
+            Error::Refused(items) => {
+                let refused = items
+                    .iter()
+                    .map(|(item, refusal)| format!("{item}: {}", explain(refusal)));
+                return Failure::new(refused.collect::<Vec<_>>().join("; "));
+            }
+            Error::NoSuchBroker(_) => "; klamm cluster describe shows the brokers",
+            Error::BalancesItself => "; the log of the active controller shows its moves",
+            Error::BalanceOutdated(_) | Error::BalanceStalled(_) => {
+                "; run the command again for a new plan"
+            }
+            Error::NothingToShift(_) => "; leave it out with --topic, or use another target",
+            Error::PartOfTopic(_) => "; name the topic without partitions",
+            Error::Stopped { .. } => {
+                "; klamm partition reassign --status shows it, --cancel takes it back"
+            }
+            _ => "",
+        };
+        Failure::new(format!("{error}{advice}"))
+    }
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Request(error) => error.into(),
+            AdminError::Refused { what, refusal } => {
+                Failure::new(format!("{what}: {}", explain(&refusal)))
+            }
+        }
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Connect(error) if error.is_authentication() => {
+                Failure::new(error.to_string())
+            }
+            RequestError::Connect(ConnectError::Closed { .. })
+            | RequestError::Disconnected { .. } => Failure::new(format!(
+                "{error}; check that security.protocol in --command-config is the listener's. A \
+                     broker that is sick or cut off closes connections too"
+            )),
+            // Only the cluster's own answer gives an address a broker's id.
+            RequestError::Connect(
+                ConnectError::Dial { ref broker, .. } | ConnectError::TimedOut { ref broker, .. },
+            ) if broker.id.is_some() => Failure::new(format!(
+                "{error}; the cluster itself names this address, so if that broker runs, its \
+                     advertised.listeners must name one that this machine can reach, and it must be below max.connections"
+            )),
+            // The look-up of the name or the credentials have failed, and the error says which.
+            RequestError::Connect(ConnectError::Dial { ref source, .. })
+                if source.raw_os_error().is_none() =>
+            {
+                Failure::new(error.to_string())
+            }
+            RequestError::Connect(ConnectError::Dial { .. } | ConnectError::TimedOut { .. }) => {
+                Failure::new(format!(
+                    "{error}; is a broker running there? klamm start runs one, --bootstrap-server names another"
+                ))
+            }
+            _ => Failure::new(error.to_string()),
+        }
+    }
+}
+
+/// The broker's words, and what to do where that is known.
+pub(crate) fn explain(refusal: &Refusal) -> String {
+    match (advice(refusal.code), refusal.code) {
+        (Some(advice), _) => advice.to_owned(),
+        (None, ErrorCode::INVALID_TOPIC_EXCEPTION) if refusal.message.is_none() => {
+            format!("{refusal}: a topic's name has up to 249 letters, digits, '.', '_' and '-'")
+        }
+        (None, ErrorCode::COORDINATOR_NOT_AVAILABLE) => format!(
+            "{refusal}; groups need the topic __consumer_offsets, and that as many brokers as \
+             offsets.topic.replication.factor in the brokers' files says, which is 3 if they do not set it"
+        ),
+        (
+            None,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+            | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED,
+        ) => {
+            format!(
+                "{}: the cluster's ACLs do not allow it; its audit log names the missing right",
+                refusal.code
+            )
+        }
+        (None, _) => refusal.to_string(),
+    }
+}
+
+/// The same where there is a code and nothing else.
+pub(crate) fn explain_code(code: ErrorCode) -> String {
+    explain(&Refusal {
+        code,
+        message: None,
+    })
+}
+
+fn advice(code: ErrorCode) -> Option<&'static str> {
+    match code {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            Some("there is no such topic or partition; klamm topic list shows the topics")
+        }
+        ErrorCode::TOPIC_ALREADY_EXISTS => {
+            Some("it exists already; --if-not-exists makes that no error")
+        }
+        ErrorCode::GROUP_ID_NOT_FOUND => {
+            Some("there is no such group; klamm group list shows those there are")
+        }
+        ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => Some(
+            "the group has members; stop its consumers first (klamm group describe --members shows them)",
+        ),
+        ErrorCode::THROTTLING_QUOTA_EXCEEDED => {
+            Some("your controller_mutation_rate is used up; try again later")
+        }
+        ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => {
+            Some("tokens are disabled; set delegation.token.secret.key on every node")
+        }
+        ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => {
+            Some("log in with a password or a certificate, not anonymously or with a token")
+        }
+        ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => {
+            Some("only its owner and its renewers may change it")
+        }
+        _ => None,
+    }
+}
+
+/// What succeeded, and the failure that says what did not: all of it on one line.
+pub(crate) fn sort_out<K, T>(
+    outcomes: Outcomes<K, T>,
+    name: impl Fn(&K) -> String,
+) -> (Vec<(K, T)>, Result<(), Failure>) {
+    let mut done = Vec::new();
+    let mut refused = Vec::new();
+    for (item, outcome) in outcomes {
+        match outcome {
+            Ok(result) => done.push((item, result)),
+            Err(refusal) => refused.push(format!("{}: {}", name(&item), explain(&refusal))),
+        }
+    }
+    let result = if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(refused.join("; ")))
+    };
+    (done, result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(code: ErrorCode, message: &str) -> Refusal {
+        Refusal {
+            code,
+            message: (!message.is_empty()).then(|| message.to_owned()),
+        }
+    }
+
+    #[test]
+    fn what_was_refused_is_on_one_line() {
+        let outcomes = vec![
+            ("a", Ok(1)),
+            (
+                "b",
+                Err(refusal(ErrorCode::INVALID_TOPIC_EXCEPTION, "bad name")),
+            ),
+            ("c", Err(refusal(ErrorCode::INVALID_REQUEST, ""))),
+        ];
+        let (done, result) = sort_out(outcomes, |name| format!("topic {name}"));
+        assert_eq!(done, [("a", 1)]);
+        let message = result.unwrap_err().to_string();
+        assert_eq!(
+            message,
+            "topic b: INVALID_TOPIC_EXCEPTION: bad name; topic c: INVALID_REQUEST"
+        );
+    }
+
+    #[test]
+    fn an_address_that_the_cluster_has_named_is_blamed_on_advertised_listeners() {
+        let said = |id, source: std::io::Error| {
+            let broker = klamm_client::BrokerName {
+                id,
+                host: "kafka".into(),
+                port: 9092,
+            };
+            Failure::from(RequestError::Connect(ConnectError::Dial {
+                broker,
+                source: source.into(),
+            }))
+            .to_string()
+        };
+        let refused = || std::io::Error::from_raw_os_error(111);
+        let unknown = || std::io::Error::other("the look-up of kafka failed");
+        assert!(said(Some(1), refused()).contains("advertised.listeners"));
+        assert!(said(Some(1), unknown()).contains("advertised.listeners"));
+        assert!(said(None, refused()).contains("is a broker running there?"));
+        assert!(said(None, unknown()).ends_with("the look-up of kafka failed"));
+    }
+
+    #[test]
+    fn known_refusals_say_what_to_do() {
+        let missing = explain(&refusal(ErrorCode::GROUP_ID_NOT_FOUND, "whatever"));
+        assert!(missing.contains("klamm group list"), "{missing}");
+    }
+}

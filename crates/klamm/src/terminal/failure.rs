@@ -1,0 +1,76 @@
+//! Why a command did not do what it was asked to: one line for the person who ran it, and an exit code for
+//! the script that did.
+
+use std::fmt::{self, Display};
+use std::io::{self, Write};
+
+use crate::terminal::printable::printable_lines;
+
+/// The end of a command that failed.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// The command line asks for something that does not exist or contradicts itself: exit code 2.
+    Usage(String),
+    /// Everything else: exit code 1.
+    Failed(String),
+    /// Whoever read our standard output has seen enough and closed it; there is nothing to complain about.
+    OutputClosed,
+}
+
+impl Failure {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        Self::Failed(message.into())
+    }
+
+    pub(crate) fn usage(message: impl Into<String>) -> Self {
+        Self::Usage(message.into())
+    }
+
+    /// For errors of writing to standard output.
+    pub(crate) fn from_output(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Self::OutputClosed,
+            _ => Self::Failed(format!("cannot write to standard output: {error}")),
+        }
+    }
+
+    pub(crate) fn exit_code(&self) -> u8 {
+        match self {
+            Self::OutputClosed => 0,
+            Self::Failed(_) => 1,
+            Self::Usage(_) => 2,
+        }
+    }
+}
+
+impl From<klamm_node::Error> for Failure {
+    fn from(error: klamm_node::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Usage(message) | Self::Failed(message) => f.write_str(message),
+            Self::OutputClosed => f.write_str("standard output was closed"),
+        }
+    }
+}
+
+/// A line on standard error that is no failure; a closed one leaves nobody to tell.
+pub(crate) fn note(text: &str) {
+    // Standard error has no buffer, and a container's log mixes other output between the pieces of a line.
+    let _ = io::stderr().write_all(format!("klamm: {}\n", printable_lines(text)).as_bytes());
+}
+
+/// Adds what was being done to an error, as `what: error`.
+pub(crate) trait Context<T> {
+    fn context(self, what: impl FnOnce() -> String) -> Result<T, Failure>;
+}
+
+impl<T, E: Display> Context<T> for Result<T, E> {
+    fn context(self, what: impl FnOnce() -> String) -> Result<T, Failure> {
+        self.map_err(|error| Failure::new(format!("{}: {error}", what())))
+    }
+}

@@ -1,0 +1,79 @@
+//! Standard output, for people and for pipes.
+//!
+//! On a terminal every line appears as soon as it is complete; into a pipe or a file bytes travel in large
+//! writes. Callers that have nothing more to write for the moment call [`Output::flush`], so that a slow
+//! stream is never held back by the buffer.
+
+use std::io::{self, BufWriter, IsTerminal, LineWriter, Write};
+use std::os::fd::AsFd;
+
+use serde_json::Value;
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
+
+use crate::terminal::failure::Failure;
+use crate::terminal::printable::{printable_json, printable_lines};
+
+const PIPE_BUFFER_BYTES: usize = 256 * 1024;
+
+/// Buffered standard output whose errors are already [`Failure`]s.
+pub(crate) struct Output {
+    writer: Box<dyn Write>,
+}
+
+impl Output {
+    pub(crate) fn stdout() -> Self {
+        let stdout = io::stdout();
+        // Both go around the line buffer inside `Stdout` where they can: `LineWriter` hands over whole lines,
+        // `BufWriter` blocks of its own size.
+        let writer: Box<dyn Write> = if stdout.is_terminal() {
+            Box::new(LineWriter::new(stdout))
+        } else {
+            Box::new(BufWriter::with_capacity(PIPE_BUFFER_BYTES, stdout))
+        };
+        Self { writer }
+    }
+
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.writer.write_all(bytes).map_err(Failure::from_output)
+    }
+
+    /// A line, or several; control characters in them are shown, not sent.
+    pub(crate) fn line(&mut self, line: impl AsRef<str>) -> Result<(), Failure> {
+        self.bytes(printable_lines(line.as_ref()).as_bytes())?;
+        self.bytes(b"\n")
+    }
+
+    /// A JSON document, indented, as the `--json` options print it.
+    pub(crate) fn json(&mut self, value: &Value) -> Result<(), Failure> {
+        self.bytes(printable_json(&format!("{value:#}\n")).as_bytes())
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
+        self.writer.flush().map_err(Failure::from_output)
+    }
+}
+
+/// Waits until nobody reads standard output any more; for ever where that cannot be known, as of a file.
+pub(crate) async fn stdout_closed() {
+    let pipe = io::stdout()
+        .as_fd()
+        .try_clone_to_owned()
+        .and_then(pipe::Sender::from_owned_fd_unchecked);
+    if let Ok(pipe) = pipe
+        && pipe.ready(Interest::ERROR).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.writer.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.writer.flush()
+    }
+}
