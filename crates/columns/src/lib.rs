@@ -1,9 +1,11 @@
-//! The types of columns and changes of rows that Klamm's connectors share.
+//! The types of columns, the changes of rows and the rules for names that Klamm's connectors share.
 //!
-//! These items serve `klamm-connectors` and `klamm-iceberg`. They may change in any release.
+//! These items serve `klamm-connectors`, `klamm-capture` and `klamm-iceberg`. They may change in any release.
 
 #![allow(missing_docs)]
 
+pub mod adjustment;
 pub mod change;
 pub mod logical;
+pub mod names;
 pub mod types;

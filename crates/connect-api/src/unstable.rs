@@ -1,5 +1,6 @@
 //! Items that only the worker and Klamm's own plug-ins need. They may change in any release.
 
+pub use crate::config::choice::{choice, chosen, given};
 pub use crate::config::parse::items;
 pub use crate::connector_events::{ConnectorEvents, Waiting};
 pub use crate::converters::json::node::{Node as JsonNode, Text as JsonText};

@@ -8,50 +8,35 @@
 //!
 //! Each source is a [`Reader`](klamm_connect_api::Reader) and each sink a
 //! [`Writer`](klamm_connect_api::Writer). Only the sinks for objects and tables keep offsets themselves.
-//! `docs/connectors.md` is the manual.
+//! `docs/connectors.md` is the manual. Change capture and MongoDB are in `klamm-capture`, and the sink for
+//! Iceberg tables is in `klamm-iceberg`.
 
-// The modules for types and connections serve several optional connectors.
+// The modules for types and times serve several optional connectors.
 #![cfg_attr(not(feature = "all"), allow(dead_code))]
 
-mod adjustment;
-#[cfg(any(feature = "postgres", feature = "mysql", feature = "mongodb"))]
-mod capture;
-mod choice;
 mod confluent;
-mod dial;
 mod exec;
 mod files;
 mod http;
 mod limits;
-#[cfg(feature = "mongodb")]
-mod mongodb;
-#[cfg(feature = "mysql")]
-mod mysql;
-mod names;
 #[cfg(feature = "objects")]
 mod objects;
 mod originals;
 mod plain;
-#[cfg(feature = "postgres")]
-mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
 #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
 mod sql;
 mod text_format;
 mod transforms;
-#[doc(hidden)]
-pub mod unstable;
 mod zone;
 
-use klamm_columns::{change, logical, types};
+use klamm_columns::{adjustment, change, logical, names, types};
 use klamm_connect_api::{Error, Plugin, Plugins};
-#[cfg(feature = "iceberg")]
-pub use klamm_iceberg as iceberg;
 
 /// Returns Kafka's built-in plug-ins and the connectors of this crate, except those of [`exec_plugins`].
 pub fn plugins() -> Plugins {
-    let plugins = Plugins::built_in()
+    Plugins::built_in()
         .with_all(transforms::plugins())
         .with_all([
             Plugin::reader::<files::FileSource>("file-source").strict(originals::NONE),
@@ -66,14 +51,6 @@ pub fn plugins() -> Plugins {
                 "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
             )
             .strict(confluent::ELASTICSEARCH_SINK),
-            #[cfg(feature = "postgres")]
-            Plugin::reader::<postgres::PostgresSource<false>>("postgres-source")
-                .strict(originals::POSTGRES_SOURCE),
-            #[cfg(feature = "postgres")]
-            Plugin::reader::<postgres::PostgresSource<true>>(
-                "io.debezium.connector.postgresql.PostgresConnector",
-            )
-            .strict(&originals::DEBEZIUM_POSTGRES),
             #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
             Plugin::reader::<sql::SqlSource>("sql-source").strict(originals::SQL_SOURCE),
             #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
@@ -88,18 +65,6 @@ pub fn plugins() -> Plugins {
             #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
             Plugin::writer::<sql::DebeziumSink>("io.debezium.connector.jdbc.JdbcSinkConnector")
                 .strict(originals::DEBEZIUM_JDBC_SINK),
-            #[cfg(feature = "mysql")]
-            Plugin::reader::<mysql::Source<mysql::Own>>("mysql-source").strict(&mysql::RULES),
-            #[cfg(feature = "mysql")]
-            Plugin::reader::<mysql::Source<mysql::DebeziumMySql>>(
-                "io.debezium.connector.mysql.MySqlConnector",
-            )
-            .strict(&mysql::RULES),
-            #[cfg(feature = "mysql")]
-            Plugin::reader::<mysql::Source<mysql::DebeziumMariaDb>>(
-                "io.debezium.connector.mariadb.MariaDbConnector",
-            )
-            .strict(&mysql::RULES),
             #[cfg(feature = "objects")]
             Plugin::sink::<objects::ObjectSink>("object-sink")
                 .strict(originals::OBJECT_SINK)
@@ -107,14 +72,9 @@ pub fn plugins() -> Plugins {
             #[cfg(feature = "objects")]
             Plugin::sink::<objects::S3Sink>("io.confluent.connect.s3.S3SinkConnector")
                 .strict(confluent::S3_SINK),
-            #[cfg(feature = "iceberg")]
-            iceberg::plugin(),
             #[cfg(feature = "redis")]
             Plugin::writer::<redis::RedisSink>("redis-sink").strict(originals::NONE),
-        ]);
-    #[cfg(feature = "mongodb")]
-    let plugins = plugins.with_all(mongodb::plugins());
-    plugins
+        ])
 }
 
 /// Returns the connectors that run shell commands.

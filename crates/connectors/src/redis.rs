@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Value;
 use klamm_connect_api::{Context, Error, Problem, SinkRecord, SinkTaskContext, Writer};
+use klamm_dial::Address;
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline,
@@ -19,7 +20,6 @@ use redis::{
 };
 
 use crate::change::{Change, Typed, key_text, unsupported_truncate};
-use crate::dial::{self, Address};
 use crate::limits::{CONFLICT_TRIES, CONNECT_TIMEOUT};
 use crate::logical;
 use crate::names::expand;
@@ -73,7 +73,7 @@ impl Writer for RedisSink {
         let url: String = config.get("connection.url")?;
         let tls = url
             .starts_with("rediss:")
-            .then(|| dial::tls(config, "connection.ca.file", true))
+            .then(|| klamm_dial::tls(config, "connection.ca.file", true))
             .transpose()?;
         let info = url
             .replacen("rediss://", "redis://", 1)

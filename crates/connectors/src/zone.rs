@@ -4,8 +4,7 @@ use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
-
-use crate::choice::given;
+use klamm_connect_api::unstable::given;
 
 /// A database's clock may be so far ahead of the worker's.
 const CLOCK_ERROR_SECONDS: i64 = 60;

@@ -1,6 +1,6 @@
 //! Input: a byte whose lowest bit chooses MariaDB, and the packets in which a server sends its binlog.
 
-use klamm_connectors::unstable::Parsers;
+use klamm_capture::unstable::Parsers;
 
 /// Returns whether all events were read, and rows among them.
 pub fn run(input: &[u8]) -> bool {

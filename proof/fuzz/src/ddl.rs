@@ -1,6 +1,6 @@
 //! Input: statements of MySQL or MariaDB, one on each line.
 
-use klamm_connectors::unstable::Parsers;
+use klamm_capture::unstable::Parsers;
 
 /// Returns whether the statements define a table that can be captured.
 pub fn run(input: &[u8]) -> bool {

@@ -2,5 +2,5 @@
 
 /// Returns whether it is one of the three.
 pub fn run(input: &[u8]) -> bool {
-    klamm_connectors::iceberg::unstable::examine_metadata(input)
+    klamm_iceberg::unstable::examine_metadata(input)
 }

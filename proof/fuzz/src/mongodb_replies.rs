@@ -1,6 +1,6 @@
 //! Input: MongoDB's reply to the request with the id 1, with a cursor's documents or a refusal.
 
-use klamm_connectors::unstable::Parsers;
+use klamm_capture::unstable::Parsers;
 
 /// Returns whether it is a reply.
 pub fn run(input: &[u8]) -> bool {

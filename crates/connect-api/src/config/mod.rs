@@ -1,5 +1,6 @@
 //! Settings: what a plug-in accepts ([`ConfigDef`]), and what it was given ([`Config`]).
 
+pub(crate) mod choice;
 mod def;
 pub(crate) mod parse;
 pub(crate) mod patterns;

@@ -1,12 +1,12 @@
 //! A server with its credentials. Errors name only its origin, since paths and queries often hold tokens.
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Context, Error};
 use klamm_http::retry_after;
 use reqwest::header::{HeaderMap, HeaderName};
 use reqwest::{Certificate, Client, Method, RequestBuilder, Url, redirect};
 
-use crate::choice::given;
 use crate::limits::{CONNECT_TIMEOUT, QUOTE_BYTES, REQUEST_TIMEOUT, TEXT_BYTES_MAX};
 
 pub(super) struct Endpoint {

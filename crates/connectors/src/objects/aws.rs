@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::unstable::given;
 use klamm_remote::{Proxy, Role, S3Access};
 
 use super::store::{Login, login, no_login};
-use crate::choice::given;
 use crate::confluent::ASSUME_ROLE;
 
 const PROVIDER: &str = "s3.credentials.provider.class";

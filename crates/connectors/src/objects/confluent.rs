@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::unstable::{choice, chosen, given};
 use klamm_connect_api::{Context, Error, SinkRecord, TopicPartition};
 use object_store::path::Path;
 
@@ -11,7 +12,6 @@ use super::partitioner::Partitioner;
 use super::shape::Types;
 use super::store::Location;
 use super::{Layout, Place, Plan, aws};
-use crate::choice::{choice, chosen, given};
 use crate::plain::Plain;
 
 pub(crate) struct Confluent {

@@ -2,13 +2,13 @@
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{DAY_MS, DateFormat, Value, json};
+use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Context, Error, SinkRecord};
 use object_store::path::PathPart;
 
 use super::Place;
 use super::folders::{escaped, joined};
 use crate::change::Typed;
-use crate::choice::given;
 use crate::types::Kind;
 use crate::zone::Zone;
 

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Context, Error};
 use klamm_remote::{OpenError, Place, S3Access};
 use object_store::ObjectStore;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 
-use crate::choice::given;
 use crate::limits::REQUEST_TIMEOUT;
 
 /// How the sink logs in to S3.

@@ -2,11 +2,11 @@
 
 use klamm_connect_api::config::Config;
 use klamm_connect_api::data::{TIMESTAMP, Value};
+use klamm_connect_api::unstable::chosen;
 use klamm_connect_api::{Error, SinkRecord};
 
 use super::dialect::Dialect;
 use crate::change::{Typed, UNAVAILABLE};
-use crate::choice::chosen;
 use crate::logical::{self, Form};
 use crate::types::{Kind, moment_text};
 use crate::zone::Zone;

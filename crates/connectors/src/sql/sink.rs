@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Value;
+use klamm_connect_api::unstable::{choice, chosen, given};
 use klamm_connect_api::{Context, Error, Problem, SinkRecord, SinkTaskContext, Writer};
 
 use super::check;
@@ -14,7 +15,6 @@ use super::row::{Cell, JdbcLayout, KeyMode, Layout};
 use super::script::Script;
 use super::table::Table;
 use crate::change::Change;
-use crate::choice::{choice, chosen, given};
 use crate::names::expand;
 
 pub(crate) struct SqlSink {

@@ -6,70 +6,6 @@ use super::*;
 
 const CASES: &[(&str, &str, Option<Harm>)] = &[
     (
-        "postgres-source",
-        "column.mask.with.8.chars=public.t.card",
-        Some(Exposes),
-    ),
-    (
-        "postgres-source",
-        "colume.mask.with.8.chars=public.t.card",
-        Some(Exposes),
-    ),
-    (
-        "postgres-source",
-        "column.exclude.lists=public.t.card",
-        Some(Exposes),
-    ),
-    (
-        "postgres-source",
-        "COLUMN_EXCLUDE_LIST=public.t.card",
-        Some(Exposes),
-    ),
-    ("postgres-source", "table.whitelist=public.t", Some(Exposes)),
-    ("postgres-source", "_transforms=mask", Some(Unknown)),
-    (
-        "PostgresConnector",
-        "database.server.name=a & table.whitelist=public.t",
-        None,
-    ),
-    (
-        "PostgresConnector",
-        "table.whitelist=public.t & table.include.list=.*",
-        Some(Exposes),
-    ),
-    (
-        "PostgresConnector",
-        "database.whitelist=shop",
-        Some(Exposes),
-    ),
-    (
-        "MySqlConnector",
-        "database.whitelist=shop & converters=b & b.type=x",
-        None,
-    ),
-    ("postgres-source", "transform=mask", Some(Exposes)),
-    (
-        "postgres-source",
-        "time.precision.mode=connect",
-        Some(Misleads),
-    ),
-    ("postgres-source", "snapshot.mod=never", Some(Misleads)),
-    (
-        "postgres-source",
-        "heartbeat.interval.ms=1000",
-        Some(Unknown),
-    ),
-    (
-        "postgres-source",
-        "plugin.name=pgoutput & table.whitelist= & column.include.list=a",
-        None,
-    ),
-    (
-        "postgres-source",
-        "name=a & transforms.a.type=b & producer.override.acks=1 & errors.tolerance=all",
-        None,
-    ),
-    (
         "sql-source",
         "mode=incrementing & timestamp.delay.interval.ms=8000",
         Some(Misleads),
@@ -126,51 +62,8 @@ const CASES: &[(&str, &str, Option<Harm>)] = &[
         Some(Misleads),
     ),
     (
-        "PostgresConnector",
-        "signal.enabled.channels=source,kafka",
-        Some(Misleads),
-    ),
-    (
-        "PostgresConnector",
-        "signal.enabled.channels=jmx",
-        Some(Misleads),
-    ),
-    (
-        "postgres-source",
-        "signal.enabled.channels=kafka & signal.kafka.bootstrap.servers=b:1",
-        None,
-    ),
-    (
-        "MongoDbConnector",
-        "mongodb.name=a & collection.whitelist=d.c & mongodb.hosts=h",
-        None,
-    ),
-    (
-        "MongoDbConnector",
-        "mongodb.hosts=h & mongodb.connection.string=mongodb://h",
-        Some(Unknown),
-    ),
-    (
-        "MongoDbConnector",
-        "field.include.list=d.c.a",
-        Some(Exposes),
-    ),
-    ("MongoDbConnector", "cursor.pipeline=[{}]", Some(Exposes)),
-    ("MongoSource", "pipeline=[{}]", Some(Exposes)),
-    (
-        "MongoSource",
-        "pipeline=[] & output.format.value=schema",
-        Some(Misleads),
-    ),
-    ("MongoSink", "value.projection.list=card", Some(Exposes)),
-    (
         "io.debezium.connector.jdbc.JdbcSinkConnector",
         "field.exclude.lst=card",
-        Some(Exposes),
-    ),
-    (
-        "mongodb-source",
-        "column.mask.with.8.chars=shop.customers.card",
         Some(Exposes),
     ),
     (

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Value, json};
+use klamm_connect_api::unstable::{choice, chosen, given};
 use klamm_connect_api::{Error, Problem, SinkRecord, SinkTaskContext, Writer};
 
 use super::bulk::{Action, Bulk, Operation};
@@ -11,7 +12,6 @@ use super::conflicts::{self, Conflicts};
 use super::document;
 use super::mapping::Dates;
 use crate::change::Typed;
-use crate::choice::{choice, chosen, given};
 use crate::http::endpoint::Endpoint;
 use crate::plain::Plain;
 

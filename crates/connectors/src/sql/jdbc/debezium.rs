@@ -2,11 +2,11 @@
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
 use klamm_connect_api::data::Value;
+use klamm_connect_api::unstable::{choice, chosen, given};
 use klamm_connect_api::{Error, Writer};
 
 use super::front::Original;
 use super::url::JdbcUrl;
-use crate::choice::{choice, chosen, given};
 use crate::sql::SqlSink;
 use crate::sql::database::Database;
 use crate::sql::dialect::Dialect;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{DAY_MS, Decimal, Digits, Map, Schema, Struct, Value, ms_from_civil};
+use klamm_connect_api::unstable::{choice, chosen};
 use klamm_connect_api::{Error, Warnings};
 
 use super::offsets;
-use crate::choice::{choice, chosen};
 use crate::sql::database::{Cells, Rows};
 use crate::sql::dialect::Dialect;
 use crate::sql::feed::Style;

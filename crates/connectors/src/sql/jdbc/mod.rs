@@ -11,11 +11,11 @@ mod url;
 
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::unstable::{choice, chosen};
 
 pub(super) use self::debezium::Manner;
 pub(crate) use self::source::JdbcSource;
 use super::dialect::Dialect;
-use crate::choice::{choice, chosen};
 
 pub(crate) type JdbcSink = front::Front<sink::Confluent>;
 pub(crate) type DebeziumSink = front::Front<debezium::Debezium>;

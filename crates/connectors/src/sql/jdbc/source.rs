@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use klamm_connect_api::config::{Config, ConfigDef, Pattern, Setting, Settings};
 use klamm_connect_api::data::Map;
+use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Context, Error, OffsetReader, Outbox, Problem, Reader, SourceTaskContext};
 
 use super::fields::{Fields, Typing};
 use super::offsets;
 use super::tables::{Filter, Found};
 use super::url::JdbcUrl;
-use crate::choice::given;
 use crate::names::topic_name;
 use crate::sql::SqlSource;
 use crate::sql::database::Database;

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use klamm_connect_api::config::{Config, ConfigDef, Pattern, Setting};
+use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Error, Warnings};
 
-use crate::choice::given;
 use crate::names::topic_name;
 use crate::sql::database::{Database, cell_text};
 use crate::sql::dialect::{Dialect, TableName};

@@ -170,8 +170,11 @@ impl WorkerOptions {
         let is_set: Option<bool> =
             Config::new(ConfigDef::new(), settings.clone())?.get("klamm.exec.allow")?;
         let plugins = klamm_connectors::plugins()
+            .with_all(klamm_capture::plugins())
             .with_all(klamm_mirror::plugins())
             .with_all(klamm_converters::plugins());
+        #[cfg(feature = "iceberg")]
+        let plugins = plugins.with(klamm_iceberg::plugin());
         Ok(if self.allow_exec || is_set == Some(true) {
             plugins.with_all(klamm_connectors::exec_plugins())
         } else {

@@ -33,7 +33,7 @@ impl Dev {
         #[cfg(feature = "iceberg")]
         return Ok(Some((
             address,
-            klamm_connectors::iceberg::serve_folder(socket, folder, &hosts),
+            klamm_iceberg::serve_folder(socket, folder, &hosts),
         )));
         #[cfg(not(feature = "iceberg"))]
         {

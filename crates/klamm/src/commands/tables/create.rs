@@ -1,7 +1,7 @@
 //! `klamm table create`: creates a connector with the settings that a topic's table needs.
 
 use clap::Args;
-use klamm_connectors::iceberg::table_name;
+use klamm_iceberg::table_name;
 use serde_json::json;
 
 use super::options::Options;

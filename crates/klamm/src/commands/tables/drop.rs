@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_connect::config::Settings;
-use klamm_connectors::iceberg::table_name;
-use klamm_connectors::iceberg::unstable::Tables;
+use klamm_iceberg::table_name;
+use klamm_iceberg::unstable::Tables;
 
 use super::options::read_settings;
 use super::queries::Catalog;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use klamm_connect::config::Settings;
-use klamm_connectors::iceberg::{FOLDER_PROPERTY, table_name};
+use klamm_iceberg::{FOLDER_PROPERTY, table_name};
 use serde_json::Value;
 
 use crate::commands::dev::catalog_file;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use klamm_client::{IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_connect::config::Settings;
-use klamm_connectors::iceberg::unstable::Tables;
+use klamm_iceberg::unstable::Tables;
 use klamm_operations::time::{format_time, now_ms};
 use serde_json::json;
 use tokio::time::{Instant, sleep};

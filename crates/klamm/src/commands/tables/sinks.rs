@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_connect::config::Settings;
-use klamm_connectors::iceberg::table_name;
+use klamm_iceberg::table_name;
 use klamm_operations::tables::{self, Table};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

@@ -1,0 +1,261 @@
+//! Closes a table's gaps by a snapshot that a person has asked for.
+//!
+//! The snapshot sends the rows that the topic lacks. The rows that the table has lost are those that it does not send,
+//! so the worker marks the topic's end before it and deletes the keys without a later record afterwards. Each row that
+//! exists gets such a record, from its chunk or from the stream.
+//!
+//! A gap that opens behind the mark ends the attempt, since the rows that it takes may have records behind the mark.
+
+use klamm_connect_api::unstable::{SweepOrder, SweepOutcome, SweepStep};
+
+use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, State};
+use crate::engine::Job;
+
+pub(crate) const NO_TOMBSTONES: &str = "the connector sends no tombstones";
+
+/// The topic of a table, and the values in the `source` block of its events.
+pub(crate) struct Output<'o> {
+    pub(crate) topic: String,
+    pub(crate) prefix: &'o str,
+    /// The field that has the table's name.
+    pub(crate) table_field: &'static str,
+    /// See [`SweepOrder::shows_rows`].
+    pub(crate) shows_rows: bool,
+    /// The reason why a key that the snapshot lacks must not be deleted.
+    pub(crate) obstacle: Option<&'static str>,
+}
+
+impl Coverage {
+    /// Orders the mark if the job is to close gaps, and returns whether it did. The caller then sends
+    /// [`take_record`](Self::take_record), and reads the job's first chunk only after that.
+    pub(crate) fn begin_closing(&self, job: &Job, output: Output<'_>) -> bool {
+        let (table, state) = (dotted(job), &mut *self.state());
+        if !job.is_requested
+            || job.filter.is_some()
+            || !job.after.is_empty()
+            || !state.has_gap(&table)
+        {
+            return false;
+        }
+        if let Some(obstacle) = output.obstacle {
+            self.warn_of_remains(&table, obstacle);
+            return false;
+        }
+        if state.mark(&table, &output).is_some() {
+            return false;
+        }
+        self.warnings.clear(&subject(&table));
+        let origin = [("name", output.prefix), (output.table_field, &job.table.1)];
+        let order = SweepOrder {
+            id: format!("{table} {}", jiff::Timestamp::now()),
+            step: SweepStep::Mark,
+            topic: output.topic,
+            shows_rows: output.shows_rows,
+            origin: origin
+                .map(|(field, value)| (field.to_owned(), value.to_owned()))
+                .into(),
+        };
+        state.order(table, order);
+        true
+    }
+
+    /// Orders the sweep after a job's last chunk. It must not be called for a job that was given up.
+    pub(crate) fn end_closing(&self, job: &Job, output: &Output<'_>) {
+        let (table, state) = (dotted(job), &mut *self.state());
+        let is_complete = job.is_requested && job.filter.is_none() && output.obstacle.is_none();
+        if let Some(mark) = state.mark(&table, output).filter(|_| is_complete).cloned() {
+            state.order(
+                table,
+                SweepOrder {
+                    step: SweepStep::Sweep,
+                    shows_rows: output.shows_rows,
+                    ..mark
+                },
+            );
+        }
+    }
+
+    /// Takes the outcomes of the worker's sweeps.
+    pub(super) fn close_gaps(&self, state: &mut State) {
+        for SweepOutcome { id, problem } in self.sweeps.take() {
+            let Some((table, _)) = state
+                .closing
+                .extract_if(.., |_, order| order.id == id)
+                .next()
+            else {
+                continue;
+            };
+            state.is_unstored = true;
+            if let Some(problem) = problem {
+                self.warn_of_remains(&table, &problem);
+                continue;
+            }
+            for gap in state
+                .gaps
+                .extract_if(.., |gap| gap.table == table && !gap.is_lasting)
+            {
+                tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has closed gap {} in {table}", gap.id);
+            }
+            self.show(state);
+        }
+    }
+
+    fn warn_of_remains(&self, table: &str, reason: &str) {
+        let message = format!(
+            "the snapshot of {table} does not close its gaps, since rows that it has lost may remain in its copies: \
+             {reason}. Remove those rows from the copies, and then add the gaps to {ACCEPTED_IDS}"
+        );
+        self.warnings.set(&subject(table), &message);
+    }
+}
+
+impl State {
+    /// Orders the sweeps again that the last task may not have ended.
+    pub(super) fn resume_closing(&mut self) {
+        let mut closing = std::mem::take(&mut self.closing);
+        let stored_count = closing.len();
+        closing.retain(|table, _| self.has_gap(table));
+        self.orders = closing
+            .values()
+            .filter(|order| order.step == SweepStep::Sweep)
+            .cloned()
+            .collect();
+        self.is_unstored |= closing.len() < stored_count || !self.orders.is_empty();
+        self.closing = closing;
+    }
+
+    pub(super) fn give_up_closing(&mut self, table: &str) {
+        let count = self.closing.len();
+        self.closing
+            .retain(|closing, _| closing != table && table != ALL_TABLES);
+        self.is_unstored |= self.closing.len() < count;
+    }
+
+    fn has_gap(&self, table: &str) -> bool {
+        self.gaps
+            .iter()
+            .any(|gap| [table, ALL_TABLES, FURTHER_TABLES].contains(&gap.table.as_str()))
+    }
+
+    /// A mark holds for any later snapshot too, as long as no gap opens.
+    fn mark(&self, table: &str, output: &Output<'_>) -> Option<&SweepOrder> {
+        self.closing
+            .get(table)
+            .filter(|order| order.step == SweepStep::Mark && order.topic == output.topic)
+    }
+
+    fn order(&mut self, table: String, order: SweepOrder) {
+        self.orders.push(order.clone());
+        self.closing.insert(table, order);
+        self.is_unstored = true;
+    }
+}
+
+fn dotted(
+    Job {
+        table: (namespace, table),
+        ..
+    }: &Job,
+) -> String {
+    format!("{namespace}.{table}")
+}
+
+fn subject(table: &str) -> String {
+    format!("remains of {table}")
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_connect_api::SourceRecord;
+
+    use super::super::tests::start;
+    use super::*;
+
+    fn job(is_requested: bool) -> Job {
+        Job {
+            table: ("d".to_owned(), "t".to_owned()),
+            filter: None,
+            after: Vec::new(),
+            is_requested,
+        }
+    }
+
+    fn output() -> Output<'static> {
+        Output {
+            topic: "p.d.t".to_owned(),
+            prefix: "p",
+            table_field: "table",
+            shows_rows: true,
+            obstacle: None,
+        }
+    }
+
+    fn orders(record: Option<&SourceRecord>) -> Vec<SweepOrder> {
+        record.and_then(SweepOrder::of).unwrap_or_default()
+    }
+
+    #[tokio::test]
+    async fn a_requested_snapshot_closes_a_gap_once_its_sweep_has_ended_also_after_a_restart() {
+        let (first, _) = start(&[], None).await;
+        assert!(
+            !first.begin_closing(&job(true), output()),
+            "there is no gap"
+        );
+        first.open_gap("d.t", "7", "it was truncated");
+        first.open_lasting_gap("d.t", "8", "it has got a cascading foreign key");
+        assert!(!first.begin_closing(&job(false), output()));
+        assert!(!first.begin_closing(
+            &Job {
+                filter: Some("id > 5".to_owned()),
+                ..job(true)
+            },
+            output()
+        ));
+        assert!(first.begin_closing(&job(true), output()));
+        assert!(
+            !first.begin_closing(&job(true), output()),
+            "it has its mark"
+        );
+        first.end_closing(&job(true), &output());
+
+        let (second, context) = start(&[], first.take_record()).await;
+        let [sweep] = &orders(second.take_record().as_ref())[..] else {
+            panic!("the sweep is ordered again")
+        };
+        assert_eq!(
+            (sweep.step, context.gauges().gaps()),
+            (SweepStep::Sweep, Some(2))
+        );
+        context.sweeps().add(SweepOutcome {
+            id: sweep.id.clone(),
+            problem: None,
+        });
+        let (_, restarted) = start(&[], second.take_record()).await;
+        for messages in [
+            context.warnings().messages(),
+            restarted.warnings().messages(),
+        ] {
+            assert!(
+                matches!(&messages[..], [only] if only.contains("cascading")),
+                "{messages:?}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_gap_behind_the_mark_ends_the_attempt() {
+        let (coverage, context) = start(&[], None).await;
+        coverage.open_gap("d.t", "7", "it was truncated");
+        assert!(coverage.begin_closing(&job(true), output()));
+        coverage.take_record();
+        coverage.open_gap("d.t", "7", "the log is read again");
+        coverage.end_closing(&job(true), &output());
+        assert_eq!(
+            (
+                orders(coverage.take_record().as_ref()),
+                context.gauges().gaps()
+            ),
+            (Vec::new(), Some(1))
+        );
+    }
+}

@@ -1,0 +1,425 @@
+//! What the topics have of the database: the time up to which it was read, and the gaps before that.
+//!
+//! A gap is a change that the log does not have as rows, such as a dropped table, or one that a setting has left
+//! out. It stays in the status and in the metrics, also after a restart, until a setting accepts it or a
+//! snapshot closes it (`closing.rs`).
+//!
+//! A table that gets another key has a gap too: its old records stay under their old keys, where no later change
+//! reaches them. So the key of each table is stored with the gaps.
+//!
+//! `topics.rs` finds the gaps of deleted topics and of reset offsets.
+//!
+//! The gaps are an offset of their own. A connector sends [`Coverage::take_record`] before the position that has
+//! passed the gap.
+
+mod closing;
+mod topics;
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::unstable::{
+    ACCEPTED_GAPS as ACCEPTED_IDS, GAPS_PART, SourceGauges, SweepOrder, SweepOutcomes,
+    WrittenTopics,
+};
+use klamm_connect_api::{Error, SourceRecord, SourceTaskContext, Warnings};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::closing::{NO_TOMBSTONES, Output};
+use super::Patterns;
+use crate::limits::{GAPS_MAX, GAPS_SHOWN_MAX, KEYED_TABLES_MAX};
+
+const ACCEPTED_TABLES: &str = "gaps.accept.tables";
+/// Stands for the table of a gap in all of them.
+pub(crate) const ALL_TABLES: &str = "all tables";
+/// Stands for the tables of the gaps beyond [`GAPS_MAX`].
+const FURTHER_TABLES: &str = "further tables";
+
+pub(crate) struct Coverage {
+    prefix: String,
+    partition: Map,
+    accepted_ids: Vec<String>,
+    accepted_tables: Patterns,
+    warnings: Warnings,
+    gauges: SourceGauges,
+    sweeps: SweepOutcomes,
+    topics: WrittenTopics,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    gaps: Vec<Gap>,
+    /// The number of stopped tables. They count as gaps, but the connector stores their names itself.
+    stopped_tables: usize,
+    /// A hash of the names in each table's key, by a hash of the table's name. This is a stored format.
+    keys: BTreeMap<u64, u32>,
+    /// A hash of each topic's id, by a hash of its cluster and name. This is a stored format.
+    topic_ids: BTreeMap<u64, u32>,
+    /// The last order for each table whose gaps a snapshot is closing. This is a stored format.
+    closing: BTreeMap<String, SweepOrder>,
+    /// The orders that the worker has not got yet.
+    orders: Vec<SweepOrder>,
+    /// A stored member has changed since the last `take_record`.
+    is_unstored: bool,
+}
+
+/// This is a stored format.
+#[derive(Serialize, Deserialize)]
+struct Gap {
+    id: String,
+    table: String,
+    reason: String,
+    /// No snapshot of one table closes it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_lasting: bool,
+}
+
+impl Coverage {
+    pub(crate) fn config() -> ConfigDef {
+        let list = |name, doc| Setting::list(name).default("").doc(doc);
+        ConfigDef::new()
+            .define(list(
+                ACCEPTED_IDS,
+                "The ids of gaps that the status need no longer show.",
+            ))
+            .define(list(
+                ACCEPTED_TABLES,
+                "Patterns for tables whose gaps are only logged.",
+            ))
+    }
+
+    pub(crate) fn new(config: &Config) -> Result<Self, Error> {
+        let prefix: String = config.get("topic.prefix")?;
+        Ok(Self {
+            partition: Map::from([
+                ("server", prefix.as_str().into()),
+                ("part", GAPS_PART.into()),
+            ]),
+            prefix,
+            accepted_ids: config.get(ACCEPTED_IDS)?,
+            accepted_tables: Patterns::of_setting(config, ACCEPTED_TABLES)?,
+            warnings: Warnings::default(),
+            gauges: SourceGauges::default(),
+            sweeps: SweepOutcomes::default(),
+            topics: WrittenTopics::default(),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Shows the stored gaps, and drops those that the settings accept.
+    pub(crate) async fn load(&mut self, context: &SourceTaskContext) -> Result<(), Error> {
+        (self.warnings, self.gauges) = (context.warnings().clone(), context.gauges().clone());
+        (self.sweeps, self.topics) = (context.sweeps().clone(), context.written_topics().clone());
+        let stored = context.offset(&self.partition).await?;
+        let json = |name: &str| {
+            stored
+                .as_ref()
+                .and_then(|offset| offset.get(name))
+                .and_then(Value::as_str)
+        };
+        let malformed = |_| Error::halt("the stored gaps are malformed; remove that offset");
+        let mut gaps: Vec<Gap> =
+            serde_json::from_str(json("gaps").unwrap_or("[]")).map_err(malformed)?;
+        let keys = serde_json::from_str(json("keys").unwrap_or("{}")).map_err(malformed)?;
+        let closing = serde_json::from_str(json("closing").unwrap_or("{}")).map_err(malformed)?;
+        let topic_ids = serde_json::from_str(json("topics").unwrap_or("{}")).map_err(malformed)?;
+        let stopped = stored
+            .as_ref()
+            .and_then(|offset| offset.get("stopped"))
+            .and_then(Value::as_i64);
+        let stored_count = gaps.len();
+        gaps.retain(|gap| !self.accepts(gap));
+        let state = &mut *self.state();
+        *state = State {
+            is_unstored: gaps.len() < stored_count,
+            gaps,
+            stopped_tables: stopped.unwrap_or(0) as usize,
+            keys,
+            topic_ids,
+            closing,
+            orders: Vec::new(),
+        };
+        state.resume_closing();
+        self.show(state);
+        Ok(())
+    }
+
+    /// Notes a gap. `place` is its position in the log, which gives it the same id when the log is read again.
+    pub(crate) fn open_gap(&self, table: &str, place: &str, reason: &str) {
+        self.add_gap(table, place, reason, table == ALL_TABLES);
+    }
+
+    /// Notes a gap that a snapshot does not close, since its cause remains.
+    pub(crate) fn open_lasting_gap(&self, table: &str, place: &str, reason: &str) {
+        self.add_gap(table, place, reason, true);
+    }
+
+    fn add_gap(&self, table: &str, place: &str, reason: &str, is_lasting: bool) {
+        self.state().give_up_closing(table);
+        let hash = twox_hash::XxHash3_64::oneshot(format!("{table} {place}").as_bytes());
+        let mut gap = Gap {
+            // The top 40 bits of the hash. Users' settings have these ids, so the formula must
+            // stay.
+            id: format!("{:010x}", hash >> 24),
+            table: table.to_owned(),
+            reason: format!("{reason:.400}"),
+            is_lasting,
+        };
+        if self.accepts(&gap) {
+            return tracing::warn!(target: "klamm_connectors::capture::coverage", "an accepted gap in {table}: {reason}");
+        }
+        let state = &mut *self.state();
+        if state.gaps.iter().any(|known| known.id == gap.id) {
+            return;
+        }
+        if state.gaps.len() >= GAPS_SHOWN_MAX {
+            tracing::warn!(target: "klamm_connectors::capture::coverage", "gap {} in {table}: {reason}", gap.id);
+        }
+        // One last entry stands for all further gaps. It takes the newest one's id, so accepting an
+        // earlier id does not hide this gap.
+        if state.gaps.len() >= GAPS_MAX {
+            state.gaps.truncate(GAPS_MAX);
+            (gap.table, gap.reason) = (
+                FURTHER_TABLES.to_owned(),
+                "the worker's log names them".to_owned(),
+            );
+            gap.is_lasting = true;
+        }
+        state.gaps.push(gap);
+        state.is_unstored = true;
+        self.show(state);
+    }
+
+    /// Notes a gap that has no position in the log.
+    pub(crate) fn open_gap_now(&self, table: &str, reason: &str) {
+        self.open_gap(table, &jiff::Timestamp::now().to_string(), reason);
+    }
+
+    /// Notes the fields of the key with which a table's records are sent. Other fields than before are a gap.
+    pub(crate) fn note_key(&self, table: &str, fields: &str) {
+        let [table_hash, key_hash] =
+            [table, fields].map(|text| twox_hash::XxHash3_64::oneshot(text.as_bytes()));
+        let key_hash = key_hash as u32;
+        let earlier = {
+            let state = &mut *self.state();
+            if state.keys.len() >= KEYED_TABLES_MAX && !state.keys.contains_key(&table_hash) {
+                return;
+            }
+            let earlier = state.keys.insert(table_hash, key_hash);
+            state.is_unstored |= earlier != Some(key_hash);
+            earlier
+        };
+        if let Some(earlier) = earlier.filter(|earlier| *earlier != key_hash) {
+            let reason = format!(
+                "its key has become ({fields}), and its earlier records stay under their old keys"
+            );
+            self.open_lasting_gap(table, &format!("key {earlier} {key_hash}"), &reason);
+        }
+    }
+
+    /// Notes that the settings have begun to include a table. That is a gap if the table has had records before.
+    pub(crate) fn note_inclusion(&self, table: &str) {
+        let is_known = self
+            .state()
+            .keys
+            .contains_key(&twox_hash::XxHash3_64::oneshot(table.as_bytes()));
+        if is_known {
+            self.open_gap_now(
+                table,
+                "it was left out for a while, and the rows that were deleted meanwhile have no events",
+            );
+        }
+    }
+
+    /// Notes that a statement may have given existing rows other values in these columns, without events.
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    pub(crate) fn note_changed_values(&self, table: &str, place: &str, columns: &[String]) {
+        if !columns.is_empty() {
+            let reason = format!(
+                "a change of its definition may have given existing rows other values without events, in {}",
+                columns.join(", ")
+            );
+            self.open_gap(table, place, &reason);
+        }
+    }
+
+    /// Each stopped table counts as a gap.
+    pub(crate) fn set_stopped_tables(&self, count: usize) {
+        let state = &mut *self.state();
+        state.is_unstored |= std::mem::replace(&mut state.stopped_tables, count) != count;
+        self.gauges.set_gaps(state.gaps.len() + count);
+    }
+
+    /// Notes that all changes before this time were read.
+    pub(crate) fn set_read_until(&self, time_ms: i64) {
+        self.gauges.set_read_until(time_ms);
+    }
+
+    /// Notes the size of the log that is still to be read.
+    pub(crate) fn set_lag_bytes(&self, bytes: u64) {
+        self.gauges.set_lag_bytes(bytes);
+    }
+
+    /// Returns the record that stores the gaps, if they have changed. It carries the orders for the worker too.
+    pub(crate) fn take_record(&self) -> Option<SourceRecord> {
+        self.check_topics();
+        let state = &mut *self.state();
+        self.close_gaps(state);
+        std::mem::take(&mut state.is_unstored).then(|| {
+            let gaps = serde_json::to_string(&state.gaps).expect("texts are JSON");
+            let keys = serde_json::to_string(&state.keys).expect("numbers are JSON");
+            let mut offset = Map::from([("gaps", gaps.into()), ("keys", keys.into())]);
+            if !state.topic_ids.is_empty() {
+                offset.insert(
+                    "topics",
+                    serde_json::to_string(&state.topic_ids).expect("numbers are JSON"),
+                );
+            }
+            if state.stopped_tables > 0 {
+                offset.insert("stopped", state.stopped_tables as i64);
+            }
+            if !state.closing.is_empty() {
+                offset.insert(
+                    "closing",
+                    serde_json::to_string(&state.closing).expect("texts are JSON"),
+                );
+            }
+            let record = SourceRecord::offset_only(self.partition.clone(), offset);
+            SweepOrder::attach(&std::mem::take(&mut state.orders), record)
+        })
+    }
+
+    fn accepts(&self, gap: &Gap) -> bool {
+        self.accepted_ids.contains(&gap.id)
+            || self.accepted_tables.matches(&gap.table).unwrap_or(false)
+    }
+
+    fn show(&self, state: &State) {
+        self.gauges
+            .set_gaps(state.gaps.len() + state.stopped_tables);
+        for index in 0..GAPS_SHOWN_MAX {
+            // Subjects are shown in their order, and the blank puts these first.
+            let subject = format!(" gap {index:02}");
+            let Some(Gap {
+                id,
+                table,
+                reason,
+                is_lasting,
+            }) = state.gaps.get(index)
+            else {
+                self.warnings.clear(&subject);
+                continue;
+            };
+            let advice = match is_lasting {
+                true => "Bring the copies up to date, and then",
+                false => {
+                    "Request a snapshot of the table, which also deletes the rows that it has lost; or"
+                }
+            };
+            self.warnings.set(
+                &subject,
+                &format!("gap {id} in {table}: {reason}. {advice} add {id} to {ACCEPTED_IDS}"),
+            );
+        }
+        if state.gaps.len() > GAPS_SHOWN_MAX {
+            let message = format!(
+                "there are further gaps; the offsets list them, and {ACCEPTED_TABLES} accepts many"
+            );
+            self.warnings.set(" gaps", &message);
+        } else {
+            self.warnings.clear(" gaps");
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_connect_api::OffsetReader;
+
+    use super::*;
+    use crate::engine::tests::common;
+
+    /// Starts a task with these settings and the offset of this record.
+    pub(super) async fn start(
+        settings: &[(&str, &str)],
+        stored: Option<SourceRecord>,
+    ) -> (Coverage, SourceTaskContext) {
+        let offsets = OffsetReader::fixed(
+            stored.map(|record| (record.source_partition, record.source_offset)),
+        );
+        let (mut coverage, context) = (
+            common(settings).unwrap().coverage,
+            SourceTaskContext::detached(offsets),
+        );
+        coverage.load(&context).await.unwrap();
+        (coverage, context)
+    }
+
+    #[tokio::test]
+    async fn a_gap_outlasts_restarts_until_its_id_or_its_table_is_accepted() {
+        let (first, context) = start(&[], None).await;
+        assert_eq!(
+            (context.gauges().gaps(), first.take_record()),
+            (Some(0), None)
+        );
+        for (table, place) in [("d.t", "7"), ("d.t", "7"), ("d.t", "9"), ("d.u", "7")] {
+            first.open_gap(table, place, "it was dropped");
+        }
+        let (stored, messages) = (first.take_record(), context.warnings().messages());
+        assert_eq!((context.gauges().gaps(), messages.len()), (Some(3), 3));
+        assert_eq!(
+            start(&[], stored.clone()).await.1.warnings().messages(),
+            messages
+        );
+
+        let id = messages[0].split(' ').nth(1).unwrap();
+        let (second, context) =
+            start(&[(ACCEPTED_IDS, id), (ACCEPTED_TABLES, "d.u")], stored).await;
+        second.open_gap("d.t", "7", "the log is read again");
+        second.open_gap("d.u", "11", "it was dropped");
+        second.set_stopped_tables(2);
+        assert_eq!(context.gauges().gaps(), Some(3));
+        assert_eq!(
+            start(&[], second.take_record())
+                .await
+                .1
+                .warnings()
+                .messages(),
+            messages[1..2]
+        );
+    }
+
+    #[tokio::test]
+    async fn another_key_is_a_gap_also_after_a_restart() {
+        let (first, context) = start(&[], None).await;
+        [("d.t", "id"), ("d.u", "n"), ("d.t", "id")]
+            .iter()
+            .for_each(|(table, key)| first.note_key(table, key));
+        assert_eq!(context.gauges().gaps(), Some(0));
+        let (second, context) = start(&[], first.take_record()).await;
+        second.note_key("d.u", "n");
+        assert_eq!(second.take_record(), None);
+        second.note_key("d.t", "id, n");
+        assert!(
+            matches!(&context.warnings().messages()[..], [only] if only.contains("d.t: its key has become"))
+        );
+    }
+
+    #[tokio::test]
+    async fn gaps_beyond_the_limit_stay_as_one() {
+        let (first, _) = start(&[], None).await;
+        (0..2 * GAPS_MAX)
+            .for_each(|place| first.open_gap("d.t", &place.to_string(), "it was truncated"));
+        let (_, context) = start(&[(ACCEPTED_TABLES, "d.t")], first.take_record()).await;
+        assert!(
+            matches!(&context.warnings().messages()[..], [only] if only.contains(FURTHER_TABLES))
+        );
+    }
+}

@@ -1,0 +1,72 @@
+//! The parts of change capture that are the same for every database: settings, events and guards.
+//!
+//! A connector reads [`Common`] from its settings. For each version of a table it describes the [`Column`]s, with
+//! the schemas that [`Modes`] gives for numbers, times and bytes, and gets a [`Table`]. That turns rows of values
+//! into records: it chooses key and columns, masks, and adds envelope, headers and tombstones. The connector adds
+//! its own `source` block, which begins with [`source_schema`], and the offsets.
+//!
+//! A snapshot beside the stream is a job in the [`Backlog`], which [`Requests`] add. It is read in chunks, and
+//! each chunk waits in a [`Window`] until the stream has passed the moment at which it was read.
+//!
+//! The guards are here too, so that no database lacks one. [`Secrets`] keeps a renamed column hidden, [`Topics`] keeps
+//! two tables out of one topic, and [`Common::refuse`] halts at a change that cannot be carried. [`Coverage`] stores
+//! the gaps that remain, and knows the lag.
+//!
+//! Nothing here talks to a database.
+
+mod backlog;
+mod coverage;
+mod filter;
+mod masks;
+mod metadata;
+mod modes;
+mod naming;
+#[cfg(any(feature = "postgres", feature = "mysql"))]
+mod packed;
+mod requests;
+mod rules;
+mod secrets;
+mod settings;
+mod signal;
+mod signal_topic;
+pub(crate) mod stall;
+mod start;
+mod table;
+mod topics;
+mod window;
+
+pub(crate) use klamm_connect_api::unstable::chosen;
+
+pub(crate) use self::backlog::{Backlog, Job};
+pub(crate) use self::coverage::{ALL_TABLES, Coverage, NO_TOMBSTONES, Output};
+pub(crate) use self::filter::{Filter, Patterns};
+pub(crate) use self::metadata::{
+    Phase, TRANSACTION_BLOCK, TransactionCounts, source_schema, source_values, source_values_of,
+};
+pub(crate) use self::modes::{DecimalMode, Modes, TimeMode, iso_clock, logical, zoned_timestamp};
+#[cfg(any(feature = "postgres", feature = "mysql"))]
+pub(crate) use self::packed::{pack, unpack};
+pub(crate) use self::requests::Requests;
+pub(crate) use self::rules::{REMOVE, RULES, with_former_names};
+pub(crate) use self::secrets::Secrets;
+pub(crate) use self::settings::{Common, choice, context_headers};
+pub(crate) use self::signal::Signal;
+pub(crate) use self::signal_topic::{CHANNELS_RULE, CONSUMER_RULE, TopicSignal, TopicSignals};
+pub(crate) use self::start::store_first_position;
+pub(crate) use self::table::{Change, Column, Op, Table};
+pub(crate) use self::topics::{Taken, Topics};
+pub(crate) use self::window::Window;
+
+/// The name of a schema (in MySQL, of a database) and that of a table in it.
+pub(crate) type Name = (String, String);
+
+/// The set of events that a connector writes.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Style {
+    Debezium,
+    /// The events that `postgres-source` was released with: a shorter envelope, and no headers.
+    Released,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,206 @@
+//! Snapshots on request, which are read in chunks between the stream's batches.
+//!
+//! A chunk is read at a time no earlier than the stream's position, so it overwrites no change that was sent. The
+//! stream may then bring changes that the chunk already has, and ends at the same state.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bson::raw::cstr;
+use bson::{RawBsonRef, RawDocument, rawdoc};
+use klamm_connect_api::Error;
+use tokio::time::Instant;
+
+use super::events::Change;
+use super::{Task, copy};
+use crate::engine::{Job, Name, Signal, TopicSignal};
+use crate::limits::MONGODB_CHUNKS_TIME;
+use crate::mongodb::extended_json;
+use crate::mongodb::failure::{Failure, INVALID_OPTIONS};
+use crate::mongodb::server::Primary;
+
+const PROGRESS: &str = "snapshots";
+
+impl Task<'_> {
+    /// Obeys `snapshot.request.id`. With `is_covered`, the first copy has just read all collections.
+    pub(super) async fn obey_settings(
+        &mut self,
+        primary: &mut Primary,
+        is_covered: bool,
+    ) -> Result<(), Failure> {
+        let captured = self.captured(primary).await?;
+        match self.backlog.obey_settings(&self.source.requests, &captured) {
+            Ok(()) if is_covered => self.backlog.clear(),
+            Ok(()) => {}
+            Err(error) => self.warnings.set(
+                "request",
+                &format!("snapshot.request.tables is ignored: {error}"),
+            ),
+        }
+        Ok(())
+    }
+
+    /// Obeys a new document of the signal collection. Its `data` is a document, or JSON as text.
+    pub(super) async fn obey_document(
+        &mut self,
+        primary: &mut Primary,
+        document: &RawDocument,
+    ) -> Result<(), Failure> {
+        let text = |value: Option<RawBsonRef<'_>>| match value {
+            None | Some(RawBsonRef::Null) => Ok(String::new()),
+            Some(RawBsonRef::String(text)) => Ok(text.to_owned()),
+            Some(other) => extended_json::write(other),
+        };
+        let kind = document.get_str("type").unwrap_or_default();
+        let signal = text(document.get("data")?).and_then(|data| Signal::parse(kind, &data));
+        let id = text(document.get("_id")?).unwrap_or_default();
+        let captured = self.captured(primary).await?;
+        self.obey(&id, signal, &captured);
+        Ok(())
+    }
+
+    /// Obeys the signals from the topic, and reads chunks for a while.
+    pub(super) async fn advance_chunks(&mut self, primary: &mut Primary) -> Result<(), Failure> {
+        // A signal that is taken must not be lost with the connection, so the list comes first.
+        if self.signals.has_any() {
+            let captured = self.captured(primary).await?;
+            while let Some(TopicSignal {
+                id,
+                signal,
+                position,
+            }) = self.signals.take()
+            {
+                self.obey(&id, signal, &captured);
+                self.backlog.pass_signal(position);
+            }
+        }
+        let began = Instant::now();
+        while let Some(job) = self
+            .backlog
+            .current()
+            .filter(|_| began.elapsed() < MONGODB_CHUNKS_TIME)
+            .cloned()
+        {
+            // A new stream's token is one step ahead of a quiet server, which refuses that time until its next write.
+            let is_at_start = self.position.reached() == Some(self.position.start());
+            match self.read_chunk(primary, &job).await {
+                Err(failure) if is_at_start && failure.is(INVALID_OPTIONS) => break,
+                read => read?,
+            }
+        }
+        if self.backlog != self.sent_backlog {
+            self.send(Vec::new()).await?;
+        }
+        match self.backlog.jobs().next() {
+            Some(Job {
+                table: (database, collection),
+                ..
+            }) => {
+                let state = if self.backlog.current().is_some() {
+                    "is under way"
+                } else {
+                    "is paused"
+                };
+                self.warnings.set(
+                    PROGRESS,
+                    &format!("a snapshot of {database}.{collection} {state}"),
+                );
+            }
+            None => self.warnings.clear(PROGRESS),
+        }
+        Ok(())
+    }
+
+    fn obey(&mut self, id: &str, signal: Result<Signal, Error>, captured: &[Name]) {
+        let obeyed = signal.and_then(|signal| match &signal {
+            Signal::Execute { filters, .. } if !filters.is_empty() => {
+                Err(Error::data("a snapshot of MongoDB cannot have conditions"))
+            }
+            _ => self.backlog.obey(signal, captured),
+        });
+        if let Err(error) = obeyed {
+            self.warnings.set(
+                "signal",
+                &format!("the signal {id:.100} is ignored: {error}"),
+            );
+        }
+    }
+
+    async fn captured(&self, primary: &mut Primary) -> Result<Vec<Name>, Failure> {
+        let listed = copy::list(self.source, &mut primary.connection).await?;
+        Ok(listed
+            .into_iter()
+            .filter(|it| it.has_stream)
+            .map(|it| (it.database, it.name))
+            .collect())
+    }
+
+    async fn read_chunk(&mut self, primary: &mut Primary, job: &Job) -> Result<(), Failure> {
+        let namespace = (job.table.0.as_str(), job.table.1.as_str());
+        if job.filter.is_some() {
+            let reason =
+                "its snapshot was given up, since it has a condition that Debezium was given";
+            self.source
+                .coverage
+                .open_gap_now(&format!("{}.{}", namespace.0, namespace.1), reason);
+        }
+        if job.filter.is_some() || !self.events.includes(namespace)? {
+            self.backlog.advance(None);
+            return Ok(());
+        }
+        if self
+            .source
+            .coverage
+            .begin_closing(job, self.source.output(namespace))
+        {
+            self.send(Vec::new()).await?;
+        }
+        let time = self
+            .position
+            .reached()
+            .ok_or_else(|| Error::new("the stream's token names no time"))?;
+        let last = job
+            .after
+            .first()
+            .map(|(_, text)| copy::decode_id(text))
+            .transpose()?;
+        // The bound lets the last chunk's last document come again.
+        let limit = self.source.requests.chunk_rows + usize::from(last.is_some());
+        let mut find = rawdoc! {
+            "find": namespace.1,
+            "sort": { "_id": 1 },
+            "hint": { "_id": 1 },
+            "limit": limit as i64,
+            "batchSize": limit as i64,
+            "readConcern": { "level": "majority", "afterClusterTime": time },
+        };
+        if let Some(last) = &last {
+            find.append(cstr!("min"), last);
+        }
+        // A reply ends at 16 MiB, so the first may have only the repeated document.
+        let (mut records, mut newest) = (Vec::new(), None);
+        let mut next = Some(primary.connection.first(namespace.0, find).await?);
+        while let Some(batch) = next.take() {
+            for document in batch.documents()? {
+                let id = copy::only_id(document)?;
+                if last.as_ref() != Some(&id) {
+                    self.events
+                        .add(&Change::read(namespace, time, document, true), &mut records)?;
+                    newest = Some(id);
+                }
+            }
+            match newest {
+                Some(_) => primary.connection.close(batch).await?,
+                None => next = primary.connection.next(batch, false).await?,
+            }
+        }
+        self.position.note_history(primary).await?;
+        if newest.is_none() {
+            self.source
+                .coverage
+                .end_closing(job, &self.source.output(namespace));
+        }
+        self.backlog.advance(
+            newest.map(|id| vec![("_id".to_owned(), BASE64_STANDARD.encode(id.as_bytes()))]),
+        );
+        Ok(self.send(records).await?)
+    }
+}

@@ -1,0 +1,238 @@
+//! Copies the existing documents: collections by name, documents by `_id`, all as they were at one time.
+//!
+//! A copy that is interrupted, or outlasts the server's window for snapshots, continues after its last `_id` at
+//! a later time. The stream still starts at the first time, so it replays older changes of these documents and
+//! ends at their present state. Collections that the lists include later are copied in the same way.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bson::raw::cstr;
+use bson::{RawDocument, RawDocumentBuf, Timestamp, rawdoc};
+use klamm_connect_api::Error;
+use tokio::time::Instant;
+
+use super::events::Change;
+use super::position::malformed;
+use super::selection::Collections;
+use super::{Source, Task};
+use crate::limits::{BATCH_RECORDS, MONGODB_LIST_INTERVAL, MONGODB_LIST_PAUSE_FACTOR};
+use crate::mongodb::connection::{Connection, documents};
+use crate::mongodb::failure::Failure;
+use crate::mongodb::server::Primary;
+
+/// A collection that the settings include.
+pub(super) struct Listed {
+    pub(super) database: String,
+    pub(super) name: String,
+    /// Views and time series have no change streams.
+    pub(super) has_stream: bool,
+    pub(super) has_images: bool,
+}
+
+impl Listed {
+    pub(super) fn full_name(&self) -> String {
+        format!("{}.{}", self.database, self.name)
+    }
+
+    pub(super) fn not_captured(&self) -> String {
+        format!(
+            "{} is a view or a time series, which has no change stream, so it is not captured",
+            self.full_name()
+        )
+    }
+}
+
+/// Returns the databases that the stream watches.
+pub(super) async fn databases(
+    source: &Source,
+    connection: &mut Connection,
+) -> Result<Vec<String>, Failure> {
+    let mut databases = Vec::from_iter(source.database.clone());
+    if databases.is_empty() {
+        let reply = connection
+            .run("admin", rawdoc! { "listDatabases": 1, "nameOnly": true })
+            .await?;
+        for database in documents(&reply, "databases")? {
+            databases.push(database.get_str("name")?.to_owned());
+        }
+    }
+    Ok(databases)
+}
+
+/// Returns the included collections in the order of their full names.
+pub(super) async fn list(
+    source: &Source,
+    connection: &mut Connection,
+) -> Result<Vec<Listed>, Failure> {
+    let mut listed = Vec::new();
+    for database in databases(source, connection).await? {
+        if !source.collections.includes_database(&database)? {
+            continue;
+        }
+        for collection in connection
+            .all(&database, rawdoc! { "listCollections": 1 })
+            .await?
+        {
+            let name = collection.get_str("name")?.to_owned();
+            let images = collection
+                .get_document("options")?
+                .get_document("changeStreamPreAndPostImages");
+            let has_images = images
+                .and_then(|it| it.get_bool("enabled"))
+                .unwrap_or(false);
+            let has_stream = collection.get_str("type")? == "collection";
+            if source.collections.includes(&database, &name)? {
+                listed.push(Listed {
+                    database: database.clone(),
+                    name,
+                    has_stream,
+                    has_images,
+                });
+            }
+        }
+    }
+    listed.sort_by_key(Listed::full_name);
+    Ok(listed)
+}
+
+impl Task<'_> {
+    /// Copies the included collections that have no complete copy.
+    pub(super) async fn copy(
+        &mut self,
+        primary: &mut Primary,
+        time: Timestamp,
+    ) -> Result<(), Failure> {
+        let lists = Some(self.source.collections.lists.clone());
+        let copied = self
+            .position
+            .copied
+            .as_deref()
+            .map(Collections::from_lists)
+            .transpose()?;
+        let is_new_copy = self.position.copying != lists;
+        if is_new_copy {
+            (self.position.copying_collection, self.position.copying_id) = (None, None);
+            self.position.copying.clone_from(&lists);
+        }
+        let listed = list(self.source, &mut primary.connection).await?;
+        // Two collections with one topic halt the task before either is copied.
+        for collection in listed.iter().filter(|it| it.has_stream) {
+            if let Some(copied) = copied.as_ref().filter(|_| is_new_copy)
+                && !copied.includes(&collection.database, &collection.name)?
+            {
+                self.source.coverage.note_inclusion(&collection.full_name());
+            }
+            self.events
+                .includes((&collection.database, &collection.name))?;
+        }
+        for collection in listed {
+            let name = collection.full_name();
+            let is_old = copied.as_ref().map_or(Ok(false), |it| {
+                it.includes(&collection.database, &collection.name)
+            })?;
+            let is_done = self
+                .position
+                .copying_collection
+                .as_ref()
+                .is_some_and(|running| name < *running);
+            if !collection.has_stream {
+                self.warnings.set(&name, &collection.not_captured());
+            } else if self.source.takes_copy && !is_old && !is_done {
+                tracing::info!(target: "klamm_connectors::mongodb::source::copy", "copying the documents of {name}");
+                self.copy_collection(primary, &collection, time).await?;
+            }
+        }
+        let position = &mut self.position;
+        (
+            position.copying,
+            position.copying_collection,
+            position.copying_id,
+        ) = (None, None, None);
+        position.copied = lists;
+        Ok(self.send(Vec::new()).await?)
+    }
+
+    /// Warns of the views and time series, of whose creation the stream says nothing. Returns when to look again.
+    pub(super) async fn warn_of_streamless(
+        &self,
+        primary: &mut Primary,
+    ) -> Result<Instant, Failure> {
+        let began = Instant::now();
+        for collection in list(self.source, &mut primary.connection)
+            .await?
+            .iter()
+            .filter(|it| !it.has_stream)
+        {
+            self.warnings
+                .set(&collection.full_name(), &collection.not_captured());
+        }
+        Ok(began + MONGODB_LIST_INTERVAL.max(began.elapsed() * MONGODB_LIST_PAUSE_FACTOR))
+    }
+
+    async fn copy_collection(
+        &mut self,
+        primary: &mut Primary,
+        collection: &Listed,
+        time: Timestamp,
+    ) -> Result<(), Failure> {
+        let name = Some(collection.full_name());
+        let last = self
+            .position
+            .copying_id
+            .as_deref()
+            .filter(|_| self.position.copying_collection == name);
+        let mut last = last.map(decode_id).transpose()?;
+        let mut find = rawdoc! {
+            "find": collection.name.as_str(),
+            "sort": { "_id": 1 },
+            "hint": { "_id": 1 },
+            "batchSize": BATCH_RECORDS as i32,
+            "readConcern": { "level": "snapshot", "atClusterTime": time },
+        };
+        if let Some(last) = &last {
+            // Unlike `$gt`, a bound of the index also passes the ids of other types.
+            find.append(cstr!("min"), last);
+        }
+        let mut next = Some(primary.connection.first(&collection.database, find).await?);
+        while let Some(batch) = next {
+            self.position.note_history(primary).await?;
+            let (mut documents, mut records) = (batch.documents()?, Vec::new());
+            if let Some((sent, first)) = last.take().zip(documents.first())
+                && only_id(first)? == sent
+            {
+                documents.remove(0);
+            }
+            for document in &documents {
+                let namespace = (collection.database.as_str(), collection.name.as_str());
+                self.events.add(
+                    &Change::read(namespace, time, document, false),
+                    &mut records,
+                )?;
+            }
+            if let Some(document) = documents.last() {
+                self.position.copying_id =
+                    Some(BASE64_STANDARD.encode(only_id(document)?.as_bytes()));
+                self.position.copying_collection.clone_from(&name);
+                self.send(records).await?;
+                self.failures = 0;
+            }
+            next = primary.connection.next(batch, false).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads a stored `_id`.
+pub(super) fn decode_id(text: &str) -> Result<RawDocumentBuf, Error> {
+    let bytes = BASE64_STANDARD.decode(text).ok();
+    bytes
+        .and_then(|bytes| RawDocumentBuf::from_bytes(bytes).ok())
+        .ok_or_else(malformed)
+}
+
+pub(super) fn only_id(document: &RawDocument) -> Result<RawDocumentBuf, Failure> {
+    Ok(document
+        .get("_id")?
+        .into_iter()
+        .map(|id| (cstr!("_id"), id))
+        .collect())
+}

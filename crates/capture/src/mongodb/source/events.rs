@@ -1,0 +1,331 @@
+//! Documents and their changes as records in Debezium's envelope.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+
+use bson::raw::cstr;
+use bson::{RawBsonRef, RawDocument, RawDocumentBuf, Timestamp};
+use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
+use klamm_connect_api::{Error, SourceRecord};
+
+use super::selection::Decisions;
+use super::{Form, Source};
+use crate::engine::{Taken, Topics};
+use crate::limits::MONGODB_NAMES_MAX;
+use crate::mongodb::extended_json::{self, malformed};
+use crate::mongodb::from_bson;
+
+static SOURCE: LazyLock<Schema> = LazyLock::new(|| {
+    [
+        "version",
+        "connector",
+        "name",
+        "snapshot",
+        "db",
+        "collection",
+    ]
+    .into_iter()
+    .fold(
+        Schema::structure().named("io.debezium.connector.mongo.Source"),
+        |schema, name| schema.field(name, Schema::string()),
+    )
+    .field("ts_ms", Schema::int64())
+    .field("ord", Schema::int64())
+});
+
+pub(super) struct Change<'d> {
+    pub(super) op: &'static str,
+    /// The database and the collection.
+    pub(super) namespace: (&'d str, &'d str),
+    pub(super) time: Timestamp,
+    /// A document that has the `_id`.
+    pub(super) key: &'d RawDocument,
+    pub(super) before: Option<&'d RawDocument>,
+    pub(super) after: Option<&'d RawDocument>,
+    /// The stream's event; `None` for a document of a copy.
+    pub(super) event: Option<&'d RawDocument>,
+    /// It belongs to a snapshot on request.
+    pub(super) is_in_chunk: bool,
+}
+
+impl<'d> Change<'d> {
+    pub(super) fn read(
+        namespace: (&'d str, &'d str),
+        time: Timestamp,
+        document: &'d RawDocument,
+        is_in_chunk: bool,
+    ) -> Self {
+        Self {
+            op: "r",
+            namespace,
+            time,
+            key: document,
+            before: None,
+            after: Some(document),
+            event: None,
+            is_in_chunk,
+        }
+    }
+
+    pub(super) fn id(&self) -> Result<RawBsonRef<'d>, Error> {
+        self.key
+            .get("_id")
+            .map_err(malformed)?
+            .ok_or_else(|| Error::data("it has no _id"))
+    }
+}
+
+pub(super) struct Events<'s> {
+    source: &'s Source,
+    topics: Topics,
+    /// By `DATABASE.COLLECTION`; `None` for one that is left out.
+    collections: HashMap<String, Option<Collection>>,
+}
+
+/// The names of a collection, and the schemas of its last event.
+pub(super) struct Collection {
+    pub(super) name: String,
+    pub(super) topic: Arc<str>,
+    pub(super) decisions: Decisions,
+    /// This task has had an event of it.
+    has_events: bool,
+    empty_key: Schema,
+    empty_value: Schema,
+    pub(super) key: Option<Schema>,
+    value: Option<Schema>,
+    pub(super) envelope: Option<Schema>,
+}
+
+impl<'s> Events<'s> {
+    pub(super) fn new(source: &'s Source) -> Self {
+        Self {
+            source,
+            topics: Topics::default(),
+            collections: HashMap::new(),
+        }
+    }
+
+    /// Halts if another collection has the same topic, where their keys would replace each other.
+    pub(super) fn includes(&mut self, namespace: (&str, &str)) -> Result<bool, Error> {
+        Ok(self.collection(namespace)?.is_some())
+    }
+
+    /// Adds the records of a change, or none if it fails.
+    pub(super) fn add(
+        &mut self,
+        change: &Change<'_>,
+        records: &mut Vec<SourceRecord>,
+    ) -> Result<(), Error> {
+        let source = self.source;
+        let Some(collection) = self.collection(change.namespace)? else {
+            return Ok(());
+        };
+        if !std::mem::replace(&mut collection.has_events, true) {
+            source.coverage.note_key(&collection.name, "_id");
+        }
+        let made = match &source.form {
+            Form::Struct | Form::Json => collection.event(source, change).map(Some),
+            Form::Debezium => super::debezium::record(source, collection, change).map(Some),
+            Form::Vendor(form) => form.record(&collection.topic, change),
+        };
+        match made {
+            Ok(None) => Ok(()),
+            Ok(Some(event)) => {
+                let has_tombstone = change.op == "d" && source.sends_tombstones;
+                let tombstone = || {
+                    SourceRecord::new(Arc::clone(&event.topic), SchemaAndValue::null())
+                        .key(event.key.clone())
+                };
+                let tombstone = has_tombstone.then(tombstone);
+                records.extend([event].into_iter().chain(tombstone));
+                Ok(())
+            }
+            Err(error) if error.is_data() => self.refuse(change, &error),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The document stays in the oplog even after it is corrected, so only a setting gets the task past it.
+    fn refuse(&self, change: &Change<'_>, error: &Error) -> Result<(), Error> {
+        let id = change
+            .key
+            .get("_id")
+            .ok()
+            .flatten()
+            .and_then(|id| extended_json::write(id).ok())
+            .unwrap_or_default();
+        let name = format!("{}.{}", change.namespace.0, change.namespace.1);
+        let problem =
+            format!("the document {id:.200} of {name} cannot be expressed, because {error}");
+        if self.source.tolerates_documents {
+            let place = format!("{} {id}", change.time);
+            self.source
+                .coverage
+                .open_gap(&name, &place, &format!("{problem}; it was skipped"));
+            return Ok(());
+        }
+        Err(Error::halt(format!(
+            "{problem}; leave the field out with field.exclude.list, or set errors.tolerance=all to skip it"
+        )))
+    }
+
+    fn collection(
+        &mut self,
+        (database, collection): (&str, &str),
+    ) -> Result<Option<&mut Collection>, Error> {
+        let name = format!("{database}.{collection}");
+        if !self.collections.contains_key(&name) {
+            if self.collections.len() >= MONGODB_NAMES_MAX {
+                (self.collections, self.topics) = Default::default();
+            }
+            let is_included = self.source.collections.includes(database, collection)?;
+            let new = is_included
+                .then(|| Collection::new(self.source.topic(database, collection), &name));
+            if let Some(new) = &new
+                && let Err(Taken { owner }) = self.topics.claim(&new.topic, &name)
+            {
+                return Err(Error::halt(format!(
+                    "{name} and {owner} would share the topic {}; leave one out with collection.exclude.list, and give it \
+                     a connector with another topic.prefix",
+                    new.topic
+                )));
+            }
+            self.collections.insert(name.clone(), new);
+        }
+        Ok(self.collections.get_mut(&name).and_then(Option::as_mut))
+    }
+}
+
+impl Collection {
+    fn new(topic: String, name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            decisions: Decisions::new(),
+            has_events: false,
+            empty_key: Schema::structure().named(format!("{topic}.Key")),
+            empty_value: Schema::structure()
+                .named(format!("{topic}.Value"))
+                .optional(),
+            topic: topic.into(),
+            key: None,
+            value: None,
+            envelope: None,
+        }
+    }
+
+    fn event(&mut self, source: &Source, change: &Change<'_>) -> Result<SourceRecord, Error> {
+        let id = change.id()?;
+        let mut only_id = RawDocumentBuf::new();
+        only_id.append(cstr!("_id"), id);
+        let key = if matches!(source.form, Form::Json) {
+            let schema = self
+                .key
+                .get_or_insert_with(|| self.empty_key.clone().field("id", Schema::string()));
+            Struct::from_values(schema, vec![extended_json::write(id)?.into()])
+        } else {
+            from_bson::document(&only_id, &self.empty_key, self.key.as_ref())?
+        };
+        self.key = Some(key.schema().clone());
+        let before = change.before.or((change.op == "d").then_some(&only_id));
+        let images = [
+            self.image(source, before)?,
+            self.image(source, change.after)?,
+        ];
+        let envelope = self.envelope(
+            images
+                .each_ref()
+                .map(|image| image.as_struct().map(Struct::schema)),
+        );
+        let (database, collection) = change.namespace;
+        let snapshot = if change.op == "r" { "true" } else { "false" };
+        let texts = [
+            env!("CARGO_PKG_VERSION"),
+            "mongodb",
+            &source.prefix,
+            snapshot,
+            database,
+            collection,
+        ];
+        let numbers = [
+            i64::from(change.time.time) * 1000,
+            change.time.increment.into(),
+        ];
+        let origin = Struct::from_values(
+            &SOURCE,
+            texts
+                .map(Value::from)
+                .into_iter()
+                .chain(numbers.map(Value::from))
+                .collect(),
+        );
+        let rest = [
+            origin.into(),
+            change.op.into(),
+            jiff::Timestamp::now().as_millisecond().into(),
+        ];
+        let value = Struct::from_values(&envelope, images.into_iter().chain(rest).collect());
+        Ok(SourceRecord::new(Arc::clone(&self.topic), value).key(key))
+    }
+
+    fn image(&mut self, source: &Source, document: Option<&RawDocument>) -> Result<Value, Error> {
+        let Some(document) = document else {
+            return Ok(Value::Null);
+        };
+        let chosen = source
+            .fields
+            .apply(&self.name, document, &mut self.decisions)?;
+        let document = chosen.as_deref().unwrap_or(document);
+        if matches!(source.form, Form::Json) {
+            return Ok(extended_json::write(document.into())?.into());
+        }
+        let value = from_bson::document(document, &self.empty_value, self.value.as_ref())?;
+        self.value = Some(value.schema().clone());
+        Ok(value.into())
+    }
+
+    /// Returns the schema of an event whose images have these schemas. JSON text and an absent image have none.
+    fn envelope(&mut self, [before, after]: [Option<&Schema>; 2]) -> Schema {
+        let images = [before.or(after), after.or(before)]
+            .map(|it| it.cloned().unwrap_or_else(from_bson::json_schema));
+        self.envelope.take_if(|last| {
+            last.fields()
+                .iter()
+                .zip(&images)
+                .any(|(field, image)| field.schema != *image)
+        });
+        let [before, after] = images;
+        let new = || {
+            Schema::structure()
+                .named(format!("{}.Envelope", self.topic))
+                .field("before", before)
+                .field("after", after)
+                .field("source", SOURCE.clone())
+                .field("op", Schema::string())
+                .field("ts_ms", Schema::int64().optional())
+        };
+        self.envelope.get_or_insert_with(new).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_connect_api::Reader;
+    use klamm_connect_api::config::Config;
+
+    use super::*;
+
+    #[test]
+    fn two_included_collections_never_share_a_topic() {
+        let settings = [
+            ("mongodb.connection.string", "mongodb://127.0.0.1"),
+            ("topic.prefix", "live"),
+            ("collection.exclude.list", "shop.商品"),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let source = Source::new(&Config::new(Source::config(), settings.into()).unwrap()).unwrap();
+        let mut events = Events::new(&source);
+        assert!(events.includes(("shop", "订单")).unwrap());
+        assert!(!events.includes(("shop", "商品")).unwrap());
+        assert!(events.includes(("shop", "客户")).unwrap_err().is_halt());
+    }
+}

@@ -1,0 +1,250 @@
+//! The definitions of the tables at the stream's position. Each statement of the binlog moves them on.
+//!
+//! They are an offset of their own, which takes the place of Debezium's schema history. Without transactions the
+//! worker may store only one of two offsets, so this one has a version and a whole position of its own.
+
+use std::collections::BTreeMap;
+
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::{Error, SourceRecord};
+use serde::{Deserialize, Serialize};
+
+use super::ddl::{Body, Change, Statement};
+use super::definition::Definition;
+use super::position::Position;
+use super::settings::Capture;
+use crate::engine::{Name, Secrets, pack, unpack};
+use crate::limits::{DEFINITIONS_BYTES_MAX, DROPPED_TABLES_MAX};
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Catalog {
+    /// The tables that are read. `None` if a table's definition is not known.
+    #[serde(with = "pairs")]
+    pub(super) tables: BTreeMap<Name, Option<Definition>>,
+    /// Other tables that were seen being made, since tools for migrations rename them into captured ones.
+    #[serde(with = "pairs")]
+    others: BTreeMap<Name, Option<Definition>>,
+    /// The default character sets of the databases.
+    pub(super) databases: BTreeMap<String, String>,
+    /// The [`Capture::filters`] that chose the tables.
+    pub(super) filters: String,
+    /// By the tables' names in SQL.
+    #[serde(default)]
+    pub(super) secrets: Secrets,
+}
+
+impl Catalog {
+    pub(super) const PART: &str = "tables";
+
+    /// Returns the position to go on from, and the definitions there if they are known.
+    pub(super) fn restore(position: Position, stored: Option<&Map>) -> (Position, Option<Self>) {
+        let Some((own, stored)) =
+            stored.and_then(|stored| Some((Position::from_offset(stored)?, stored)))
+        else {
+            return (position, None);
+        };
+        // An offset that Debezium or a user has written since has no version.
+        if position.catalog == 0 || own.catalog < position.catalog {
+            return (
+                Position {
+                    catalog: own.catalog.max(position.catalog),
+                    ..position
+                },
+                None,
+            );
+        }
+        let catalog = stored
+            .get("definitions")
+            .and_then(Value::as_str)
+            .and_then(unpack);
+        (
+            if own.catalog > position.catalog {
+                own
+            } else {
+                position
+            },
+            catalog,
+        )
+    }
+
+    /// Gives the position the next version, and returns the record that stores the definitions with it.
+    pub(super) fn record(&self, capture: &Capture, position: &mut Position) -> SourceRecord {
+        position.catalog += 1;
+        let (text, mut offset) = (pack(self), position.to_offset());
+        if text.len() <= DEFINITIONS_BYTES_MAX {
+            offset.insert("definitions", text);
+        } else {
+            let message = "the definitions of the tables are too large to store, so each start reads them from the \
+                           server; set binlog_row_metadata=FULL, or divide the tables among connectors";
+            capture.warnings.set("definitions", message);
+        }
+        SourceRecord::offset_only(capture.common.partition_of(Self::PART), offset)
+    }
+
+    pub(super) fn definition(&self, name: &Name) -> Option<&Definition> {
+        self.tables
+            .get(name)
+            .or_else(|| self.others.get(name))?
+            .as_ref()
+    }
+
+    /// Forgets the tables that the settings no longer choose, and takes over those that they now do.
+    pub(super) fn refilter(&mut self, capture: &Capture) -> Result<(), Error> {
+        self.others.clear();
+        self.filters.clone_from(&capture.filters);
+        std::mem::take(&mut self.tables)
+            .into_iter()
+            .try_for_each(|(name, it)| self.put(capture, name, it))
+    }
+
+    /// Follows a statement. Returns whether it may have changed anything here.
+    pub(super) fn apply(
+        &mut self,
+        capture: &Capture,
+        statement: &Statement,
+    ) -> Result<bool, Error> {
+        match statement {
+            Statement::Create {
+                name,
+                if_missing,
+                body,
+            } => {
+                // The server logs IF NOT EXISTS even if it did nothing, and only the tables that are read are all known.
+                if *if_missing && (self.tables.contains_key(name) || !capture.reads(name)?) {
+                    return Ok(false);
+                }
+                let definition = match body {
+                    Body::Items(changes) => {
+                        Definition::created(changes, self.databases.get(&name.0))
+                    }
+                    Body::Like(other) => self.definition(other).cloned(),
+                    Body::Query | Body::Unreadable => None,
+                };
+                self.put(capture, name.clone(), definition)?;
+            }
+            Statement::Alter { name, changes } => {
+                let (old, charset) = (self.take(name), self.databases.get(&name.0));
+                let new = old
+                    .as_ref()
+                    .zip(changes.as_ref())
+                    .and_then(|(old, changes)| old.altered(changes, charset));
+                self.put(capture, renamed(name, changes.as_deref()).clone(), new)?;
+            }
+            Statement::Rename(pairs) => {
+                for (old, new) in pairs {
+                    let definition = self.take(old);
+                    self.put(capture, new.clone(), definition)?;
+                }
+            }
+            Statement::Drop(names) => names.iter().for_each(|name| drop(self.take(name))),
+            Statement::CreateDatabase {
+                name,
+                if_missing: true,
+                ..
+            } if self.databases.contains_key(name) => {}
+            Statement::CreateDatabase { name, charset, .. }
+            | Statement::AlterDatabase { name, charset } => {
+                if dropped_database(statement).is_some() {
+                    self.drop_database(name);
+                }
+                match charset.as_deref() {
+                    Some("default") => drop(self.databases.remove(name)),
+                    Some(charset) => drop(self.databases.insert(name.clone(), charset.to_owned())),
+                    None => {}
+                }
+            }
+            Statement::DropDatabase(name) => self.drop_database(name),
+            Statement::Unreadable => self
+                .tables
+                .values_mut()
+                .chain(self.others.values_mut())
+                .for_each(|it| *it = None),
+            Statement::Truncate(_) | Statement::Write(_) | Statement::Other => return Ok(false),
+        }
+        self.follow_hidden(capture, statement)?;
+        Ok(true)
+    }
+
+    fn drop_database(&mut self, name: &str) {
+        self.databases.remove(name);
+        self.tables.retain(|table, _| table.0 != name);
+        self.others.retain(|table, _| table.0 != name);
+    }
+
+    fn take(&mut self, name: &Name) -> Option<Definition> {
+        self.tables
+            .remove(name)
+            .or_else(|| self.others.remove(name))
+            .flatten()
+    }
+
+    pub(super) fn put(
+        &mut self,
+        capture: &Capture,
+        name: Name,
+        definition: Option<Definition>,
+    ) -> Result<(), Error> {
+        self.others.remove(&name);
+        if capture.reads(&name)? {
+            self.tables.insert(name, definition);
+        } else if definition.is_some() && capture.includes_database(&name.0)? {
+            if self.others.len() >= DROPPED_TABLES_MAX {
+                self.others.pop_last();
+            }
+            self.others.insert(name, definition);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the database whose tables a statement drops.
+pub(super) fn dropped_database(statement: &Statement) -> Option<&str> {
+    match statement {
+        Statement::DropDatabase(name)
+        | Statement::CreateDatabase {
+            name,
+            replaces: true,
+            ..
+        } => Some(name),
+        _ => None,
+    }
+}
+
+/// Returns a table's name after an ALTER TABLE.
+pub(super) fn renamed<'a>(name: &'a Name, changes: Option<&'a [Change]>) -> &'a Name {
+    let new = |change: &'a Change| {
+        if let Change::RenameTable(new) = change {
+            Some(new)
+        } else {
+            None
+        }
+    };
+    changes
+        .into_iter()
+        .flatten()
+        .filter_map(new)
+        .next_back()
+        .unwrap_or(name)
+}
+
+/// JSON has only texts as keys.
+mod pairs {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::{BTreeMap, Definition, Name};
+
+    type Tables = BTreeMap<Name, Option<Definition>>;
+
+    pub(super) fn serialize<S: Serializer>(
+        tables: &Tables,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(tables)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Tables, D::Error> {
+        Vec::<(Name, Option<Definition>)>::deserialize(deserializer).map(Tables::from_iter)
+    }
+}

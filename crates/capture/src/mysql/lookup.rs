@@ -1,0 +1,158 @@
+//! Proves the definitions that tables had at a position, where no stored definition says so.
+//!
+//! The server shows only the present definition. It held at the position if no statement between there and the end
+//! of the binlog names the table, so that part of the log is read ahead. Statements that only add are undone.
+
+use std::collections::BTreeMap;
+
+use klamm_connect_api::Error;
+
+use super::binlog::{Begin, Place, Query, Reading, kind};
+use super::catalog::renamed;
+use super::database::Database;
+use super::ddl::Statement;
+use super::definition::Definition;
+use super::position::Position;
+use crate::engine::Name;
+
+const ATTEMPTS: usize = 5;
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Proven {
+    /// `None` for a table whose definition cannot be proven. A table that did not exist yet is missing.
+    pub(super) tables: BTreeMap<Name, Option<Definition>>,
+    pub(super) databases: BTreeMap<String, String>,
+}
+
+/// `passed` is the end of the events that count as being before the position, for a reader within a transaction.
+pub(super) async fn prove(
+    database: &mut Database<'_>,
+    names: &[Name],
+    from: &Position,
+    passed: &Place,
+) -> Result<Proven, Error> {
+    for _ in 0..ATTEMPTS {
+        let end = database.end().await?;
+        let mut proven = Proven {
+            tables: BTreeMap::new(),
+            databases: database.databases().await?,
+        };
+        for name in names {
+            proven.tables.insert(
+                name.clone(),
+                database
+                    .show(name)
+                    .await?
+                    .and_then(|shown| shown.definition),
+            );
+        }
+        let statements = statements_ahead(database, &proven, from, passed).await?;
+        // A statement after `end` may or may not be in what the server has shown.
+        if statements
+            .last()
+            .is_none_or(|(place, _)| place.rank() <= end.rank())
+        {
+            statements
+                .iter()
+                .rev()
+                .for_each(|(_, statement)| proven.undo(statement));
+            return Ok(proven);
+        }
+    }
+    Err(Error::new(
+        "the tables keep changing while their definitions are read",
+    ))
+}
+
+/// Returns the statements that concern what is to be proven, each with its end.
+async fn statements_ahead(
+    database: &mut Database<'_>,
+    proven: &Proven,
+    from: &Position,
+    passed: &Place,
+) -> Result<Vec<(Place, Statement)>, Error> {
+    let mut log = database
+        .log(&from.place, from.gtids.as_ref(), Reading::default())
+        .await?;
+    let (mut statements, mut is_notice) = (Vec::new(), false);
+    while let Some(event) = log.next().await? {
+        if let Some(begin) = Begin::parse(&event)? {
+            is_notice = begin.is_notice;
+        } else if event.kind == kind::QUERY && !is_notice && log.place.rank() > passed.rank() {
+            let query = Query::parse(&event)?;
+            if query.text != b"BEGIN" {
+                let (_, statement) = database.statement(&query).await?;
+                statements.extend(
+                    proven
+                        .is_concerned(&statement)
+                        .then(|| (log.place.clone(), statement)),
+                );
+            }
+        }
+    }
+    Ok(statements)
+}
+
+impl Proven {
+    fn is_concerned(&self, statement: &Statement) -> bool {
+        match statement {
+            Statement::CreateDatabase { .. } | Statement::AlterDatabase { .. } => true,
+            Statement::DropDatabase(_) | Statement::Unreadable => true,
+            _ => redefined(statement)
+                .iter()
+                .any(|name| self.tables.contains_key(name)),
+        }
+    }
+
+    pub(super) fn undo(&mut self, statement: &Statement) {
+        match statement {
+            // If it did create the table, no row comes before it, and the definition does no harm there.
+            Statement::Create {
+                if_missing: true, ..
+            }
+            | Statement::CreateDatabase {
+                if_missing: true, ..
+            } => {}
+            Statement::Create { name, .. } => drop(self.tables.remove(name)),
+            Statement::Alter {
+                name,
+                changes: Some(changes),
+            } if renamed(name, Some(changes)) == name => {
+                if let Some(definition) = self.tables.get_mut(name) {
+                    *definition = definition.take().and_then(|it| it.before(changes));
+                }
+            }
+            Statement::DropDatabase(name)
+            | Statement::CreateDatabase {
+                name,
+                replaces: true,
+                ..
+            } => {
+                self.databases.remove(name);
+                self.tables.retain(|table, _| table.0 != *name);
+            }
+            Statement::CreateDatabase { name, .. } | Statement::AlterDatabase { name, .. } => {
+                drop(self.databases.remove(name))
+            }
+            Statement::Unreadable => self.tables.values_mut().for_each(|it| *it = None),
+            _ => {
+                for name in redefined(statement) {
+                    self.tables.entry(name.clone()).and_modify(|it| *it = None);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the tables that a statement makes, changes or drops.
+pub(super) fn redefined(statement: &Statement) -> Vec<&Name> {
+    let mut names = match statement {
+        Statement::Create { name, .. } => vec![name],
+        Statement::Alter { name, changes } => vec![name, renamed(name, changes.as_deref())],
+        Statement::Rename(pairs) => pairs.iter().flat_map(|(old, new)| [old, new]).collect(),
+        Statement::Drop(names) => names.iter().collect(),
+        _ => Vec::new(),
+    };
+    names.dedup();
+    names
+}

@@ -1,0 +1,161 @@
+//! The source offset: where the stream goes on, and what that is a position in.
+//!
+//! `file`, `pos` and `gtids` name the start of a transaction, as in Debezium's offsets, which are read here too. A
+//! transaction that was delivered in part is read again, and its delivered rows are skipped.
+
+use std::collections::BTreeMap;
+
+use klamm_connect_api::data::{Map, Value};
+
+use super::binlog::{GtidSet, Place};
+use super::table::KeyText;
+use crate::engine::Name;
+
+/// Counts of rows by `DATABASE.TABLE`. They hold on a replica too, whose events are cut differently.
+pub(super) type RowCounts = BTreeMap<String, u64>;
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Position {
+    pub(super) place: Place,
+    /// The transactions before `place`; `None` if the server has no GTIDs.
+    pub(super) gtids: Option<GtidSet>,
+    /// The server whose binlog `place` is in. Debezium's offsets do not say.
+    pub(super) server: Option<String>,
+    /// The place and fingerprint of the last event that was read. A log with another history does not have it.
+    pub(super) anchor: Option<(Place, i64)>,
+    /// The delivered rows of unfinished transactions, by their ids. Only a fail-over makes them more than one.
+    pub(super) partial: BTreeMap<String, RowCounts>,
+    /// The events since BEGIN, and the rows of the next event, that Debezium delivered of the transaction at `place`.
+    pub(super) inherited: Option<(u64, u64)>,
+    /// The first snapshot is not finished.
+    pub(super) is_in_snapshot: bool,
+    /// The table and the key of its last row that was delivered. Without a key, the table begins again.
+    pub(super) snapshot_row: Option<(Name, KeyText)>,
+    /// The [rank](Place::rank) of the binlog's end after the first snapshot, until the stream has passed it. The
+    /// snapshot may lack rows of a table that was renamed before that.
+    pub(super) snapshot_end: Option<(u64, u64)>,
+    /// The version of the stored definitions that hold here.
+    pub(super) catalog: i64,
+    /// The tables whose changes are left out, with the reasons.
+    pub(super) stopped: BTreeMap<String, String>,
+    pub(super) time_s: i64,
+}
+
+impl Position {
+    /// `None` if a member is missing or malformed.
+    pub(super) fn from_offset(offset: &Map) -> Option<Self> {
+        let text = |name| offset.get(name).and_then(Value::as_str);
+        let number = |name| {
+            offset
+                .get(name)
+                .and_then(|it| it.as_i64().or_else(|| it.as_str()?.parse().ok()))
+        };
+        let count = |name| u64::try_from(number(name).unwrap_or(0)).ok();
+        let is_true = |name| {
+            offset.get(name).is_some_and(|it| {
+                it.as_bool()
+                    .unwrap_or(!it.is_null() && it.as_str() != Some("false"))
+            })
+        };
+        let anchor = || {
+            let place = Place {
+                file: text("last_file")?.to_owned(),
+                pos: count("last_pos")?,
+            };
+            Some((place, number("last_hash")?))
+        };
+        let gtids = text("gtids").filter(|it| !it.is_empty() || text("server").is_some());
+        Some(Self {
+            place: Place {
+                file: text("file")?.to_owned(),
+                pos: number("pos").and(count("pos"))?,
+            },
+            gtids: gtids.map_or(Some(None), |gtids| GtidSet::parse(gtids).map(Some))?,
+            server: text("server").map(str::to_owned),
+            anchor: anchor(),
+            partial: serde_json::from_str(text("partial").unwrap_or("{}")).ok()?,
+            inherited: Some((count("event")?, count("row")?)).filter(|skip| *skip != (0, 0)),
+            is_in_snapshot: is_true("snapshot")
+                && !is_true("snapshot_completed")
+                && text("snapshot") != Some("INCREMENTAL"),
+            snapshot_row: serde_json::from_str(text("snapshot_row").unwrap_or("null")).ok()?,
+            snapshot_end: serde_json::from_str(text("snapshot_end").unwrap_or("null")).ok()?,
+            catalog: number("catalog").unwrap_or(0),
+            stopped: serde_json::from_str(text("stopped").unwrap_or("{}")).ok()?,
+            time_s: number("ts_sec").unwrap_or(0),
+        })
+    }
+
+    /// Returns the GTID of each unfinished transaction that has delivered rows.
+    pub(super) fn begun(&self) -> Vec<GtidSet> {
+        let begun = self
+            .partial
+            .iter()
+            .filter(|(_, rows)| rows.values().any(|count| *count > 0));
+        begun.filter_map(|(id, _)| GtidSet::parse(id)).collect()
+    }
+
+    /// Connect's offsets are flat, so lists are texts.
+    pub(super) fn to_offset(&self) -> Map {
+        let number = |number: u64| Some(Value::from(number as i64));
+        let json = |is_empty: bool, json: serde_json::Result<String>| {
+            json.ok().filter(|_| !is_empty).map(Value::from)
+        };
+        let anchor = self.anchor.as_ref();
+        let members = [
+            ("file", Some(self.place.file.as_str().into())),
+            ("pos", number(self.place.pos)),
+            (
+                "gtids",
+                self.gtids.as_ref().map(|gtids| gtids.to_string().into()),
+            ),
+            ("ts_sec", Some(self.time_s.into())),
+            ("snapshot", self.is_in_snapshot.then(|| "INITIAL".into())),
+            (
+                "snapshot_row",
+                json(
+                    self.snapshot_row.is_none(),
+                    serde_json::to_string(&self.snapshot_row),
+                ),
+            ),
+            (
+                "snapshot_end",
+                json(
+                    self.snapshot_end.is_none(),
+                    serde_json::to_string(&self.snapshot_end),
+                ),
+            ),
+            (
+                "event",
+                self.inherited.and_then(|(events, _)| number(events)),
+            ),
+            ("row", self.inherited.and_then(|(_, rows)| number(rows))),
+            ("server", self.server.as_deref().map(Value::from)),
+            (
+                "last_file",
+                anchor.map(|(place, _)| place.file.as_str().into()),
+            ),
+            ("last_pos", anchor.and_then(|(place, _)| number(place.pos))),
+            ("last_hash", anchor.map(|(_, hash)| (*hash).into())),
+            ("catalog", Some(self.catalog.into())),
+            (
+                "partial",
+                json(
+                    self.partial.is_empty(),
+                    serde_json::to_string(&self.partial),
+                ),
+            ),
+            (
+                "stopped",
+                json(
+                    self.stopped.is_empty(),
+                    serde_json::to_string(&self.stopped),
+                ),
+            ),
+        ];
+        members
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.into(), value?)))
+            .collect()
+    }
+}

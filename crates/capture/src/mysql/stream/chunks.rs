@@ -1,0 +1,377 @@
+//! Snapshots beside the stream: signals, and the query of each chunk. [`Window`] says why the rows are right.
+
+use std::time::Duration;
+
+use klamm_connect_api::Error;
+use klamm_connect_api::data::Value;
+use tokio::time::Instant;
+
+use super::Stream;
+use super::visibility::Range;
+use crate::engine::{
+    Backlog, Change, Job, Name, Op, Phase, Signal, TopicSignal, TopicSignals, Window,
+};
+use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
+use crate::mysql::binlog::{Gtid, Place};
+use crate::mysql::settings::{Capture, Origin, stop_subject};
+use crate::mysql::table::{KeyText, Table, dotted};
+use crate::mysql::wire::Rows;
+
+/// The pause after a chunk has waited for the stream or for a transaction.
+const RETRY: Duration = Duration::from_secs(1);
+
+pub(super) struct Chunks {
+    pub(super) backlog: Backlog,
+    signals: TopicSignals,
+    open: Option<Chunk>,
+    /// The end and the GTID of the last transaction that was streamed.
+    pub(super) committed: (Place, Option<Gtid>),
+    /// The earliest time for the next chunk, after one has failed.
+    retry_at: Option<Instant>,
+    /// A stopped table goes on, so its id means something else after this transaction.
+    has_resumed: bool,
+}
+
+struct Chunk {
+    table: Table,
+    window: Window<String, Vec<Value>>,
+    /// The key of its last row in SQL; `None` if the table has no further rows.
+    after: Option<KeyText>,
+    /// The end of the binlog after it was read.
+    end: Place,
+}
+
+impl Chunks {
+    pub(super) fn new(capture: &Capture, backlog: Backlog) -> Self {
+        let signals = TopicSignals::start(&capture.common.requests, &backlog, &capture.warnings);
+        Self {
+            backlog,
+            signals,
+            open: None,
+            committed: Default::default(),
+            retry_at: None,
+            has_resumed: false,
+        }
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.open.is_none()
+            && self.backlog.current().is_some()
+            && self.retry_at.is_none_or(|at| at <= Instant::now())
+    }
+
+    pub(super) fn note_commit(&mut self, end: &Place, gtid: Option<Gtid>) {
+        self.committed.0.file.clone_from(&end.file);
+        (self.committed.0.pos, self.committed.1) = (end.pos, gtid);
+    }
+
+    /// Returns the keys of a change's images, if a chunk of its table is open.
+    pub(super) fn keys(&self, table: &Table, images: [Option<&[Value]>; 2]) -> Vec<String> {
+        let is_open = self
+            .open
+            .as_ref()
+            .is_some_and(|chunk| chunk.table.name == table.name);
+        images
+            .into_iter()
+            .flatten()
+            .filter(|_| is_open)
+            .map(|row| window_key(table, row))
+            .collect()
+    }
+
+    /// Takes these rows out of the open chunk.
+    pub(super) fn touch(&mut self, keys: &[String]) {
+        if let Some(chunk) = &mut self.open {
+            keys.iter().for_each(|key| drop(chunk.window.touch(key)));
+        }
+    }
+
+    /// Drops the open chunk, since its table or its job may have changed.
+    pub(super) fn read_again(&mut self) {
+        self.open = None;
+    }
+}
+
+impl Stream<'_> {
+    pub(super) fn obey_settings(&mut self) -> Result<(), Error> {
+        let (before, captured) = (self.chunks.backlog.clone(), self.captured()?);
+        if let Err(error) = self
+            .chunks
+            .backlog
+            .obey_settings(&self.capture.common.requests, &captured)
+        {
+            self.capture.warnings.set(
+                "request",
+                &format!("snapshot.request.tables is ignored: {error}"),
+            );
+        }
+        self.position.stopped.retain(|table, _| {
+            let is_captured = captured.iter().any(|name| dotted(name) == *table);
+            is_captured || {
+                self.capture.warnings.clear(&stop_subject(table));
+                false
+            }
+        });
+        self.note_jobs(&before);
+        self.capture
+            .common
+            .coverage
+            .set_stopped_tables(self.position.stopped.len());
+        Ok(())
+    }
+
+    /// Obeys a new row of the signal table.
+    pub(super) fn on_signal(&mut self, row: &[Value]) -> Result<(), Error> {
+        let [id, kind, data] =
+            [0, 1, 2].map(|index| row.get(index).and_then(Value::as_str).unwrap_or_default());
+        self.obey_signal(id, Signal::parse(kind, data))
+    }
+
+    /// Obeys the signals that have arrived from their topic.
+    fn obey_topic(&mut self) -> Result<(), Error> {
+        while let Some(TopicSignal {
+            id,
+            signal,
+            position,
+        }) = self.chunks.signals.take()
+        {
+            self.obey_signal(&id, signal)?;
+            self.chunks.backlog.pass_signal(position);
+            self.batch.has_new_backlog = true;
+        }
+        Ok(())
+    }
+
+    fn obey_signal(&mut self, id: &str, signal: Result<Signal, Error>) -> Result<(), Error> {
+        let (before, captured) = (self.chunks.backlog.clone(), self.captured()?);
+        if let Err(error) = signal.and_then(|signal| self.chunks.backlog.obey(signal, &captured)) {
+            self.capture.warnings.set(
+                "signal",
+                &format!("the signal {id:.100} is ignored: {error}"),
+            );
+        }
+        self.note_jobs(&before);
+        Ok(())
+    }
+
+    fn captured(&self) -> Result<Vec<Name>, Error> {
+        let mut names = Vec::new();
+        for name in self.catalog.tables.keys() {
+            names.extend(self.capture.includes(name)?.then(|| name.clone()));
+        }
+        Ok(names)
+    }
+
+    /// A stopped table goes on if a new job reads all of it.
+    fn note_jobs(&mut self, before: &Backlog) {
+        if self.chunks.backlog == *before {
+            return;
+        }
+        for job in self
+            .chunks
+            .backlog
+            .jobs()
+            .filter(|job| job.filter.is_none() && job.after.is_empty())
+        {
+            if self.position.stopped.remove(&dotted(&job.table)).is_some() {
+                self.capture
+                    .warnings
+                    .clear(&stop_subject(&dotted(&job.table)));
+                self.chunks.has_resumed = true;
+                let coverage = &self.capture.common.coverage;
+                let reason =
+                    "it was stopped, and the rows that were deleted meanwhile have no events";
+                coverage.open_gap_now(&dotted(&job.table), reason);
+                coverage.set_stopped_tables(self.position.stopped.len());
+            }
+        }
+        self.chunks.read_again();
+        self.batch.has_new_backlog = true;
+    }
+
+    /// Reads the next chunk if one is due, and releases the open one once the stream has passed it.
+    pub(super) async fn advance_chunks(&mut self) -> Result<(), Error> {
+        self.obey_topic()?;
+        let has_resumed = std::mem::take(&mut self.chunks.has_resumed);
+        self.forget_mappings(has_resumed);
+        if let Some(job) = self
+            .chunks
+            .backlog
+            .current()
+            .filter(|_| self.chunks.is_due())
+            .cloned()
+        {
+            Box::pin(self.open_chunk(&job)).await?;
+        }
+        let Some(chunk) = self
+            .chunks
+            .open
+            .take_if(|chunk| self.log.place.rank() >= chunk.end.rank())
+        else {
+            return Ok(());
+        };
+        let (time_us, place) = (jiff::Timestamp::now().as_microsecond(), &self.log.place);
+        let origin = Origin {
+            time_us,
+            file: &place.file,
+            pos: place.pos,
+            ..Origin::default()
+        };
+        let is_stopped = self.position.stopped.contains_key(&chunk.table.dotted);
+        if let Some(job) = self.chunks.backlog.current().filter(|_| !is_stopped) {
+            let common = &self.capture.common;
+            // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
+            if common
+                .coverage
+                .begin_closing(job, common.output(&job.table))
+            {
+                return self.flush().await;
+            }
+            if chunk.after.is_none() {
+                common.coverage.end_closing(job, &common.output(&job.table));
+            }
+        }
+        for row in chunk.window.close().filter(|_| !is_stopped) {
+            let source = self
+                .capture
+                .source(&chunk.table.name, Phase::Incremental, origin);
+            let change = Change {
+                op: Op::Read,
+                before: None,
+                after: Some(row),
+                source,
+            };
+            chunk.table.events.records(
+                &self.capture.common,
+                change,
+                || Value::Null,
+                &mut self.batch.records,
+            );
+        }
+        if chunk.after.is_none() {
+            tracing::info!(target: "klamm_connectors::mysql::stream::chunks", "the snapshot of {} is complete", chunk.table.dotted);
+        }
+        self.chunks.backlog.advance(chunk.after);
+        self.batch.has_new_backlog = true;
+        self.flush().await
+    }
+
+    async fn open_chunk(&mut self, job: &Job) -> Result<(), Error> {
+        let (name, warnings) = (dotted(&job.table), &self.capture.warnings);
+        let subject = format!("snapshot of {name}");
+        if self.catalog.tables.contains_key(&job.table) {
+            self.claim_topic(&job.table)?;
+        }
+        let timeout_s = CHUNK_LOCK_TIMEOUT.as_secs();
+        self.database
+            .connection
+            .query(&format!("SET SESSION lock_wait_timeout = {timeout_s}"))
+            .await?;
+        let is_wanted = self.catalog.tables.contains_key(&job.table)
+            && !self.position.stopped.contains_key(&name);
+        let read = if is_wanted {
+            self.read_chunk(job).await
+        } else {
+            Err(Error::data("it is stopped or no longer captured"))
+        };
+        let was_refused = self.database.connection.error_code != 0;
+        self.database.connection.query("ROLLBACK").await?;
+        self.database
+            .connection
+            .query("SET SESSION lock_wait_timeout = DEFAULT")
+            .await?;
+        match read {
+            Ok(chunk) => {
+                warnings.clear(&subject);
+                (self.chunks.open, self.chunks.retry_at) = (Some(chunk), None);
+            }
+            Err(error) if error.is_data() => {
+                let message = format!("the snapshot of {name} is given up: {error}");
+                if is_wanted {
+                    warnings.clear(&subject);
+                    self.capture.common.coverage.open_gap_now(&name, &message);
+                } else {
+                    warnings.set(&subject, &message);
+                }
+                self.chunks.backlog.advance(None);
+                self.batch.has_new_backlog = true;
+            }
+            Err(error) if was_refused || error.is_retriable() => {
+                warnings.set(&subject, &format!("the snapshot of {name} waits: {error}"));
+                self.chunks.backlog.postpone();
+                self.chunks.retry_at = Some(
+                    Instant::now()
+                        + if was_refused {
+                            CHUNK_RETRY_PAUSE
+                        } else {
+                            RETRY
+                        },
+                );
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    async fn read_chunk(&mut self, job: &Job) -> Result<Chunk, Error> {
+        let is_corrected = self.check(&job.table).await?;
+        self.forget_mappings(is_corrected);
+        let definition = self.current_definition(&job.table).await?;
+        let definition = definition.ok_or_else(|| {
+            Error::retriable("the stream has not reached the table's last change")
+        })?;
+        self.check_hidden(&job.table, &definition).await?;
+        let table = self.database.table(&job.table, &definition).await?;
+        if table.key.is_empty() {
+            return Err(Error::data(
+                "chunks need a primary key, or a unique key without NULLs",
+            ));
+        }
+        let (Range { query, last_key }, limit) = (
+            self.see_stream(&table, job).await?,
+            self.capture.common.requests.chunk_rows,
+        );
+        let connection = &mut self.database.connection;
+        let rows = Rows::select(connection, &format!("{query} LIMIT {limit}")).await?;
+        let (mut places, mut found, mut bytes, mut last) =
+            (table.places(&rows), Vec::new(), 0, None);
+        while let Some(packet) = rows.next(connection).await? {
+            match places
+                .as_ref()
+                .ok()
+                .filter(|_| bytes < EVENT_BATCH_BYTES)
+                .map(|it| table.row(self.capture, &rows, it, &packet))
+            {
+                Some(Ok(row)) => found.push((window_key(&table, &row), row)),
+                Some(Err(error)) => places = Err(error),
+                None => continue,
+            }
+            (bytes, last) = (bytes + packet.len(), Some(packet));
+        }
+        // The server's table may be newer than the stream's, or the user may yet fix the value.
+        let (places, mut after) = (
+            places.map_err(|error| Error::retriable(error.to_string()))?,
+            last_key,
+        );
+        if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
+            let key = table.key_text(&rows, &places, &last);
+            after = Some(key.ok_or_else(|| {
+                Error::retriable("a value of its key does not fit its definition")
+            })?);
+        }
+        Ok(Chunk {
+            table,
+            window: Window::new(found),
+            after,
+            end: self.database.end().await?,
+        })
+    }
+}
+
+fn window_key(table: &Table, row: &[Value]) -> String {
+    table
+        .key
+        .iter()
+        .map(|index| format!("{:?},", row[*index]))
+        .collect()
+}

@@ -1,0 +1,210 @@
+//! Finds the definition that a table has at the stream's position, and checks it against the server's.
+//!
+//! A misread statement may give a definition whose types still fit the binlog. So each definition is compared with
+//! the server's before its first row, and a proven one replaces it. If the stream is too far behind for a proof,
+//! that waits until it has caught up, and a difference is then a gap.
+
+use std::collections::BTreeSet;
+
+use klamm_connect_api::Error;
+
+use super::Stream;
+use crate::engine::Name;
+use crate::limits::READ_AHEAD_BYTES_MAX;
+use crate::mysql::binlog::TableMap;
+use crate::mysql::definition::Definition;
+use crate::mysql::lookup;
+use crate::mysql::snapshot::DENIED;
+use crate::mysql::table::dotted;
+
+#[derive(Default)]
+pub(super) struct Checks {
+    /// The tables whose present definitions were compared in this task.
+    done: BTreeSet<Name>,
+    /// The tables whose rows were read with a definition that could not be compared yet.
+    deferred: BTreeSet<Name>,
+}
+
+impl Checks {
+    /// Has the next definitions of these tables compared again.
+    pub(super) fn forget(&mut self, names: &[&Name]) {
+        for name in names {
+            self.done.remove(*name);
+        }
+    }
+}
+
+impl Stream<'_> {
+    /// Returns the definition that the rows of this map have. `None` for those of a sequence that is gone.
+    pub(super) async fn definition(
+        &mut self,
+        name: &Name,
+        map: &TableMap,
+    ) -> Result<Option<Definition>, Error> {
+        let is_mariadb = self.database.is_mariadb();
+        self.check(name).await?;
+        let known = self.catalog.definition(name);
+        if let Some(known) =
+            known.filter(|known| known.fits(map, is_mariadb, &self.database.charsets))
+        {
+            return Ok(Some(known.clone()));
+        }
+        let is_sequence =
+            is_mariadb && !self.catalog.tables.contains_key(name) && map.is_like_a_sequence();
+        let proven = self.prove(name).await;
+        if proven.is_err() && DENIED.contains(&self.database.connection.error_code) {
+            let reason = "the user lacks the right SELECT on the whole table";
+            self.capture.common.refuse(&dotted(name), reason)?;
+            // The snapshot could not see it either. A request for a new one finds only the tables of the catalog.
+            self.catalog.tables.insert(name.clone(), None);
+            self.batch.has_new_definitions = true;
+            return Err(Error::data(reason));
+        }
+        let Some(proven) = proven? else {
+            let logged = self.logged(map)?;
+            return if logged.is_some() || is_sequence {
+                Ok(logged)
+            } else {
+                Err(self.unproven(name))
+            };
+        };
+        if !proven.fits(map, is_mariadb, &self.database.charsets) {
+            let reason = "its rows in the binlog do not fit its definition, as with system versioning or after a change \
+                          with sql_log_bin=0";
+            return self
+                .logged(map)?
+                .ok_or_else(|| Error::data(reason))
+                .map(Some);
+        }
+        let is_new = self
+            .catalog
+            .tables
+            .insert(name.clone(), Some(proven.clone()))
+            .is_none();
+        if is_new && !is_sequence && self.capture.includes(name)? {
+            let reason = "it was unknown until its first change, as after a late GRANT, so its earlier rows have no \
+                          events; ask for a snapshot of it";
+            self.open_gap(&dotted(name), reason);
+        }
+        self.batch.has_new_definitions = true;
+        Ok(Some(proven))
+    }
+
+    /// Returns a table's definition at the stream's position, if it is known or can be proven.
+    pub(super) async fn current_definition(
+        &mut self,
+        name: &Name,
+    ) -> Result<Option<Definition>, Error> {
+        if self.catalog.definition(name).is_none() {
+            let proven = lookup::prove(
+                &mut self.database,
+                std::slice::from_ref(name),
+                &self.position,
+                &self.log.place,
+            )
+            .await;
+            self.catalog.tables.extend(
+                proven?
+                    .tables
+                    .into_iter()
+                    .filter(|(_, definition)| definition.is_some()),
+            );
+            self.batch.has_new_definitions = true;
+        }
+        Ok(self.catalog.definition(name).cloned())
+    }
+
+    /// Compares the definitions that had to wait. It must be called between transactions.
+    pub(super) async fn check_deferred(&mut self) -> Result<(), Error> {
+        for name in self.checks.deferred.clone() {
+            let is_corrected = self.check(&name).await?;
+            self.forget_mappings(is_corrected);
+        }
+        Ok(())
+    }
+
+    /// Compares a table's definition with the server's, unless that was done. Returns whether it was wrong.
+    pub(super) async fn check(&mut self, name: &Name) -> Result<bool, Error> {
+        if self.checks.done.contains(name) {
+            return Ok(false);
+        }
+        let was_deferred = self.checks.deferred.remove(name);
+        let Some(known) = self.catalog.definition(name).cloned() else {
+            return Ok(false);
+        };
+        let shown = match self.database.show(name).await {
+            Err(_) if DENIED.contains(&self.database.connection.error_code) => None,
+            shown => shown?.and_then(|shown| shown.definition),
+        };
+        let mut correction = None;
+        if shown.is_some_and(|shown| !known.agrees_with(&shown)) {
+            let (end, place) = (self.database.end().await?, &self.log.place);
+            let is_near =
+                end.file == place.file && end.pos.saturating_sub(place.pos) <= READ_AHEAD_BYTES_MAX;
+            let proven = if is_near {
+                self.prove(name).await?
+            } else {
+                None
+            };
+            if proven.is_none() {
+                self.checks.deferred.insert(name.clone());
+                return Ok(false);
+            }
+            correction = proven.filter(|proven| !known.agrees_with(proven));
+        }
+        self.checks.done.insert(name.clone());
+        let Some(proven) = correction else {
+            return Ok(false);
+        };
+        tracing::warn!(
+            target: "klamm_connectors::mysql::stream::definitions",
+            "the server's definition of {} replaces the one that its statements gave",
+            dotted(name)
+        );
+        if was_deferred && self.capture.includes(name)? {
+            let reason = "its latest rows were read with other columns or another key than the server has; ask for a \
+                          snapshot of it";
+            self.open_gap(&dotted(name), reason);
+        }
+        self.catalog
+            .put(self.capture, name.clone(), Some(known.corrected_by(proven)))?;
+        self.batch.has_new_definitions = true;
+        self.chunks.read_again();
+        Ok(true)
+    }
+
+    async fn prove(&mut self, name: &Name) -> Result<Option<Definition>, Error> {
+        let names = std::slice::from_ref(name);
+        let mut proven =
+            lookup::prove(&mut self.database, names, &self.position, &self.log.place).await?;
+        Ok(proven.tables.remove(name).flatten())
+    }
+
+    /// Returns the definition that `binlog_row_metadata=FULL` gives.
+    fn logged(&self, map: &TableMap) -> Result<Option<Definition>, Error> {
+        let logged = Definition::of_map(map, &self.database.charsets);
+        let is_versioned =
+            |logged: &Definition| logged.key.last().is_some_and(|name| name == "row_end");
+        if self.database.is_mariadb() && logged.as_ref().is_some_and(is_versioned) {
+            return Err(Error::data(
+                "it has system versioning, so the binlog has its history in place of its deletes",
+            ));
+        }
+        Ok(logged)
+    }
+
+    fn unproven(&self, name: &Name) -> Error {
+        let set = if self.database.is_mariadb() {
+            "SET GLOBAL"
+        } else {
+            "SET PERSIST"
+        };
+        Error::halt(format!(
+            "the columns that {} had at {} cannot be proven: the binlog does not name them, and the table was changed or \
+             dropped since. `{set} binlog_row_metadata = FULL;` keeps that from happening again. To go on, name the table \
+             in table.exclude.list until the stream has passed its change; taking it out of the list then reads it again",
+            dotted(name),
+            self.log.place
+        ))
+    }
+}

@@ -1,0 +1,193 @@
+//! Finds the statements that bring, take or change rows without events, and those that give two tables one topic.
+
+use klamm_connect_api::Error;
+
+use super::Stream;
+use crate::engine::Name;
+use crate::mysql::catalog::{dropped_database, renamed};
+use crate::mysql::ddl::{self, Change, Statement};
+use crate::mysql::table::dotted;
+
+/// The names that a statement ends, and those that it gives to new or renamed tables.
+#[derive(Default)]
+struct Names {
+    gone: Vec<Name>,
+    new: Vec<Name>,
+}
+
+impl Stream<'_> {
+    /// Gives the known tables their topics. Those that wait for a snapshot are the newer ones, so they come last.
+    pub(super) fn claim_topics(&mut self) -> Result<(), Error> {
+        let (mut names, waiting) = (
+            Vec::from_iter(self.catalog.tables.keys().cloned()),
+            self.chunks.backlog.whole_tables(),
+        );
+        names.sort_by_cached_key(|name| waiting.contains(name));
+        names.iter().try_for_each(|name| self.claim_topic(name))
+    }
+
+    pub(super) fn claim_topic(&mut self, name: &Name) -> Result<(), Error> {
+        if self.position.stopped.contains_key(&dotted(name)) {
+            return Ok(());
+        }
+        match self.capture.claim_topic(&mut self.topics, name) {
+            Err(error) if error.is_data() => self.stop(&dotted(name), &error.to_string()),
+            claimed => claimed,
+        }
+    }
+
+    /// Must be called before the definitions follow the statement.
+    pub(super) fn find_losses(&mut self, text: &str, statement: &Statement) -> Result<(), Error> {
+        let Names { gone, new } = self.names(statement);
+        for name in &gone {
+            self.topics
+                .release(&self.capture.common.topic(&name.0, &name.1), &dotted(name));
+        }
+        new.iter().try_for_each(|name| self.claim_topic(name))?;
+        match statement {
+            Statement::Create { name, .. }
+                if self.catalog.tables.contains_key(name) && ddl::replaces_table(text) =>
+            {
+                self.note_loss(
+                    name,
+                    "it was replaced, and its old rows have no delete events",
+                )?;
+            }
+            Statement::Rename(_) | Statement::Alter { .. } => {
+                new.iter().try_for_each(|name| self.on_renamed_to(name))?;
+            }
+            _ => {}
+        }
+        for name in gone
+            .iter()
+            .filter(|name| self.catalog.tables.contains_key(name))
+        {
+            self.note_loss(
+                name,
+                "it was dropped or renamed, and its rows have no delete events",
+            )?;
+        }
+        if let Statement::Alter {
+            name,
+            changes: Some(changes),
+        } = statement
+        {
+            changes
+                .iter()
+                .try_for_each(|change| self.find_moves(name, change))?;
+        }
+        if let Statement::Create { name, .. } | Statement::Alter { name, .. } = statement
+            && !self.database.logs_cascades()
+            && ddl::has_cascade(text)
+            && self.capture.includes(name)?
+        {
+            let reason =
+                "it has got a cascading foreign key, whose changes the binlog lacks from now on";
+            self.capture
+                .common
+                .coverage
+                .open_lasting_gap(&dotted(name), &self.gap_place(), reason);
+        }
+        Ok(())
+    }
+
+    /// Must be called before the definitions follow the statement.
+    pub(super) fn find_changed_values(
+        &self,
+        statement: &Statement,
+        sql_mode: u64,
+    ) -> Result<(), Error> {
+        let Statement::Alter { name, changes } = statement else {
+            return Ok(());
+        };
+        let Some(changes) = changes else {
+            return self.note_loss(
+                name,
+                "an ALTER TABLE that is not understood may have changed its rows without events",
+            );
+        };
+        if !self.capture.includes(name)? {
+            return Ok(());
+        }
+        let (common, old) = (&self.capture.common, self.catalog.definition(name));
+        let new = old.and_then(|old| old.altered(changes, self.catalog.databases.get(&name.0)));
+        let mut columns = ddl::changed_columns(old.zip(new.as_ref()), changes, sql_mode);
+        columns.retain(|column| {
+            common
+                .includes_column(&name.0, &name.1, column)
+                .unwrap_or(true)
+        });
+        common
+            .coverage
+            .note_changed_values(&dotted(name), &self.gap_place(), &columns);
+        Ok(())
+    }
+
+    fn names(&self, statement: &Statement) -> Names {
+        if let Some(database) = dropped_database(statement) {
+            let tables = self.catalog.tables.keys().filter(|name| name.0 == database);
+            return Names {
+                gone: tables.cloned().collect(),
+                new: Vec::new(),
+            };
+        }
+        let mut names = Names::default();
+        let mut rename = |old: &Name, new: &Name| {
+            // A swap passes through a name that no table has before or after it.
+            names.new.retain(|name| name != old);
+            names.gone.push(old.clone());
+            names.new.push(new.clone());
+        };
+        match statement {
+            Statement::Rename(pairs) => pairs.iter().for_each(|(old, new)| rename(old, new)),
+            Statement::Alter { name, changes } if renamed(name, changes.as_deref()) != name => {
+                rename(name, renamed(name, changes.as_deref()));
+            }
+            Statement::Create { name, .. } => names.new.push(name.clone()),
+            Statement::Drop(dropped) => names.gone.clone_from(dropped),
+            _ => {}
+        }
+        names
+    }
+
+    /// Tools for migrations swap in a copy with the same rows, so the table is read again only if the first snapshot
+    /// may have missed some: it does not see the rows that were copied after it began.
+    fn on_renamed_to(&mut self, name: &Name) -> Result<(), Error> {
+        let common = &self.capture.common;
+        let is_in_snapshot = self
+            .position
+            .snapshot_end
+            .is_some_and(|end| self.log.place.rank() <= end);
+        if is_in_snapshot && self.capture.includes(name)? && common.is_in_first_snapshot(name)? {
+            self.chunks.backlog.add(name.clone(), None);
+            self.batch.has_new_backlog = true;
+        }
+        self.note_loss(
+            name,
+            "a table was renamed to it, and the rows in which the two differ have no events",
+        )
+    }
+
+    fn find_moves(&self, name: &Name, change: &Change) -> Result<(), Error> {
+        match change {
+            Change::MovesRows => self.note_loss(
+                name,
+                "an ALTER TABLE may have brought or taken rows without events",
+            ),
+            Change::Exchanges(other) => [name, other].into_iter().try_for_each(|name| {
+                self.note_loss(
+                    name,
+                    "rows have passed between a partition and a table without events",
+                )
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn note_loss(&self, name: &Name, reason: &str) -> Result<(), Error> {
+        if self.capture.includes(name)? {
+            self.open_gap(&dotted(name), reason);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,245 @@
+//! Turns the rows of the binlog into records, each with the definition that its table had then.
+
+use std::sync::Arc;
+
+use klamm_connect_api::Error;
+use klamm_connect_api::data::Value;
+
+use super::Stream;
+use crate::engine::{Change, Name, Op, Phase};
+use crate::limits::MAPPINGS_MAX;
+use crate::mysql::binlog::{Event, RowChange, RowsEvent, Storage, TableMap, kind};
+use crate::mysql::definition::Definition;
+use crate::mysql::settings::Origin;
+use crate::mysql::table::{Table, dotted};
+use crate::mysql::wire::{Cursor, Malformed, text};
+
+/// The meaning of a table's id.
+pub(super) struct Mapping {
+    /// The table map that it was made from.
+    description: Vec<u8>,
+    /// `None` if the rows are skipped.
+    reader: Option<Arc<Reader>>,
+}
+
+struct Reader {
+    table: Table,
+    storages: Vec<Storage>,
+    is_published: bool,
+    is_signal: bool,
+}
+
+pub(super) fn is_about_rows(kind: u8) -> bool {
+    matches!(kind, kind::TABLE_MAP | kind::ROWS_QUERY | kind::ANNOTATION)
+        || RowChange::of(kind).is_some()
+}
+
+impl Stream<'_> {
+    pub(super) async fn on_row_event(&mut self, event: &Event) -> Result<(), Error> {
+        match event.kind {
+            kind::TABLE_MAP => self.on_table_map(event).await,
+            kind::ROWS_QUERY | kind::ANNOTATION => {
+                if self.capture.reading.wants_statements {
+                    let statement = event
+                        .body
+                        .get(usize::from(event.kind == kind::ROWS_QUERY)..);
+                    self.transaction(event).statement = statement.map(text);
+                }
+                Ok(())
+            }
+            _ => self.on_rows(event),
+        }
+    }
+
+    async fn on_table_map(&mut self, event: &Event) -> Result<(), Error> {
+        let (id, description) = TableMap::split(&event.body)?;
+        if self
+            .mappings
+            .get(&id)
+            .is_some_and(|known| known.description == description)
+        {
+            return Ok(());
+        }
+        let mut rest = Cursor(description);
+        let (database, table) = TableMap::name(&mut rest)?;
+        let name = (self.database.folded(database), self.database.folded(table));
+        let mut reader = None;
+        if self.capture.reads(&name)? && !self.position.stopped.contains_key(&dotted(&name)) {
+            // The future is large and rare.
+            match Box::pin(self.reader(&name, rest)).await {
+                Err(error) if error.is_data() => self.stop(&dotted(&name), &error.to_string())?,
+                made => reader = made?.map(Arc::new),
+            }
+        }
+        self.mappings.insert(
+            id,
+            Mapping {
+                description: description.to_vec(),
+                reader,
+            },
+        );
+        Ok(())
+    }
+
+    /// Forgets the meanings of ids, if there are many or `are_stale`. Each statement maps its tables again.
+    pub(super) fn forget_mappings(&mut self, are_stale: bool) {
+        if are_stale || self.mappings.len() > MAPPINGS_MAX {
+            self.mappings.clear();
+        }
+    }
+
+    /// `None` if the rows are those of no table.
+    async fn reader(&mut self, name: &Name, map: Cursor<'_>) -> Result<Option<Reader>, Error> {
+        self.capture.claim_topic(&mut self.topics, name)?;
+        let map = TableMap::parse(map, self.database.is_mariadb())?;
+        let map =
+            map.ok_or_else(|| Error::data("a column is compressed or has an unknown type"))?;
+        for column in map
+            .columns
+            .iter()
+            .filter(|column| !column.options.is_empty())
+        {
+            let charset = column
+                .collation
+                .and_then(|id| self.database.charsets.name_of(id))
+                .map(str::to_owned);
+            self.database.learn_charset(charset.as_deref()).await?;
+        }
+        let Some(mut definition) = self.definition(name, &map).await? else {
+            return Ok(None);
+        };
+        if let Some(logged) = Definition::of_map(&map, &self.database.charsets) {
+            for (column, logged) in definition.columns.iter_mut().zip(logged.columns) {
+                (column.options, column.may_have_lost_options) = (logged.options, false);
+            }
+        }
+        if self.capture.includes(name)? {
+            self.check_hidden(name, &definition).await?;
+        }
+        Ok(Some(Reader {
+            table: self.database.table(name, &definition).await?,
+            storages: map.columns.iter().map(|column| column.storage).collect(),
+            is_published: self.capture.includes(name)?,
+            is_signal: self.capture.common.is_signal_table(&name.0, &name.1),
+        }))
+    }
+
+    fn on_rows(&mut self, event: &Event) -> Result<(), Error> {
+        let rows = RowsEvent::parse(event.kind, &event.body)?;
+        let Some(reader) = self
+            .mappings
+            .get(&rows.table_id)
+            .ok_or(Malformed)?
+            .reader
+            .clone()
+        else {
+            return Ok(());
+        };
+        let name = &reader.table.dotted;
+        if self.position.stopped.contains_key(name) {
+            return Ok(());
+        }
+        self.transaction(event);
+        self.batch.bytes += event.body.len();
+        let read = if rows.change == RowChange::PartialUpdate {
+            Err(Error::data(
+                "a session logs only the changed parts of JSON; it needs binlog_row_value_options=''",
+            ))
+        } else if !rows.is_full || rows.column_count != reader.storages.len() {
+            Err(Error::data(
+                "a session logs only some of its columns; it needs binlog_row_image=FULL",
+            ))
+        } else {
+            self.read_rows(event, rows, &reader)
+        };
+        match read {
+            Ok(signals) => signals.iter().try_for_each(|row| self.on_signal(row)),
+            Err(error) => self.stop(name, &error.to_string()),
+        }
+    }
+
+    /// Adds the records of an event to the batch, and returns the rows that are signals.
+    fn read_rows(
+        &mut self,
+        event: &Event,
+        mut rows: RowsEvent<'_>,
+        reader: &Reader,
+    ) -> Result<Vec<Vec<Value>>, Error> {
+        let (capture, table, records) = (self.capture, &reader.table, &mut self.batch.records);
+        let Some(transaction) = &mut self.transaction else {
+            return Ok(Vec::new());
+        };
+        let count = |counts: &super::RowCounts| counts.get(&table.dotted).copied().unwrap_or(0);
+        let (earlier, delivered) = (
+            count(&transaction.rows),
+            transaction.delivered.as_ref().map_or(0, count),
+        );
+        let op = match rows.change {
+            RowChange::Insert => Op::Create,
+            RowChange::Delete => Op::Delete,
+            RowChange::Update | RowChange::PartialUpdate => Op::Update,
+        };
+        let mut counts = std::mem::take(&mut transaction.counts);
+        let (origin, mut signals, mut row) = (
+            transaction.origin(event, &self.log.place.file),
+            Vec::new(),
+            0,
+        );
+        let mut read_row = || {
+            let mut image = |is_there: bool| {
+                is_there
+                    .then(|| table.image(capture, &reader.storages, &mut rows.rows))
+                    .transpose()
+            };
+            let (before, after) = (image(op != Op::Create)?, image(op != Op::Delete)?);
+            let is_delivered =
+                earlier + row < delivered || (transaction.events, row) < transaction.inherited;
+            let keys = self
+                .chunks
+                .keys(table, [before.as_deref(), after.as_deref()]);
+            if reader.is_signal && op == Op::Create && !is_delivered {
+                signals.extend(after.clone());
+            }
+            if reader.is_published {
+                let (length, source) = (
+                    records.len(),
+                    capture.source(&table.name, Phase::Stream, Origin { row, ..origin }),
+                );
+                let has_block = capture.common.has_transaction_metadata;
+                let block = || {
+                    if has_block {
+                        counts.block(&transaction.id, &table.dotted)
+                    } else {
+                        Value::Null
+                    }
+                };
+                table.events.records(
+                    &capture.common,
+                    Change {
+                        op,
+                        before,
+                        after,
+                        source,
+                    },
+                    block,
+                    records,
+                );
+                // If the settings skip a change, only the chunk still brings its row.
+                if records.len() > length || op == Op::Delete {
+                    self.chunks.touch(&keys);
+                }
+                // A delivered row is made again only so that the counts of the transaction go on.
+                records.truncate(if is_delivered { length } else { usize::MAX });
+            }
+            row += 1;
+            Ok::<_, Error>(!rows.rows.is_empty() && !reader.storages.is_empty())
+        };
+        let read = std::iter::repeat_with(&mut read_row).find(|more| !matches!(more, Ok(true)));
+        transaction.counts = counts;
+        match transaction.rows.get_mut(&table.dotted) {
+            Some(count) => *count += row,
+            None => drop(transaction.rows.insert(table.dotted.clone(), row)),
+        }
+        read.transpose().map(|_| signals)
+    }
+}

@@ -1,0 +1,345 @@
+//! Queries of PostgreSQL's catalog.
+
+use klamm_connect_api::Error;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::connection::Connection;
+use super::identity::{Slot, System};
+use super::pgoutput::{Column, Relation, Row, malformed};
+use super::settings::{Capture, SnapshotMode};
+use super::table::Table;
+use super::type_catalog::Types;
+use crate::engine::Name;
+
+/// An expression for the end of the log that the stream can read.
+pub(super) const LOG_END: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'";
+
+/// A table as it is today. It is empty if the table was dropped.
+#[derive(Default, PartialEq)]
+pub(super) struct Description {
+    pub(super) attributes: Vec<Attribute>,
+    /// The columns of three indexes, in their order: the primary key's, the replica identity's if it has its own,
+    /// and the first other unique one's.
+    pub(super) primary: Vec<String>,
+    pub(super) identity: Vec<String>,
+    pub(super) unique: Vec<String>,
+    pub(super) types: Types,
+}
+
+#[derive(PartialEq)]
+pub(super) struct Attribute {
+    pub(super) column: Column,
+    pub(super) is_required: bool,
+    pub(super) is_generated: bool,
+    /// An expression in SQL.
+    pub(super) default: Option<String>,
+}
+
+/// A table as a snapshot reads it.
+pub(super) struct Published {
+    pub(super) relation: Relation,
+    pub(super) description: Description,
+    /// The `FROM` and `WHERE` clauses for the published rows.
+    pub(super) rows: String,
+    /// The rows are those of a query in the settings.
+    pub(super) is_query: bool,
+}
+
+impl Description {
+    /// Returns the columns that tell rows apart in the stream, and by which snapshots read them.
+    pub(super) fn order(&self) -> &[String] {
+        if self.identity.is_empty() {
+            &self.primary
+        } else {
+            &self.identity
+        }
+    }
+}
+
+impl Published {
+    /// Selects the columns, with null for those that no event has, since the role may lack the right to read them.
+    ///
+    /// With `after`, the columns of the key follow, and order the rows. They begin after that key unless it is empty.
+    pub(super) fn select(
+        &self,
+        table: &Table<'_>,
+        filter: Option<&str>,
+        after: Option<&Vec<String>>,
+    ) -> String {
+        let key = after.map_or(&[][..], |_| self.description.order());
+        let key = Vec::from_iter(key.iter().map(|name| escape_identifier(name)));
+        let columns = self.relation.columns.iter().enumerate();
+        let columns = columns.map(|(at, it)| {
+            if table.wants(at) {
+                escape_identifier(&it.name)
+            } else {
+                "NULL".into()
+            }
+        });
+        let mut query = format!(
+            "SELECT {} {}",
+            Vec::from_iter(columns.chain(key.clone())).join(", "),
+            self.rows
+        );
+        query.extend(filter.map(|filter| format!(" AND ({filter})")));
+        if key.is_empty() {
+            return query;
+        }
+        let order = key.join(", ");
+        if let Some(after) = after.filter(|after| after.len() == key.len()) {
+            let bounds = Vec::from_iter(after.iter().map(|text| escape_literal(text)));
+            query = format!("{query} AND ({order}) > ({})", bounds.join(", "));
+        }
+        format!("{query} ORDER BY {order}")
+    }
+}
+
+pub(super) fn qualified((schema, table): &Name) -> String {
+    format!("{}.{}", escape_identifier(schema), escape_identifier(table))
+}
+
+/// Returns the name in the first two cells.
+pub(super) fn name_in(row: &Row) -> Name {
+    (row.text(0).to_owned(), row.text(1).to_owned())
+}
+
+pub(super) async fn version(connection: &mut Connection) -> Result<u32, Error> {
+    let row = connection
+        .query("SELECT current_setting('server_version_num')::int / 10000")
+        .await?
+        .pop();
+    row.and_then(|row| row.text(0).parse().ok())
+        .ok_or_else(|| malformed(()))
+}
+
+pub(super) async fn system(connection: &mut Connection) -> Result<System, Error> {
+    let parse = |row: Row| {
+        let (high, low) = row.text(2).split_once('/')?;
+        let end_lsn = i64::from_str_radix(&format!("{high}{low:0>8}"), 16).ok()?;
+        Some(System {
+            id: row.text(0).to_owned(),
+            timeline: row.text(1).parse().ok()?,
+            end_lsn,
+        })
+    };
+    connection
+        .query("IDENTIFY_SYSTEM")
+        .await?
+        .pop()
+        .and_then(parse)
+        .ok_or_else(|| malformed(()))
+}
+
+/// `None` if there is no such slot. All databases of a server share the names of slots.
+///
+/// Columns that older servers lack are read through JSON, here and below.
+pub(super) async fn slot(connection: &mut Connection, name: &str) -> Result<Option<Slot>, Error> {
+    let query = format!(
+        "SELECT confirmed_flush_lsn - '0/0', wal_status, database = current_database() AND plugin = 'pgoutput',
+             to_jsonb(s) ->> 'failover'
+         FROM pg_replication_slots s WHERE slot_name = '{name}'"
+    );
+    let Some(row) = connection.query(&query).await?.pop() else {
+        return Ok(None);
+    };
+    match row.text(0).parse() {
+        Ok(confirmed_lsn) if row.text(2) == "t" => Ok(Some(Slot {
+            confirmed_lsn,
+            is_invalid: row.text(1) == "lost",
+            fails_over: row.text(3) == "true",
+        })),
+        _ => Err(Error::new(format!(
+            "the replication slot {name} is still being created, or is no slot of this database with the plug-in \
+             pgoutput; check slot.name"
+        ))),
+    }
+}
+
+pub(super) async fn table_id(
+    connection: &mut Connection,
+    (schema, table): &Name,
+) -> Result<Option<u32>, Error> {
+    let query = format!(
+        "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = {} AND relname = {}",
+        escape_literal(schema),
+        escape_literal(table)
+    );
+    Ok(connection
+        .query(&query)
+        .await?
+        .pop()
+        .and_then(|row| row.text(0).parse().ok()))
+}
+
+/// Returns the open transactions that have written to a table or to a partition of it.
+pub(super) async fn writers(connection: &mut Connection, id: u32) -> Result<Vec<String>, Error> {
+    let query = format!(
+        "SELECT DISTINCT virtualtransaction FROM pg_locks WHERE mode = 'RowExclusiveLock' AND granted
+         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+         AND relation IN (SELECT {id}::oid UNION SELECT relid FROM pg_partition_tree({id}::oid))"
+    );
+    Ok(connection
+        .query(&query)
+        .await?
+        .iter()
+        .map(|row| row.text(0).to_owned())
+        .collect())
+}
+
+/// Returns the captured tables, or `only` that one, with the columns and rows that the stream will have.
+pub(super) async fn published(
+    connection: &mut Connection,
+    capture: &Capture,
+    only: Option<&Name>,
+) -> Result<Vec<Published>, Error> {
+    let listed = match capture.snapshot_mode {
+        SnapshotMode::InitialOnly => format!(
+            "(SELECT nspname schemaname, relname tablename FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+              WHERE c.oid >= 16384 AND relpersistence <> 't' AND {})",
+            if capture.publishes_roots { "relkind IN ('r', 'p') AND NOT relispartition" } else { "relkind = 'r'" }
+        ),
+        _ => format!("(SELECT * FROM pg_publication_tables WHERE pubname = {})", escape_literal(&capture.publication)),
+    };
+    let query = format!(
+        "SELECT schemaname, tablename, c.oid, relkind, coalesce(to_jsonb(p) ->> 'rowfilter', 'true'),
+             to_jsonb(p) -> 'attnames', relreplident
+         FROM {listed} p JOIN pg_namespace n ON nspname = schemaname
+         JOIN pg_class c ON relnamespace = n.oid AND relname = tablename"
+    );
+    let mut tables = Vec::new();
+    for row in connection.query(&query).await? {
+        let name = name_in(&row);
+        if only.is_none_or(|only| *only == name) && capture.includes(&name.0, &name.1)? {
+            tables.push(read_published(connection, capture, name, &row).await?);
+        }
+    }
+    Ok(tables)
+}
+
+async fn read_published(
+    connection: &mut Connection,
+    capture: &Capture,
+    name: Name,
+    row: &Row,
+) -> Result<Published, Error> {
+    let (id, identity) = (
+        row.text(2).parse().map_err(malformed)?,
+        row.text(6).bytes().next().unwrap_or(b'd'),
+    );
+    let description = describe(connection, capture, id, None).await?;
+    let mut listed = serde_json::from_str::<Vec<String>>(row.text(5)).ok();
+    let is_listed = |listed: &Option<Vec<String>>, it: &Attribute| {
+        listed
+            .as_ref()
+            .is_none_or(|all| all.contains(&it.column.name))
+    };
+    // Debezium's snapshot has generated columns, though the stream lacks them. They might show what a list hides.
+    let has_generated = capture.is_debezium()
+        && description
+            .attributes
+            .iter()
+            .all(|it| it.is_generated || is_listed(&listed, it));
+    listed.take_if(|_| has_generated);
+    let mut attributes = Vec::from_iter(&description.attributes);
+    attributes.retain(|it| is_listed(&listed, it) && (has_generated || !it.is_generated));
+    let statement = capture.common.snapshot_statement(&name);
+    let rows = match statement {
+        Some(statement) => {
+            let rows = format!("FROM ({statement}\n) chosen WHERE true");
+            let selected = connection
+                .column_names(&format!("SELECT * {rows} LIMIT 0"))
+                .await?;
+            // A column of the key stays, so that a query without it fails.
+            attributes.retain(|it| {
+                selected.contains(&it.column.name) || description.order().contains(&it.column.name)
+            });
+            rows
+        }
+        None => format!(
+            "FROM {} {} WHERE ({})",
+            if row.text(3) == "p" { "" } else { "ONLY" },
+            qualified(&name),
+            row.text(4)
+        ),
+    };
+    let column = |it: &Attribute| Column {
+        is_key: identity == b'f' || description.order().contains(&it.column.name),
+        ..it.column.clone()
+    };
+    let relation = Relation {
+        id,
+        name,
+        identity,
+        columns: attributes.into_iter().map(column).collect(),
+    };
+    Ok(Published {
+        relation,
+        description,
+        rows,
+        is_query: statement.is_some(),
+    })
+}
+
+/// The types are those of `relation` if there is one, since they may have changed.
+pub(super) async fn describe(
+    connection: &mut Connection,
+    capture: &Capture,
+    id: u32,
+    relation: Option<&Relation>,
+) -> Result<Description, Error> {
+    let mut description = Description::default();
+    let query = format!(
+        "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, attgenerated <> '', pg_get_expr(adbin, adrelid)
+         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+         WHERE attrelid = {id} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
+    );
+    for row in connection.query(&query).await? {
+        let (type_id, modifier) = (
+            row.text(1).parse().map_err(malformed)?,
+            row.text(2).parse().map_err(malformed)?,
+        );
+        let is_generated = row.text(4) == "t";
+        description.attributes.push(Attribute {
+            column: Column {
+                is_key: false,
+                name: row.text(0).to_owned(),
+                type_id,
+                modifier,
+            },
+            is_required: row.text(3) == "t",
+            is_generated,
+            default: Some(row.text(5).to_owned()).filter(|text| !text.is_empty() && !is_generated),
+        });
+    }
+    let query = format!(
+        "SELECT indisprimary, indisreplident, (
+             SELECT json_agg(attname ORDER BY place) FROM generate_series(0, indnkeyatts - 1) place, pg_attribute
+             WHERE attrelid = indrelid AND attnum = indkey[place])
+         FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+         WHERE indrelid = {id} AND indisunique AND indexprs IS NULL AND indpred IS NULL ORDER BY relname DESC"
+    );
+    for row in connection.query(&query).await? {
+        let names = serde_json::from_str(row.text(2)).map_err(malformed)?;
+        *match (row.text(0), row.text(1)) {
+            ("t", _) => &mut description.primary,
+            (_, "t") => &mut description.identity,
+            _ => &mut description.unique,
+        } = names;
+    }
+    if capture.is_debezium() {
+        let ids = match relation {
+            Some(relation) => relation
+                .columns
+                .iter()
+                .map(|column| column.type_id)
+                .collect(),
+            None => description
+                .attributes
+                .iter()
+                .map(|it| it.column.type_id)
+                .collect(),
+        };
+        description.types = Types::read(connection, ids).await?;
+    }
+    Ok(description)
+}

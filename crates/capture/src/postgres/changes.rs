@@ -1,0 +1,349 @@
+//! Turns the stream's messages into records with their offsets.
+
+use std::collections::HashMap;
+
+use klamm_connect_api::data::Value;
+use klamm_connect_api::{Error, SourceRecord};
+
+use super::batch::Batch;
+use super::chunks::Chunks;
+use super::lookup::Lookup;
+use super::pgoutput::{Message, Relation, Row, Transaction, malformed};
+use super::position::{Position, Resume};
+use super::settings::Capture;
+use super::source::{self, Origin};
+use super::table::Table;
+use super::watch::Shared;
+use super::{catalog, toast};
+use crate::engine::{Op, Phase, TransactionCounts};
+
+/// A message outside of transactions comes before a transaction that commits at its position.
+const BEFORE_TRANSACTION: i64 = -1;
+
+pub(super) struct Changes<'c> {
+    pub(super) capture: &'c Capture,
+    pub(super) resume: Resume,
+    pub(super) batch: Batch,
+    pub(super) lookup: Lookup<'c>,
+    pub(super) shared: &'c Shared,
+    pub(super) chunks: Chunks<'c>,
+    /// By id.
+    pub(super) tables: HashMap<u32, Followed<'c>>,
+    pub(super) transaction: Option<Transaction>,
+    /// The name and position of the server from which this one got the transaction.
+    upstream: Option<(String, i64)>,
+    counts: TransactionCounts,
+    position: Position,
+    /// The records of one change, before they get their offsets.
+    records: Vec<SourceRecord>,
+}
+
+/// A table of the stream.
+#[derive(Default)]
+pub(super) struct Followed<'c> {
+    /// `None` if it is published but not captured, or if the settings cannot be obeyed for it.
+    pub(super) table: Option<Table<'c>>,
+    /// A stopped table sends only its deletes, so that a later snapshot makes its copies right.
+    pub(super) is_stopped: bool,
+    has_signals: bool,
+}
+
+impl<'c> Changes<'c> {
+    pub(super) fn new(
+        capture: &'c Capture,
+        shared: &'c Shared,
+        resume: Resume,
+        chunks: Chunks<'c>,
+    ) -> Self {
+        Self {
+            capture,
+            resume,
+            batch: Batch::default(),
+            lookup: Lookup::new(&capture.server),
+            shared,
+            chunks,
+            tables: HashMap::new(),
+            transaction: None,
+            upstream: None,
+            counts: TransactionCounts::default(),
+            position: Position::default(),
+            records: Vec::new(),
+        }
+    }
+
+    pub(super) async fn handle(&mut self, message: Message) -> Result<(), Error> {
+        match message {
+            Message::Begin { lsn, transaction } => self.begin(lsn, transaction),
+            Message::Commit { end_lsn } => self.commit(end_lsn),
+            Message::Origin { lsn, name } => self.upstream = Some((name, lsn)),
+            // These two are rare and have large futures, which every row would pay for.
+            Message::Relation(relation) => Box::pin(self.define(relation)).await?,
+            Message::Change {
+                op,
+                lsn,
+                table,
+                old,
+                mut new,
+            } => {
+                if let Some(new) = new.as_mut().filter(|row| row.has_gaps()) {
+                    Box::pin(self.complete(table, old.as_ref(), new)).await?;
+                }
+                self.change(op, lsn, table, old, new)?;
+            }
+            Message::Truncate { lsn, tables } => {
+                tables
+                    .into_iter()
+                    .try_for_each(|table| self.change(Op::Truncate, lsn, table, None, None))?;
+            }
+            Message::Logical {
+                lsn,
+                prefix,
+                content,
+            } => self.logical(lsn, &prefix, content)?,
+            Message::Keepalive { .. } | Message::Other => {}
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, lsn: i64, transaction: Transaction) {
+        (self.transaction, self.upstream) = (Some(transaction), None);
+        let common = &self.capture.common;
+        if common.has_transaction_metadata {
+            let id = format!("{}:{lsn}", transaction.id);
+            self.records
+                .push(self.counts.begin(common, &id, transaction.time_us / 1000));
+            let is_begun = self
+                .resume
+                .partial
+                .as_ref()
+                .is_some_and(|it| it.transaction == transaction.id);
+            self.push(0, is_begun.into());
+        }
+    }
+
+    fn commit(&mut self, end_lsn: i64) {
+        let common = &self.capture.common;
+        if let Some(Transaction { id, time_us, .. }) = self.transaction {
+            if common.has_transaction_metadata {
+                self.records.push(self.counts.end(
+                    common,
+                    &format!("{id}:{end_lsn}"),
+                    time_us / 1000,
+                ));
+                self.push(end_lsn, 0);
+            }
+            common.coverage.set_read_until(time_us / 1000);
+            self.resume
+                .partial
+                .take_if(|partial| partial.transaction == id);
+        }
+        (self.transaction, self.resume.previous_lsn) = (None, Some(end_lsn));
+    }
+
+    async fn define(&mut self, relation: Relation) -> Result<(), Error> {
+        let (id, name) = (relation.id, relation.name.clone());
+        let has_signals = self.capture.common.is_signal_table(&name.0, &name.1);
+        let is_stopped = self.shared.lock().identity.stopped.contains_key(&name);
+        let earlier = self.tables.insert(
+            id,
+            Followed {
+                table: None,
+                is_stopped,
+                has_signals,
+            },
+        );
+        self.note_name(id, &name)?;
+        if !self.capture.includes(&name.0, &name.1)? {
+            self.shared.lock().pass_over(id);
+            return Ok(());
+        }
+        self.chunks.reopen(&name);
+        self.check_hidden(&relation).await?;
+        let mut description = Default::default();
+        if self.capture.is_debezium() || relation.has_full_identity() {
+            if let Some(transaction) = self.transaction {
+                self.lookup.wait_for(transaction.id).await?;
+            }
+            description = catalog::describe(
+                self.lookup.connection().await?,
+                self.capture,
+                id,
+                Some(&relation),
+            )
+            .await?;
+        }
+        let earlier = earlier.and_then(|followed| followed.table);
+        match Table::new(self.capture, relation, &description, earlier.as_ref()) {
+            Ok(table) => self.tables.entry(id).or_default().table = Some(table),
+            Err(error) => self.stop(id, &name, error)?,
+        }
+        Ok(())
+    }
+
+    async fn complete(&mut self, id: u32, old: Option<&Row>, new: &mut Row) -> Result<(), Error> {
+        let Some((
+            transaction,
+            Followed {
+                table: Some(table),
+                is_stopped,
+                ..
+            },
+        )) = self.transaction.zip(self.tables.get(&id))
+        else {
+            return Ok(());
+        };
+        table.skip_unwanted(new);
+        toast::fill_from(old, new);
+        // Debezium sends placeholders. They will not do if no sink has the row yet.
+        let needs_values = !self.capture.is_debezium()
+            || table.lacks_placeholder(new)
+            || table.is_new_key(old, new)
+            || self.chunks.is_pending(&table.relation.name);
+        if needs_values && !is_stopped && !self.capture.common.skips(Op::Update) {
+            toast::look_up(&mut self.lookup, &table.relation, transaction.id, new).await?;
+        }
+        Ok(())
+    }
+
+    fn change(
+        &mut self,
+        op: Op,
+        lsn: i64,
+        id: u32,
+        old: Option<Row>,
+        new: Option<Row>,
+    ) -> Result<(), Error> {
+        let (capture, transaction) = (self.capture, self.transaction.ok_or_else(|| malformed(()))?);
+        let partial = self
+            .resume
+            .partial
+            .as_mut()
+            .filter(|partial| partial.transaction == transaction.id);
+        let delivered = partial.map_or(0, |partial| partial.delivered(lsn));
+        let followed = self.tables.get_mut(&id).ok_or_else(|| malformed(()))?;
+        let signal = new
+            .as_ref()
+            .filter(|_| followed.has_signals && op == Op::Create)
+            .cloned();
+        let mut failure = None;
+        if let Some(table) = &mut followed.table {
+            let origin = Origin {
+                lsn,
+                time_us: transaction.time_us,
+                transaction: Some(transaction.id.into()),
+                phase: Phase::Stream,
+                previous_lsn: self.resume.previous_lsn,
+                upstream: self.upstream.as_ref(),
+            };
+            if op == Op::Truncate && capture.common.skips(op) {
+                let (schema, name) = &table.relation.name;
+                capture
+                    .common
+                    .note_skipped_truncate(&format!("{schema}.{name}"), &lsn.to_string());
+                self.batch.push_gaps(capture);
+            }
+            let keys = self
+                .chunks
+                .observe(table, transaction.id, op, [old.as_ref(), new.as_ref()]);
+            let counts = capture
+                .common
+                .has_transaction_metadata
+                .then_some(&mut self.counts);
+            let outcome = match followed.is_stopped {
+                true => table.deletion(op, old, new, origin, counts, &mut self.records),
+                false => table.change(op, old, new, origin, counts, &mut self.records),
+            };
+            failure = outcome
+                .err()
+                .filter(|_| !followed.is_stopped)
+                .map(|error| (table.relation.name.clone(), error));
+            if self.push(lsn, delivered) {
+                self.chunks.touch(&keys);
+            } else if self.is_delivered(transaction.commit_lsn, lsn) || delivered > 0 {
+                failure = None;
+            }
+        }
+        if let Some((name, error)) = failure {
+            self.stop(id, &name, error)?;
+        }
+        if let Some(signal) = signal {
+            // The signal's own offset keeps a restart from obeying it again.
+            self.records.push(SourceRecord::offset_only(
+                Default::default(),
+                Default::default(),
+            ));
+            if self.push(lsn, delivered) {
+                self.obey(&signal);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a record of a later log entry was delivered before the task started.
+    fn is_delivered(&self, commit_lsn: i64, lsn: i64) -> bool {
+        Position {
+            commit_lsn,
+            lsn,
+            sequence: i64::MAX,
+        } < self.resume.position
+    }
+
+    fn logical(&mut self, lsn: i64, prefix: &str, content: Vec<u8>) -> Result<(), Error> {
+        let (capture, transaction) = (self.capture, self.transaction);
+        if !capture.message_prefixes.includes(prefix)? {
+            return Ok(());
+        }
+        let origin = Origin {
+            lsn,
+            time_us: transaction
+                .map_or_else(|| jiff::Timestamp::now().as_microsecond(), |it| it.time_us),
+            transaction: transaction.map(|it| it.id.into()),
+            phase: Phase::Stream,
+            previous_lsn: self.resume.previous_lsn,
+            upstream: self.upstream.as_ref().filter(|_| transaction.is_some()),
+        };
+        let block = match transaction.filter(|_| capture.common.has_transaction_metadata) {
+            Some(it) => self
+                .counts
+                .block(&format!("{}:{lsn}", it.id), "LOGICAL_DECODING_MESSAGE"),
+            None => Value::Null,
+        };
+        self.records
+            .push(source::message(capture, prefix, content, origin, block));
+        self.push(lsn, 0);
+        Ok(())
+    }
+
+    /// Gives the records of a log entry their offsets, and keeps those that are new: the ones after the stored
+    /// position and after the first `delivered`. Returns whether there were any.
+    fn push(&mut self, lsn: i64, delivered: usize) -> bool {
+        let (commit_lsn, lsn) = self
+            .transaction
+            .map_or((lsn, BEFORE_TRANSACTION), |it| (it.commit_lsn, lsn));
+        let time_us = self.transaction.map(|transaction| transaction.time_us);
+        let previous_lsn = self
+            .resume
+            .previous_lsn
+            .filter(|_| self.capture.is_debezium());
+        let before = self.batch.len();
+        for (index, record) in self.records.drain(..).enumerate() {
+            let is_same_entry = (self.position.commit_lsn, self.position.lsn) == (commit_lsn, lsn);
+            let sequence = if is_same_entry {
+                self.position.sequence + 1
+            } else {
+                0
+            };
+            self.position = Position {
+                commit_lsn,
+                lsn,
+                sequence,
+            };
+            if self.position > self.resume.position && index >= delivered {
+                let offset = self.position.to_offset(time_us, previous_lsn);
+                self.batch
+                    .push(record.at(self.capture.common.partition(), offset));
+            }
+        }
+        self.batch.len() > before
+    }
+}

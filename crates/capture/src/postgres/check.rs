@@ -1,0 +1,318 @@
+//! Looks at the server before a connector starts, and finds the statements that would mend it. It changes nothing.
+
+use klamm_connect_api::{Error, Problem};
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::catalog::{self, qualified};
+use super::connection::Connection;
+use super::identity::{Chosen, Publication, invalid_slot};
+use super::pgoutput::{Column, Relation, malformed};
+use super::settings::{Capture, PublicationMode, SnapshotMode};
+use super::start::FAILOVER_VERSION;
+use super::table::Table;
+use super::{flaws, publication};
+use crate::engine::Name;
+
+const OLDEST_VERSION: u32 = 13;
+const RESTART: &str = "-- then restart the server";
+
+pub(super) async fn run(capture: &Capture) -> Result<Vec<Problem>, Error> {
+    let connection = Connection::open(&capture.server, false).await?;
+    let mut check = Check {
+        capture,
+        connection,
+        role: escape_identifier(&capture.server.user),
+        problems: Vec::new(),
+    };
+    let version = catalog::version(&mut check.connection).await?;
+    if version < OLDEST_VERSION {
+        return Ok(vec![Problem::error(format!(
+            "change capture needs PostgreSQL {OLDEST_VERSION}, and this is {version}"
+        ))]);
+    }
+    let found = publication::read(&mut check.connection, capture).await?;
+    if capture.snapshot_mode != SnapshotMode::InitialOnly {
+        check.server(version).await?;
+        check.publication(&found).await?;
+    }
+    for (name, table) in &found.tables {
+        if (table.is_published || found.is_managed) && capture.includes(&name.0, &name.1)? {
+            check.table(name, *table).await?;
+        }
+    }
+    // Reading the tables has left the warnings that a task would have.
+    check.problems.extend(
+        capture
+            .warnings
+            .messages()
+            .into_iter()
+            .map(Problem::warning),
+    );
+    check.connection.close().await;
+    Ok(check.problems)
+}
+
+struct Check<'c> {
+    capture: &'c Capture,
+    connection: Connection,
+    /// The user's name in quotes.
+    role: String,
+    problems: Vec<Problem>,
+}
+
+impl Check<'_> {
+    async fn is_true(&mut self, condition: &str) -> Result<bool, Error> {
+        Ok(self
+            .connection
+            .query(&format!("SELECT {condition}"))
+            .await?
+            .pop()
+            .is_some_and(|row| row.text(0) == "t"))
+    }
+
+    async fn server(&mut self, version: u32) -> Result<(), Error> {
+        let Capture {
+            slot,
+            slot_fails_over,
+            server,
+            ..
+        } = self.capture;
+        let query = format!(
+            "SELECT current_setting('wal_level'), current_setting('max_replication_slots')::int + 10,
+                 (SELECT count(*) FROM pg_replication_slots) >= current_setting('max_replication_slots')::int,
+                 current_setting('max_wal_senders')::int + 10, current_setting('synchronous_standby_names'),
+                 current_setting('synchronized_standby_slots', true),
+                 (SELECT active FROM pg_replication_slots WHERE slot_name = '{slot}')"
+        );
+        let row = self
+            .connection
+            .query(&query)
+            .await?
+            .pop()
+            .ok_or_else(|| malformed(()))?;
+        if row.text(0) != "logical" {
+            let problem = Problem::error(format!(
+                "wal_level is {}, and change capture needs logical",
+                row.text(0)
+            ));
+            self.problems
+                .push(problem.remedy(format!("ALTER SYSTEM SET wal_level = logical; {RESTART}")));
+        }
+        match Connection::open(server, true).await {
+            Ok(connection) => connection.close().await,
+            Err(error) => {
+                let remedy = match error.to_string().contains("max_wal_senders") {
+                    true => format!(
+                        "ALTER SYSTEM SET max_wal_senders = {}; {RESTART}",
+                        row.text(3)
+                    ),
+                    false => format!("ALTER ROLE {} REPLICATION;", self.role),
+                };
+                self.problems.push(
+                    Problem::error(format!("the role cannot replicate: {error}")).remedy(remedy),
+                );
+            }
+        }
+        let slot_problem = match catalog::slot(&mut self.connection, slot).await {
+            Err(error) => Some(Problem::error(error.to_string())),
+            Ok(None) => (row.text(2) == "t").then(|| {
+                Problem::error("all replication slots are taken").remedy(format!(
+                    "ALTER SYSTEM SET max_replication_slots = {}; {RESTART}",
+                    row.text(1)
+                ))
+            }),
+            Ok(Some(found)) if found.is_invalid => Some(
+                Problem::error(invalid_slot(slot))
+                    .remedy(format!("SELECT pg_drop_replication_slot('{slot}');")),
+            ),
+            Ok(Some(_)) => (row.text(6) == "t").then(|| {
+                Problem::warning(format!(
+                    "the slot {slot} is in use; two connectors cannot share one"
+                ))
+            }),
+        };
+        self.problems.extend(slot_problem);
+        if row.text(4).contains('*') {
+            self.problems.push(Problem::warning(
+                "synchronous_standby_names has *, so while no standby is connected, a confirmation of the slot can \
+                 release commits that wait for one; name the standbys",
+            ));
+        }
+        if *slot_fails_over && version < FAILOVER_VERSION {
+            self.problems.push(Problem::warning(format!(
+                "slot.failover needs PostgreSQL 17, and this is {version}"
+            )));
+        } else if *slot_fails_over && row.text(5).is_empty() {
+            let problem = Problem::warning(
+                "changes may be delivered before a standby has them, and a fail-over then halts the task",
+            );
+            let remedy = "ALTER SYSTEM SET synchronized_standby_slots = 'SLOT_OF_THE_STANDBY'; SELECT pg_reload_conf();";
+            self.problems.push(problem.remedy(remedy));
+        }
+        Ok(())
+    }
+
+    async fn publication(&mut self, found: &Publication) -> Result<(), Error> {
+        let capture = self.capture;
+        let is_wanted = |_: &Name, table: Chosen| {
+            table.is_published || found.is_managed || !capture.common.tables.includes_all()
+        };
+        let mut missing = Vec::new();
+        for (name, flaw) in flaws::find(&mut self.connection, capture, found, is_wanted).await? {
+            let will_be_full = capture
+                .full_identities
+                .matches(&format!("{}.{}", name.0, name.1))?;
+            let flaw = flaw.filter(|flaw| !will_be_full || flaw.remedy.is_none());
+            if flaw.as_ref().is_none_or(|flaw| !flaw.is_fatal) && !found.tables[&name].is_published
+            {
+                missing.push(name);
+            }
+            self.problems.extend(flaw.map(|flaw| {
+                let problem = if flaw.is_fatal && !capture.is_debezium() {
+                    Problem::error
+                } else {
+                    Problem::warning
+                };
+                flaw.remedy
+                    .into_iter()
+                    .fold(problem(flaw.message), Problem::remedy)
+            }));
+        }
+        if found.tables.is_empty() {
+            self.problems
+                .push(Problem::error(publication::no_table(capture)));
+        }
+        if let Some((problem, statement)) = publication::omission(capture, found) {
+            self.problems
+                .push(Problem::warning(problem).remedy(format!("{statement};")));
+        }
+        for table in capture.common.signal_tables() {
+            if !found
+                .tables
+                .keys()
+                .any(|(schema, name)| format!("{schema}.{name}") == *table)
+            {
+                let remedy = format!(
+                    "CREATE TABLE {table} (id text PRIMARY KEY, type text NOT NULL, data text);"
+                );
+                self.problems.push(
+                    Problem::warning(format!("the signal table {table} does not exist"))
+                        .remedy(remedy),
+                );
+            }
+        }
+        let Some(statement) = publication::statement(capture, found, &missing) else {
+            return Ok(());
+        };
+        let may_run = found.is_managed
+            || (capture.publication_mode == PublicationMode::NoTables && found.id.is_none());
+        let reason = match may_run {
+            true if self.may_publish(found, &missing).await? => return Ok(()),
+            true => "the role may not change that; run this as the owner of the tables",
+            false => "publication.autocreate.mode leaves that to you",
+        };
+        let lack = if found.id.is_some() {
+            "lacks chosen tables"
+        } else {
+            "does not exist"
+        };
+        let problem = if found.tables.values().any(|it| it.is_published) {
+            Problem::warning
+        } else {
+            Problem::error
+        };
+        let message = format!(
+            "the publication {} {lack}, and {reason}",
+            capture.publication
+        );
+        self.problems
+            .push(problem(message).remedy(format!("{statement};")));
+        Ok(())
+    }
+
+    async fn may_publish(&mut self, found: &Publication, missing: &[Name]) -> Result<bool, Error> {
+        let ids =
+            Vec::from_iter(missing.iter().map(|name| found.tables[name].id.to_string())).join(",");
+        let right = match found.id {
+            Some(id) => {
+                format!(
+                    "(SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE oid = {id})"
+                )
+            }
+            None => "has_database_privilege(current_database(), 'CREATE')".to_owned(),
+        };
+        let foreign = format!(
+            "SELECT FROM pg_class WHERE oid = ANY ('{{{ids}}}') AND NOT pg_has_role(relowner, 'USAGE')"
+        );
+        self.is_true(&format!("{right} AND NOT EXISTS ({foreign})"))
+            .await
+    }
+
+    /// Checks that the settings can be obeyed for a table, and that the role may read the columns of its events.
+    async fn table(&mut self, name: &Name, Chosen { id, .. }: Chosen) -> Result<(), Error> {
+        let (capture, role, quoted) = (self.capture, self.role.clone(), qualified(name));
+        let description = catalog::describe(&mut self.connection, capture, id, None).await?;
+        let is_full = self
+            .is_true(&format!(
+                "relreplident = 'f' FROM pg_class WHERE oid = {id}"
+            ))
+            .await?;
+        let columns = description.attributes.iter().map(|it| Column {
+            is_key: is_full || description.order().contains(&it.column.name),
+            ..it.column.clone()
+        });
+        let identity = if is_full { b'f' } else { b'i' };
+        let relation = Relation {
+            id,
+            name: name.clone(),
+            identity,
+            columns: columns.collect(),
+        };
+        let table = match Table::new(capture, relation, &description, None) {
+            Ok(table) => table,
+            Err(error) => {
+                self.problems.push(Problem::error(error.to_string()));
+                return Ok(());
+            }
+        };
+        let wanted = table
+            .relation
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| table.wants(*at));
+        let rights = wanted.map(|(_, it)| {
+            format!(
+                " AND has_column_privilege({id}::oid, {}, 'SELECT')",
+                escape_literal(&it.name)
+            )
+        });
+        let problem = if capture.snapshot_mode == SnapshotMode::NoData {
+            Problem::warning
+        } else {
+            Problem::error
+        };
+        let condition = format!(
+            "has_schema_privilege({}, 'USAGE'){}",
+            escape_literal(&name.0),
+            String::from_iter(rights)
+        );
+        if !self.is_true(&condition).await? {
+            let remedy = format!(
+                "GRANT USAGE ON SCHEMA {} TO {role}; GRANT SELECT ON {quoted} TO {role};",
+                escape_identifier(&name.0)
+            );
+            self.problems
+                .push(problem(format!("the role may not read {quoted}")).remedy(remedy));
+        }
+        if self
+            .is_true(&format!("row_security_active({id}::oid)"))
+            .await?
+        {
+            let message = format!("row-level security would hide rows of {quoted} from a snapshot");
+            self.problems
+                .push(problem(message).remedy(format!("ALTER ROLE {role} BYPASSRLS;")));
+        }
+        Ok(())
+    }
+}

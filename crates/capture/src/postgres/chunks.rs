@@ -1,0 +1,405 @@
+//! Snapshots beside the stream: reads the backlog's tables in chunks, by key, and writes nothing to the database.
+//!
+//! [`Window`] says why a chunk never overwrites a newer change. It needs a query that sees all that was streamed,
+//! and PostgreSQL logs a commit before it shows it, so a chunk waits for the streamed transactions of its table. A
+//! job's first chunk also waits for the table's open writers: they may have written before the table was published,
+//! or may have been streamed by an earlier task.
+
+use std::time::{Duration, Instant};
+
+use klamm_connect_api::{Error, SourceRecord};
+
+use super::batch::Batch;
+use super::catalog::{self, LOG_END, Published, qualified};
+use super::hidden;
+use super::lookup::Lookup;
+use super::pgoutput::{Row, malformed};
+use super::settings::Capture;
+use super::source::Origin;
+use super::table::Table;
+use super::watch::Shared;
+use crate::engine::{Backlog, Job, Name, Op, Phase, TopicSignals, Window};
+use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
+
+const PROGRESS: &str = "snapshots";
+const WAIT: Duration = Duration::from_millis(200);
+/// A streamed transaction is usually visible a moment later.
+const VISIBILITY_POLLS: u32 = 50;
+
+/// The texts of a row's key.
+type Key = Vec<String>;
+
+pub(super) struct Chunks<'c> {
+    capture: &'c Capture,
+    backlog: Backlog,
+    pub(super) signals: TopicSignals,
+    due: Instant,
+    /// The state of the current job in this task.
+    reading: Option<Reading<'c>>,
+    open: Option<Open>,
+}
+
+struct Reading<'c> {
+    name: Name,
+    /// The open writers that the first chunk waits for; `None` until they were asked for.
+    writers: Option<Vec<String>>,
+    /// Streamed transactions of the table that queries may not see yet.
+    unseen: Vec<u32>,
+    source: Option<(Published, Table<'c>)>,
+    /// Less than the setting if the rows are large.
+    rows: usize,
+}
+
+/// A chunk that waits for the stream.
+struct Open {
+    window: Window<Key, SourceRecord>,
+    key_names: Vec<String>,
+    end_lsn: i64,
+    /// `None` if it is the job's last.
+    last_key: Option<Key>,
+}
+
+impl<'c> Chunks<'c> {
+    pub(super) fn new(capture: &'c Capture, backlog: Backlog) -> Self {
+        let signals = TopicSignals::start(&capture.common.requests, &backlog, &capture.warnings);
+        let chunks = Self {
+            capture,
+            backlog,
+            signals,
+            due: Instant::now(),
+            reading: None,
+            open: None,
+        };
+        chunks.show_progress();
+        chunks
+    }
+
+    pub(super) fn record(&self) -> SourceRecord {
+        self.backlog.record(&self.capture.common)
+    }
+
+    pub(super) fn change_backlog(
+        &mut self,
+        change: impl FnOnce(&mut Backlog) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        (self.reading, self.open, self.due) = (None, None, Instant::now());
+        let outcome = change(&mut self.backlog);
+        self.show_progress();
+        outcome
+    }
+
+    pub(super) fn is_pending(&self, name: &Name) -> bool {
+        self.backlog.jobs().any(|job| job.table == *name)
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.open.is_none() && self.backlog.current().is_some() && Instant::now() >= self.due
+    }
+
+    /// Has a waiting chunk of this table read again, since its columns or all its rows may have changed.
+    pub(super) fn reopen(&mut self, name: &Name) {
+        if self
+            .reading
+            .as_ref()
+            .is_some_and(|reading| reading.name == *name)
+        {
+            self.open = None;
+        }
+    }
+
+    /// Notes a change of the stream. Returns the keys to [`touch`](Self::touch) if it is sent.
+    pub(super) fn observe(
+        &mut self,
+        table: &Table<'_>,
+        transaction: u32,
+        op: Op,
+        rows: [Option<&Row>; 2],
+    ) -> Vec<Key> {
+        let relation = &table.relation;
+        let Some(reading) = self.reading.as_mut().filter(|it| it.name == relation.name) else {
+            return Vec::new();
+        };
+        if reading.unseen.last() != Some(&transaction) {
+            reading.unseen.push(transaction);
+        }
+        let places = self
+            .open
+            .as_ref()
+            .filter(|_| op != Op::Truncate)
+            .and_then(|open| {
+                open.key_names
+                    .iter()
+                    .map(|name| relation.place_of(name))
+                    .collect::<Option<Vec<_>>>()
+            });
+        let Some(places) = places else {
+            self.open = None;
+            return Vec::new();
+        };
+        rows.into_iter()
+            .flatten()
+            .map(|row| places.iter().map(|at| row.text(*at).to_owned()).collect())
+            .collect()
+    }
+
+    pub(super) fn touch(&mut self, keys: &[Key]) {
+        if let Some(open) = &mut self.open {
+            keys.iter().for_each(|key| drop(open.window.touch(key)));
+        }
+    }
+
+    pub(super) fn close(&mut self, received_lsn: i64, batch: &mut Batch) {
+        let Some(open) = self.open.take_if(|open| received_lsn >= open.end_lsn) else {
+            return;
+        };
+        // A job that was given up has no key.
+        if let Some(job) = self
+            .backlog
+            .current()
+            .filter(|_| !open.key_names.is_empty())
+        {
+            let (common, coverage) = (&self.capture.common, &self.capture.common.coverage);
+            // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
+            if coverage.begin_closing(job, common.output(&job.table)) {
+                return batch.push_gaps(self.capture);
+            }
+            if open.last_key.is_none() {
+                coverage.end_closing(job, &common.output(&job.table));
+            }
+        }
+        open.window.close().for_each(|record| batch.push(record));
+        if open.last_key.is_none() {
+            self.reading = None;
+        }
+        self.backlog.advance(
+            open.last_key
+                .map(|key| open.key_names.into_iter().zip(key).collect()),
+        );
+        self.show_progress();
+        batch.push_gaps(self.capture);
+        batch.push(self.record());
+    }
+
+    /// Reads the next chunk, or finds that it has to wait. A failure only postpones its job.
+    pub(super) async fn read(&mut self, lookup: &mut Lookup<'_>, shared: &Shared) {
+        let Some(job) = self.backlog.current().cloned() else {
+            return;
+        };
+        let (capture, subject) = (
+            self.capture,
+            format!("snapshot of {}", qualified(&job.table)),
+        );
+        let reading = self.reading.get_or_insert_with(|| Reading {
+            name: job.table.clone(),
+            writers: None,
+            unseen: Vec::new(),
+            source: None,
+            rows: capture.common.requests.chunk_rows,
+        });
+        capture.warnings.clear(&subject);
+        let impatient = async {
+            // Queries of the catalog lock the table too. After an error the connection is dropped with its setting.
+            let timeout_ms = CHUNK_LOCK_TIMEOUT.as_millis();
+            lookup
+                .connection()
+                .await?
+                .query(&format!("SET lock_timeout = {timeout_ms}"))
+                .await?;
+            let open = reading
+                .next(capture, lookup, shared, &job, &subject)
+                .await?;
+            lookup
+                .connection()
+                .await?
+                .query("RESET lock_timeout")
+                .await?;
+            Ok::<_, Error>(open)
+        };
+        match impatient.await {
+            Ok(None) => self.due = Instant::now() + WAIT,
+            Ok(open) => self.open = open,
+            Err(error) => {
+                lookup.discard();
+                capture
+                    .warnings
+                    .set(&subject, &format!("the {subject} is put off: {error}"));
+                self.backlog.postpone();
+                (self.reading, self.due) = (None, Instant::now() + CHUNK_RETRY_PAUSE);
+            }
+        }
+    }
+
+    fn show_progress(&self) {
+        let Some(Job {
+            table: (schema, table),
+            ..
+        }) = self.backlog.jobs().next()
+        else {
+            return self.capture.warnings.clear(PROGRESS);
+        };
+        let state = if self.backlog.current().is_some() {
+            "is under way"
+        } else {
+            "is paused"
+        };
+        let waiting = self.backlog.jobs().count() - 1;
+        self.capture.warnings.set(
+            PROGRESS,
+            &format!("a snapshot of {schema}.{table} {state}; {waiting} more wait"),
+        );
+    }
+}
+
+impl<'c> Reading<'c> {
+    /// `None` if the chunk has to wait.
+    async fn next(
+        &mut self,
+        capture: &'c Capture,
+        lookup: &mut Lookup<'_>,
+        shared: &Shared,
+        job: &Job,
+        subject: &str,
+    ) -> Result<Option<Open>, Error> {
+        let nothing = || Open {
+            window: Window::new([]),
+            key_names: Vec::new(),
+            end_lsn: 0,
+            last_key: None,
+        };
+        let connection = lookup.connection().await?;
+        let Some(id) = catalog::table_id(connection, &self.name)
+            .await?
+            .filter(|_| capture.may_follow(&self.name))
+        else {
+            return Ok(Some(nothing()));
+        };
+        let description = catalog::describe(connection, capture, id, None).await?;
+        if self
+            .source
+            .as_ref()
+            .is_none_or(|(known, _)| known.relation.id != id || known.description != description)
+        {
+            let published = catalog::published(connection, capture, Some(&self.name))
+                .await?
+                .pop();
+            let published =
+                published.ok_or_else(|| Error::new("the table is not in the publication"))?;
+            let table = Table::new(
+                capture,
+                published.relation.clone(),
+                &published.description,
+                None,
+            )?;
+            (self.source, self.writers) = (Some((published, table)), None);
+        }
+        if !self.is_settled(lookup, id).await? {
+            return Ok(None);
+        }
+        let (connection, (published, table)) = (
+            lookup.connection().await?,
+            self.source.as_mut().expect("it was set"),
+        );
+        let key_names = published.description.order().to_vec();
+        if key_names.is_empty() {
+            if !connection
+                .query(&format!("SELECT {} LIMIT 1", published.rows))
+                .await?
+                .is_empty()
+            {
+                let reason = format!("the {subject} was left out, since chunks need a primary key");
+                capture
+                    .common
+                    .coverage
+                    .open_gap_now(&format!("{}.{}", self.name.0, self.name.1), &reason);
+            }
+            return Ok(Some(nothing()));
+        }
+        // A key that has changed since the last chunk begins again.
+        let is_same_key = job.after.iter().map(|(name, _)| name).eq(&key_names);
+        let after: Key = job
+            .after
+            .iter()
+            .filter(|_| is_same_key)
+            .map(|(_, text)| text.clone())
+            .collect();
+        if job
+            .filter
+            .as_ref()
+            .is_some_and(|filter| filter.contains(';'))
+        {
+            return Err(Error::new(
+                "its filter has a semicolon; send the signal stop-snapshot",
+            ));
+        }
+        let select = published.select(table, job.filter.as_deref(), Some(&after));
+        connection.query("BEGIN READ ONLY").await?;
+        connection
+            .start(&format!("{select} LIMIT {}", self.rows))
+            .await?;
+        let origin = Origin::of_snapshot(0, None, Phase::Incremental);
+        let (mut rows, mut records, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
+        while let Some(mut row) = connection.next_row().await? {
+            count += 1;
+            if bytes < 4 * EVENT_BATCH_BYTES {
+                bytes += row.size();
+                let key = row.split_texts(published.relation.columns.len());
+                table.change(Op::Read, None, Some(row), origin, None, &mut records)?;
+                rows.extend(records.pop().map(|record| (key, record)));
+            }
+        }
+        // The query's lock keeps the columns as they were read.
+        if shared.lock().hidden.is_needed(capture) {
+            for layout in hidden::layouts(connection, capture, &[id]).await? {
+                shared.lock().hidden.check(capture, &self.name, &layout)?;
+            }
+        }
+        // The end of the log is asked for after the rows, so it is beyond every commit that they show.
+        let end = connection
+            .query(&format!("COMMIT; SELECT {LOG_END}"))
+            .await?
+            .pop();
+        let end_lsn = end
+            .and_then(|row| row.text(0).parse().ok())
+            .ok_or_else(|| malformed(()))?;
+        let is_last = count < self.rows && count == rows.len();
+        self.rows = if count > rows.len() {
+            rows.len()
+        } else {
+            (2 * self.rows).min(capture.common.requests.chunk_rows)
+        };
+        let last_key = rows.last().filter(|_| !is_last).map(|(key, _)| key.clone());
+        Ok(Some(Open {
+            window: Window::new(rows),
+            key_names,
+            end_lsn,
+            last_key,
+        }))
+    }
+
+    /// Whether a query sees every change of the table that the stream has brought, or will never bring.
+    async fn is_settled(&mut self, lookup: &mut Lookup<'_>, id: u32) -> Result<bool, Error> {
+        for _ in 0..VISIBILITY_POLLS {
+            if self
+                .writers
+                .as_ref()
+                .is_none_or(|writers| !writers.is_empty())
+            {
+                let mut writers = catalog::writers(lookup.connection().await?, id).await?;
+                writers.retain(|writer| {
+                    self.writers
+                        .as_ref()
+                        .is_none_or(|earlier| earlier.contains(writer))
+                });
+                self.writers = Some(writers);
+            }
+            if !self.unseen.is_empty() {
+                self.unseen = lookup.unseen(&self.unseen).await?;
+            }
+            if self.unseen.is_empty() && self.writers.as_ref().is_some_and(Vec::is_empty) {
+                return Ok(true);
+            }
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        Ok(false)
+    }
+}

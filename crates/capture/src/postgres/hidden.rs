@@ -1,0 +1,203 @@
+//! Shows the columns of captured tables to [`Secrets`], which is an offset of its own.
+//!
+//! The catalog has the numbers of columns, which follow any rename, but only as of today. The stream has the names of
+//! its time, but no numbers. So a table is remembered three times: by id and numbers, by id and the stream's names, and
+//! by its own name, for a table that replaces it.
+
+use std::collections::BTreeSet;
+
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::{Error, SourceRecord, SourceTaskContext};
+use postgres_protocol::escape::escape_literal;
+
+use super::catalog::{name_in, qualified};
+use super::connection::Connection;
+use super::pgoutput::{Relation, Row, malformed};
+use super::settings::Capture;
+use crate::engine::{Name, Secrets, pack, unpack};
+
+const PART: &str = "columns";
+
+#[derive(Default)]
+pub(super) struct Hidden {
+    secrets: Secrets,
+    stored: Secrets,
+}
+
+/// A table as the catalog has it today.
+pub(super) struct Layout {
+    id: u32,
+    name: Name,
+    /// The partitioned table, if this is a partition with its own topic.
+    root: Option<Name>,
+    /// Numbers and names.
+    columns: Vec<(i16, String)>,
+    /// The columns that the stream may never have: generated ones, and those that the publication does not list.
+    unsent: Vec<String>,
+}
+
+/// Returns those of the tables that still exist.
+pub(super) async fn layouts(
+    connection: &mut Connection,
+    capture: &Capture,
+    ids: &[u32],
+) -> Result<Vec<Layout>, Error> {
+    let publication = escape_literal(&capture.publication);
+    let query = format!(
+        "SELECT nspname, relname, c.oid, (
+             SELECT json_build_array(nspname, relname) FROM pg_class r JOIN pg_namespace s ON s.oid = r.relnamespace
+             WHERE r.oid = pg_partition_root(c.oid) AND c.relispartition
+             AND NOT coalesce((SELECT pubviaroot FROM pg_publication WHERE pubname = {publication}), {})), (
+             SELECT coalesce(json_agg(json_build_array(attnum, attname)), '[]') FROM pg_attribute
+             WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped), (
+             SELECT coalesce(json_agg(attname), '[]') FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0
+             AND NOT attisdropped AND (attgenerated <> '' OR NOT (to_jsonb(p) -> 'attnames') @> to_jsonb(attname)))
+         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+         LEFT JOIN pg_publication_tables p ON (p.pubname, schemaname, tablename) = ({publication}, nspname, relname)
+         WHERE c.oid = ANY('{{{}}}'::oid[])",
+        capture.publishes_roots,
+        Vec::from_iter(ids.iter().map(u32::to_string)).join(",")
+    );
+    let layout = |row: &Row| {
+        Ok(Layout {
+            id: row.text(2).parse().map_err(malformed)?,
+            name: name_in(row),
+            root: serde_json::from_str(row.text(3)).ok(),
+            columns: serde_json::from_str(row.text(4)).map_err(malformed)?,
+            unsent: serde_json::from_str(row.text(5)).map_err(malformed)?,
+        })
+    };
+    connection.query(&query).await?.iter().map(layout).collect()
+}
+
+impl Hidden {
+    pub(super) async fn load(
+        capture: &Capture,
+        context: &SourceTaskContext,
+    ) -> Result<Self, Error> {
+        let Some(offset) = context.offset(&capture.common.partition_of(PART)).await? else {
+            return Ok(Self::default());
+        };
+        let secrets: Secrets = (offset
+            .get("hidden")
+            .and_then(Value::as_str)
+            .and_then(unpack))
+        .ok_or_else(|| {
+            Error::halt("the stored state of hidden columns is malformed; remove that offset")
+        })?;
+        Ok(Self {
+            stored: secrets.clone(),
+            secrets,
+        })
+    }
+
+    /// Whether there is anything to check.
+    pub(super) fn is_needed(&self, capture: &Capture) -> bool {
+        capture.common.hides_columns() || !self.secrets.is_empty()
+    }
+
+    /// Returns the record that stores the state, if that has changed.
+    pub(super) fn record(&mut self, capture: &Capture) -> Option<SourceRecord> {
+        (self.secrets != self.stored).then(|| {
+            self.stored = self.secrets.clone();
+            let offset = Map::from([("hidden", pack(&self.secrets).into())]);
+            SourceRecord::offset_only(capture.common.partition_of(PART), offset)
+        })
+    }
+
+    /// `layouts` are those of all published tables.
+    pub(super) fn check_all(&mut self, capture: &Capture, layouts: &[Layout]) -> Result<(), Error> {
+        let (mut live, mut columns) = (BTreeSet::new(), Vec::new());
+        for layout in layouts {
+            let (schema, table) = &layout.name;
+            if capture.includes(schema, table)? {
+                self.check(capture, &layout.name, layout)?;
+                live.extend(keys(layout.id, &layout.name));
+                columns.extend(
+                    layout
+                        .columns
+                        .iter()
+                        .map(|(_, column)| format!("{schema}.{table}.{column}")),
+                );
+            }
+        }
+        self.secrets.prune(&live);
+        capture
+            .common
+            .warn_of_idle_patterns(&columns, &capture.warnings);
+        Ok(())
+    }
+
+    /// Checks a table whose events go by `name`.
+    pub(super) fn check(
+        &mut self,
+        capture: &Capture,
+        name: &Name,
+        layout: &Layout,
+    ) -> Result<(), Error> {
+        let ([numbered, streamed, named], common) = (keys(layout.id, name), &capture.common);
+        let columns = layout
+            .columns
+            .iter()
+            .map(|(number, column)| (number.to_string(), column.as_str()));
+        self.secrets
+            .check(common, &numbered, name, columns.clone(), |_| true)?;
+        self.secrets.check(
+            common,
+            &named,
+            name,
+            columns.map(|(_, it)| (it.to_owned(), it)),
+            |_| true,
+        )?;
+        if !self.secrets.has(&streamed) {
+            self.secrets.inherit(&named, &streamed);
+            // The stream would seem to have lost them, which looks like a rename.
+            self.secrets.relabel(
+                &streamed,
+                &Vec::from_iter(layout.unsent.iter().map(|it| (it.clone(), None))),
+            );
+        }
+        let Some(root) = &layout.root else {
+            return Ok(());
+        };
+        layout
+            .columns
+            .iter()
+            .try_for_each(|(_, column)| common.check_partition(root, name, column))
+    }
+
+    /// Checks a table as the stream describes it. `today` is `None` if it has been dropped since.
+    pub(super) fn check_streamed(
+        &mut self,
+        capture: &Capture,
+        Relation {
+            id, name, columns, ..
+        }: &Relation,
+        today: Option<&Layout>,
+    ) -> Result<(), Error> {
+        let [_, streamed, named] = keys(*id, name);
+        match today {
+            Some(layout) => self.check(capture, name, layout)?,
+            None if self.secrets.has(&streamed) => {}
+            None => self.secrets.inherit(&named, &streamed),
+        }
+        let exists = |column: &str| {
+            today.is_some_and(|it| {
+                it.name == *name && it.columns.iter().any(|(_, other)| other == column)
+            })
+        };
+        let columns = columns
+            .iter()
+            .map(|column| (column.name.clone(), column.name.as_str()));
+        self.secrets
+            .check(&capture.common, &streamed, name, columns, exists)
+    }
+}
+
+fn keys(id: u32, name: &Name) -> [String; 3] {
+    [
+        format!("numbers {id}"),
+        format!("stream {id}"),
+        qualified(name),
+    ]
+}

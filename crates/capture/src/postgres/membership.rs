@@ -1,0 +1,155 @@
+//! The entries through which a table is in the publication. PostgreSQL gives an entry a new id when it is added again,
+//! so they show an absence that no check has seen.
+
+use std::collections::{BTreeMap, HashMap};
+
+use klamm_connect_api::Error;
+use serde::{Deserialize, Serialize};
+
+use super::catalog::LOG_END;
+use super::connection::Connection;
+use super::identity::{Identity, Publication};
+use super::pgoutput::malformed;
+use super::settings::Capture;
+use crate::engine::Name;
+
+/// This is a stored format.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Membership {
+    /// The ids of the entries for the table, its parents and their schemas. `FOR ALL TABLES` has none.
+    pub(super) entries: Vec<u32>,
+    /// The transactions that attached existing tables to it as partitions.
+    pub(super) attachments: Vec<u32>,
+    /// The table has had its name since this position.
+    pub(super) since_lsn: i64,
+    /// No table had this name at the last check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_gone: bool,
+}
+
+impl Membership {
+    /// Whether an entry has lasted from this membership to the later one.
+    pub(super) fn lasts_until(&self, later: &Self) -> bool {
+        self.entries.is_empty()
+            || later.entries.is_empty()
+            || self
+                .entries
+                .iter()
+                .any(|entry| later.entries.contains(entry))
+    }
+}
+
+/// Opens the gaps that have arisen since the last check. The identity must adopt the publication's tables next.
+pub(super) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Publication) {
+    note_attachments(capture, identity, publication);
+    for (name @ (schema, table), id) in &identity.tables {
+        let Some(earlier) = identity.memberships.get(name) else {
+            continue;
+        };
+        let reason = match publication.tables.get(name) {
+            None if !earlier.is_gone => {
+                "it was dropped or renamed, and its rows have no delete events"
+            }
+            // Any other table that is replaced stops, and gets its gap when it goes on.
+            Some(now) if now.id != *id && now.is_implied => {
+                "it was replaced, and its old rows have no delete events"
+            }
+            _ => continue,
+        };
+        if capture.includes(schema, table).unwrap_or(true) {
+            capture.common.coverage.open_gap(
+                &format!("{schema}.{table}"),
+                &earlier.since_lsn.to_string(),
+                reason,
+            );
+        }
+    }
+}
+
+/// Many partitions are empty when they are attached, so their table is not read again.
+fn note_attachments(capture: &Capture, identity: &Identity, publication: &Publication) {
+    for (name @ (schema, table), now) in &publication.memberships {
+        let Some(earlier) = identity.memberships.get(name) else {
+            continue;
+        };
+        if now
+            .attachments
+            .iter()
+            .any(|it| !earlier.attachments.contains(it))
+        {
+            let reason = format!(
+                "a partition was attached to {schema}.{table}, and the rows that it brought along have no events; ask \
+                 for a snapshot if it had any"
+            );
+            capture.common.coverage.open_gap(
+                &format!("{schema}.{table}"),
+                &format!("{:?}", now.attachments),
+                &reason,
+            );
+        }
+    }
+}
+
+/// Returns the memberships of the published tables. It takes no lock on any of them.
+pub(super) async fn read(
+    connection: &mut Connection,
+    publication: &Publication,
+) -> Result<BTreeMap<Name, Membership>, Error> {
+    let Some(id) = publication.id else {
+        return Ok(BTreeMap::new());
+    };
+    let tables = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
+    // `pg_depend` has the entries for schemas too, whose own catalog older servers lack. The row that ties a table to
+    // its type stays as the table's creation wrote it.
+    let query = format!(
+        "SELECT t.id, m.objid, 'entry' FROM unnest('{{{tables}}}'::oid[]) t(id)
+         CROSS JOIN LATERAL (SELECT t.id UNION SELECT relid::oid FROM pg_partition_ancestors(t.id)) a(id)
+         JOIN pg_class c ON c.oid = a.id
+         CROSS JOIN LATERAL (VALUES ('pg_class'::regclass, c.oid), ('pg_namespace', relnamespace)) o(class, id)
+         JOIN (SELECT m.* FROM pg_depend p JOIN pg_depend m USING (classid, objid)
+             WHERE p.refclassid = 'pg_publication'::regclass AND p.refobjid = {id} AND m.refobjsubid = 0 OFFSET 0) m
+             ON m.refclassid = o.class AND m.refobjid = o.id
+         UNION
+         SELECT pg_partition_root(inhrelid)::oid, i.xmin::text::oid, 'attachment' FROM pg_inherits i
+         JOIN pg_class c ON c.oid = inhrelid AND relispartition
+         JOIN pg_depend d ON classid = 'pg_type'::regclass AND objid = reltype AND refobjid = inhrelid
+         WHERE NOT d.xmin = i.xmin AND to_jsonb(i) ->> 'inhdetachpending' IS DISTINCT FROM 'true'
+         ORDER BY 1, 2"
+    );
+    let mut found = HashMap::<u32, Membership>::new();
+    for row in connection.query(&query).await? {
+        let Ok(table) = row.text(0).parse() else {
+            continue;
+        };
+        let Membership {
+            entries,
+            attachments,
+            ..
+        } = found.entry(table).or_default();
+        let list = if row.text(2) == "entry" {
+            entries
+        } else {
+            attachments
+        };
+        list.push(row.text(1).parse().map_err(malformed)?);
+    }
+    let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
+    let since_lsn = end
+        .and_then(|row| row.text(0).parse().ok())
+        .ok_or_else(|| malformed(()))?;
+    let published = publication
+        .tables
+        .iter()
+        .filter(|(_, table)| table.is_published);
+    Ok(published
+        .map(|(name, it)| {
+            (
+                name.clone(),
+                Membership {
+                    since_lsn,
+                    ..found.remove(&it.id).unwrap_or_default()
+                },
+            )
+        })
+        .collect())
+}

@@ -1,0 +1,170 @@
+//! Change capture for PostgreSQL: a snapshot, then logical replication with `pgoutput`, in Debezium's
+//! envelope.
+//!
+//! Four rules keep a change from being lost or repeated:
+//!
+//! - The slot is created before the snapshot and never dropped, so it holds every change that a snapshot did
+//!   not see.
+//! - Each record's source offset names that very record, and a restart skips everything up to it (`position.rs`).
+//! - The slot advances only to positions that the worker has stored (`checkpoints.rs`).
+//! - The offsets name their server, slot, publication and tables. If one of the first three is no longer the same,
+//!   the task halts; a replaced table stops alone (`identity.rs`).
+
+mod batch;
+mod catalog;
+mod changes;
+mod check;
+mod checkpoints;
+mod chunks;
+mod columns;
+mod connection;
+mod defaults;
+mod flaws;
+mod forms;
+mod hidden;
+mod identity;
+mod literals;
+mod lookup;
+mod membership;
+mod news;
+mod pgoutput;
+mod position;
+mod publication;
+mod rewrites;
+mod rules;
+mod settings;
+mod shapes;
+mod snapshot;
+mod source;
+mod start;
+mod stream;
+mod table;
+mod tls;
+mod toast;
+mod type_catalog;
+mod watch;
+
+use std::sync::atomic::AtomicBool;
+
+use klamm_connect_api::config::{Config, ConfigDef};
+use klamm_connect_api::{Error, Outbox, Plugin, Problem, Reader, SourceTaskContext};
+
+use self::changes::Changes;
+use self::chunks::Chunks;
+use self::connection::Connection;
+use self::settings::{Capture, SnapshotMode};
+use self::start::Start;
+use self::stream::Stream;
+use crate::engine::{Style, stall, with_former_names};
+
+pub(crate) fn plugins() -> [Plugin; 2] {
+    [
+        Plugin::reader::<PostgresSource<false>>("postgres-source").strict(rules::SOURCE),
+        Plugin::reader::<PostgresSource<true>>(
+            "io.debezium.connector.postgresql.PostgresConnector",
+        )
+        .strict(&rules::DEBEZIUM_SOURCE),
+    ]
+}
+
+/// `postgres-source`, or with `IS_DEBEZIUM` the same under Debezium's class name.
+pub(crate) struct PostgresSource<const IS_DEBEZIUM: bool>(Capture);
+
+impl<const IS_DEBEZIUM: bool> PostgresSource<IS_DEBEZIUM> {
+    const STYLE: Style = if IS_DEBEZIUM {
+        Style::Debezium
+    } else {
+        Style::Released
+    };
+}
+
+impl<const IS_DEBEZIUM: bool> Reader for PostgresSource<IS_DEBEZIUM> {
+    fn config() -> ConfigDef {
+        let definition = Capture::config(Self::STYLE);
+        if IS_DEBEZIUM {
+            with_former_names(definition)
+        } else {
+            definition
+        }
+    }
+
+    fn new(config: &Config) -> Result<Self, Error> {
+        Capture::new(config, Self::STYLE).map(Self)
+    }
+
+    async fn check(self) -> Result<Vec<Problem>, Error> {
+        check::run(&self.0).await
+    }
+
+    async fn run(mut self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
+        self.0.warnings = context.warnings().clone();
+        self.0.common.attach(&context).await?;
+        self.0
+            .common
+            .share_headers(&context, vec![source::message_topic(&self.0)]);
+        run(&self.0, &context, outbox).await
+    }
+}
+
+/// Starts the task, and takes the first snapshot if it is due.
+async fn prepare(
+    capture: &Capture,
+    context: &SourceTaskContext,
+    outbox: &mut Outbox,
+) -> Result<(Connection, Start), Error> {
+    let mut connection = Connection::open(&capture.server, true).await?;
+    let mut start = start::run(capture, &mut connection, context, outbox).await?;
+    if let Some(progress) = &start.snapshot {
+        snapshot::take(
+            capture,
+            &mut connection,
+            start.slot_lsn,
+            progress,
+            &mut start.identity,
+            outbox,
+        )
+        .await?;
+    }
+    connection.query("COMMIT").await?;
+    Ok((connection, start))
+}
+
+async fn run(
+    capture: &Capture,
+    context: &SourceTaskContext,
+    mut outbox: Outbox,
+) -> Result<(), Error> {
+    if capture.snapshot_mode == SnapshotMode::InitialOnly {
+        while let Err(error) = snapshot::take_alone(capture, context, &mut outbox).await {
+            stall::sit_out(error, &outbox, &capture.warnings).await?;
+        }
+        return Ok(());
+    }
+    let (
+        connection,
+        Start {
+            identity,
+            hidden,
+            rewrites,
+            resume,
+            backlog,
+            slot_lsn,
+            version,
+            ..
+        },
+    ) = loop {
+        match prepare(capture, context, &mut outbox).await {
+            Ok(prepared) => break prepared,
+            Err(error) => stall::sit_out(error, &outbox, &capture.warnings).await?,
+        }
+    };
+    let (watched, is_stalled) = (
+        watch::Shared::new(identity, hidden, rewrites),
+        AtomicBool::new(false),
+    );
+    let changes = Changes::new(capture, &watched, resume, Chunks::new(capture, backlog));
+    tokio::select! {
+        ended = Stream::new(changes, connection, outbox, slot_lsn).run(version, &is_stalled) => ended,
+        error = watch::run(capture, &watched, &is_stalled) => Err(error),
+    }
+}

@@ -1,0 +1,339 @@
+//! Reads the publication, and adds the chosen tables to it unless they have a [flaw](super::flaws).
+
+use std::collections::BTreeSet;
+
+use klamm_connect_api::{Context, Error};
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::catalog::{name_in, qualified};
+use super::connection::Connection;
+use super::identity::{Chosen, Identity, Publication};
+use super::pgoutput::malformed;
+use super::settings::{Capture, PublicationMode};
+use super::{flaws, membership};
+use crate::engine::{ALL_TABLES, Name, Op};
+
+/// The comment of a publication that stands in for one of all tables. It must never change.
+const MARK: &str = "Klamm adds the captured tables to this publication.";
+/// A statement that waits for a table's lock makes the application wait behind it.
+const IMPATIENT: &str = "SET LOCAL lock_timeout = '1s'";
+const TRUNCATE: &str = "truncate";
+
+/// Returns the publication, with all tables that the settings choose.
+pub(super) async fn read(
+    connection: &mut Connection,
+    capture: &Capture,
+) -> Result<Publication, Error> {
+    let name = escape_literal(&capture.publication);
+    let query = format!(
+        "SELECT oid, puballtables, pubviaroot, obj_description(oid, 'pg_publication'), pubinsert, pubupdate, pubdelete,
+             pubtruncate FROM pg_publication WHERE pubname = {name}"
+    );
+    let found = connection.query(&query).await?.pop();
+    let text = |index| found.as_ref().map(|row| row.text(index));
+    let mut publication = Publication {
+        id: text(0).map(str::parse).transpose().map_err(malformed)?,
+        is_managed: match capture.publication_mode {
+            PublicationMode::Filtered => text(1) != Some("t"),
+            PublicationMode::AllTables => text(3).is_none_or(|comment| comment == MARK),
+            PublicationMode::NoTables | PublicationMode::Disabled => false,
+        },
+        has_roots: !capture.is_debezium()
+            || text(2).map_or(capture.publishes_roots, |flag| flag == "t"),
+        ..Publication::default()
+    };
+    let operations = [
+        (Op::Create, "insert"),
+        (Op::Update, "update"),
+        (Op::Delete, "delete"),
+        (Op::Truncate, TRUNCATE),
+    ];
+    for (index, (op, word)) in (4..).zip(operations) {
+        // A truncate that is skipped is still needed, since it opens a gap.
+        let is_needed = op == Op::Truncate || !capture.common.skips(op);
+        publication
+            .omitted
+            .extend((is_needed && text(index) == Some("f")).then_some(word));
+    }
+    let query = format!(
+        "SELECT nspname, relname, c.oid, false, false, pg_partition_root(c.oid)::oid, false
+         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relpersistence = 'p' AND c.oid >= 16384
+             AND (relkind IN ('r', 'p') AND NOT relispartition OR relkind = 'r' AND NOT {})
+         UNION ALL
+         SELECT nspname, relname, c.oid, true, NOT EXISTS (
+             SELECT FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE p.pubname = {name} AND prrelid = c.oid),
+             NULL, relfilenode NOT IN (0, c.oid)
+         FROM pg_publication_tables JOIN pg_namespace n ON nspname = schemaname
+         JOIN pg_class c ON relnamespace = n.oid AND relname = tablename WHERE pubname = {name}
+         ORDER BY 4",
+        publication.has_roots
+    );
+    let mut roots = BTreeSet::new();
+    for row in connection.query(&query).await? {
+        let id = row.text(2).parse().map_err(malformed)?;
+        publication.newest_id = publication.newest_id.max(id);
+        if capture.follows(row.text(0), row.text(1))? {
+            roots.extend(row.text(5).parse::<u32>().ok().filter(|root| *root != id));
+            let table = Chosen {
+                id,
+                is_published: row.text(3) == "t",
+                is_implied: row.text(4) == "t",
+                is_rewritten: row.text(6) == "t",
+            };
+            publication.tables.insert(name_in(&row), table);
+        }
+    }
+    // A table whose partitions have their own topics needs none.
+    publication
+        .tables
+        .retain(|_, table| !roots.contains(&table.id));
+    publication.memberships = membership::read(connection, &publication).await?;
+    Ok(publication)
+}
+
+/// Creates or extends the publication at the start of a task. It must be older than the slot.
+///
+/// Under the short name, a flaw fails a connector that `is_new`. Otherwise it only gets a warning, so that it cannot
+/// stop the other tables.
+pub(super) async fn prepare(
+    connection: &mut Connection,
+    capture: &Capture,
+    publication: &Publication,
+    identity: &Identity,
+    is_new: bool,
+) -> Result<(), Error> {
+    let (missing, mut flaws) = review(connection, capture, publication, identity, true).await?;
+    let has_tables =
+        !missing.is_empty() || publication.tables.values().any(|table| table.is_published);
+    let may_be_empty = matches!(
+        capture.publication_mode,
+        PublicationMode::AllTables | PublicationMode::NoTables
+    );
+    if is_new && !flaws.is_empty() && (!capture.is_debezium() || !has_tables) {
+        return Err(Error::new(flaws.swap_remove(0)));
+    }
+    if is_new && !has_tables && !may_be_empty {
+        return Err(Error::new(no_table(capture)));
+    }
+    if !is_new {
+        return add_each(connection, capture, &missing).await.map(drop);
+    }
+    let Some(statement) = statement(capture, publication, &missing) else {
+        return Ok(());
+    };
+    connection
+        .query(&statement)
+        .await
+        .map(drop)
+        .context(format!("could not run {statement}"))
+}
+
+/// Adds the tables that have appeared while the task runs. Returns whether there were any.
+pub(super) async fn extend(
+    connection: &mut Connection,
+    capture: &Capture,
+    publication: &Publication,
+    identity: &Identity,
+) -> Result<bool, Error> {
+    let (missing, _) = review(connection, capture, publication, identity, false).await?;
+    add_each(connection, capture, &missing).await
+}
+
+/// Returns the problem of a publication that leaves out operations, and the statement that fixes it.
+pub(super) fn omission(capture: &Capture, publication: &Publication) -> Option<(String, String)> {
+    let (name, omitted) = (
+        escape_identifier(&capture.publication),
+        publication.omitted.join(", "),
+    );
+    (!omitted.is_empty()).then(|| {
+        (
+            format!(
+                "the publication {name} does not publish {omitted}, so those changes have no events"
+            ),
+            format!("ALTER PUBLICATION {name} SET (publish = 'insert, update, delete, truncate')"),
+        )
+    })
+}
+
+/// Keeps a warning in the status while the publication leaves out operations. Changes of rows are a gap too.
+pub(super) fn note_omitted(capture: &Capture, publication: &Publication) {
+    const SUBJECT: &str = "omitted operations";
+    let Some((problem, statement)) = omission(capture, publication) else {
+        return capture.warnings.clear(SUBJECT);
+    };
+    capture
+        .warnings
+        .set(SUBJECT, &format!("{problem}; run {statement}"));
+    if publication.omitted != [TRUNCATE] {
+        capture
+            .common
+            .coverage
+            .open_gap(ALL_TABLES, &publication.omitted.join(" "), &problem);
+    }
+}
+
+pub(super) fn no_table(capture: &Capture) -> String {
+    let name = escape_identifier(&capture.publication);
+    format!(
+        "there is no table to capture; check table.include.list, as in public.orders, and the publication {name}"
+    )
+}
+
+/// Returns the statement that gives the publication these tables; `None` if it needs none.
+pub(super) fn statement(
+    capture: &Capture,
+    publication: &Publication,
+    missing: &[Name],
+) -> Option<String> {
+    let name = escape_identifier(&capture.publication);
+    let tables = Vec::from_iter(
+        missing
+            .iter()
+            .map(|table| format!("ONLY {}", qualified(table))),
+    )
+    .join(", ");
+    if publication.id.is_some() {
+        return (!missing.is_empty())
+            .then(|| format!("ALTER PUBLICATION {name} ADD TABLE {tables}"));
+    }
+    let tables = if missing.is_empty() {
+        tables
+    } else {
+        format!(" FOR TABLE {tables}")
+    };
+    let options = if publication.has_roots {
+        " WITH (publish_via_partition_root)"
+    } else {
+        ""
+    };
+    let mark = match capture.publication_mode {
+        PublicationMode::AllTables => format!("; COMMENT ON PUBLICATION {name} IS '{MARK}'"),
+        _ => String::new(),
+    };
+    Some(format!("CREATE PUBLICATION {name}{tables}{options}{mark}"))
+}
+
+/// Returns the tables to add, and the flaws of the others, which it also shows as warnings.
+async fn review(
+    connection: &mut Connection,
+    capture: &Capture,
+    publication: &Publication,
+    identity: &Identity,
+    includes_published: bool,
+) -> Result<(Vec<Name>, Vec<String>), Error> {
+    // A known table that is not published was replaced, and stays out until the user asks for it.
+    let is_wanted = |name: &Name, table: Chosen| match table.is_published {
+        true => includes_published,
+        false => publication.is_managed && !identity.tables.contains_key(name),
+    };
+    let (mut missing, mut messages) = (Vec::new(), Vec::new());
+    for (name, flaw) in flaws::find(connection, capture, publication, is_wanted).await? {
+        match &flaw {
+            Some(flaw) => capture.warnings.set(&qualified(&name), &flaw.message),
+            None => capture.warnings.clear(&qualified(&name)),
+        }
+        match flaw.filter(|flaw| flaw.is_fatal) {
+            Some(flaw) => messages.push(flaw.message),
+            None if publication.tables[&name].is_published => {}
+            None => missing.push(name),
+        }
+    }
+    Ok((missing, messages))
+}
+
+/// A table that cannot be added gets a warning. Returns whether any was added.
+async fn add_each(
+    connection: &mut Connection,
+    capture: &Capture,
+    tables: &[Name],
+) -> Result<bool, Error> {
+    let mut is_changed = false;
+    for name in tables.iter().map(qualified) {
+        let statement = format!(
+            "ALTER PUBLICATION {} ADD TABLE ONLY {name}",
+            escape_identifier(&capture.publication)
+        );
+        match connection.query(&format!("{IMPATIENT}; {statement}")).await {
+            Ok(_) => is_changed = true,
+            Err(error) => capture
+                .warnings
+                .set(&name, &format!("could not run {statement}: {error}")),
+        }
+    }
+    Ok(is_changed)
+}
+
+/// Obeys `replica.identity.autoset.values`.
+pub(super) async fn set_full_identities(
+    connection: &mut Connection,
+    capture: &Capture,
+    publication: &Publication,
+) -> Result<(), Error> {
+    for (name, Chosen { id, .. }) in &publication.tables {
+        if !capture
+            .full_identities
+            .matches(&format!("{}.{}", name.0, name.1))?
+        {
+            continue;
+        }
+        let query = format!(
+            "SELECT oid::regclass, {}, EXISTS (
+                 SELECT FROM pg_publication_rel r WHERE to_jsonb(r) ->> 'prattrs' IS NOT NULL
+                 AND prrelid IN (SELECT c.oid UNION SELECT relid FROM pg_partition_ancestors(c.oid)))
+             FROM pg_class c WHERE relreplident <> 'f' AND relkind = 'r'
+             AND oid IN (SELECT {id}::oid UNION SELECT relid FROM pg_partition_tree({id}::oid))",
+            flaws::FULL_IS_HARMFUL
+        );
+        for row in connection.query(&query).await? {
+            let statement = format!("ALTER TABLE {} REPLICA IDENTITY FULL", row.text(0));
+            if row.text(1) == "t" || row.text(2) == "t" {
+                let cause = if row.text(1) == "t" {
+                    "generated column"
+                } else {
+                    "column list in a publication"
+                };
+                let message = format!(
+                    "{statement} was not run: with its {cause}, PostgreSQL would refuse updates"
+                );
+                capture.warnings.set(&statement, &message);
+            } else {
+                connection
+                    .query(&format!("{IMPATIENT}; {statement}"))
+                    .await
+                    .context(format!("could not run {statement}"))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Keeps a warning in the status while chosen tables are not captured.
+pub(super) fn warn_of_unpublished(
+    capture: &Capture,
+    publication: &Publication,
+    identity: &Identity,
+) {
+    const SUBJECT: &str = "unpublished tables";
+    let unpublished = publication
+        .tables
+        .iter()
+        .filter(|(name, it)| !it.is_published && !identity.tables.contains_key(*name));
+    let names: Vec<_> = unpublished
+        .map(|((schema, table), _)| format!("{schema}.{table}"))
+        .collect();
+    let advice = match publication.is_managed {
+        _ if publication.tables.is_empty() => {
+            return capture.warnings.set(SUBJECT, &no_table(capture));
+        }
+        _ if names.is_empty() => return capture.warnings.clear(SUBJECT),
+        true => "each joins once it is fit",
+        // Without a list, the publication alone chooses.
+        false if capture.common.tables.includes_all() => return capture.warnings.clear(SUBJECT),
+        false => "a partitioned one needs publish_via_partition_root",
+    };
+    let message = format!(
+        "these tables are not in the publication and not captured ({advice}): {}",
+        names.join(", ")
+    );
+    capture.warnings.set(SUBJECT, &message);
+}

@@ -1,0 +1,297 @@
+//! Finds the statements that change or take existing rows, which PostgreSQL's stream leaves out, by comparing the
+//! catalog with its state at the last check. That state is an offset of its own.
+//!
+//! `ALTER COLUMN TYPE` gives the table a new file, and so do `VACUUM FULL` and `TRUNCATE`. A column was rewritten only
+//! if its row in the catalog has changed too. With the same type as before, it must be the same transaction that has
+//! done both. The catalog does not keep a `USING` clause, so a rewrite that needs none gets only a warning.
+
+use std::collections::BTreeMap;
+
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::{Error, SourceRecord, SourceTaskContext};
+use serde::{Deserialize, Serialize};
+
+use super::connection::Connection;
+use super::identity::Publication;
+use super::pgoutput::malformed;
+use super::settings::Capture;
+use crate::engine::{Name, pack, unpack};
+use crate::limits::DEFINITIONS_BYTES_MAX;
+
+const PART: &str = "rewrites";
+/// The ids of `smallint`, `integer` and `bigint`. Each holds all values of those before it.
+const INTEGERS: [u32; 3] = [21, 23, 20];
+
+#[derive(Default)]
+pub(super) struct Rewrites {
+    known: Storage,
+    is_unstored: bool,
+}
+
+/// The catalog's facts about the published tables at one moment. This is a stored format.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Storage {
+    tables: BTreeMap<u32, Table>,
+    /// The labels of all enums, by their ids.
+    labels: BTreeMap<u32, Label>,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct Table {
+    /// By their numbers, and without generated columns.
+    columns: BTreeMap<u32, Column>,
+    /// By the id of the table, or by those of its partitions.
+    files: BTreeMap<u32, File>,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Column {
+    name: String,
+    type_id: u32,
+    modifier: i32,
+    /// The type of an array's items or of a domain's values, or else the type itself.
+    base_type_id: u32,
+    /// The transaction that has last changed its definition.
+    writer: u32,
+    /// Rows that are older than the column show a default in it. A rewrite stores that value and clears this.
+    has_missing: bool,
+    /// It has a default, or is `NOT NULL`.
+    is_filled: bool,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct File {
+    number: u32,
+    /// The transaction that has last built the primary key's index, as each rewrite does.
+    writer: u32,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Label {
+    type_id: u32,
+    hash: i32,
+}
+
+#[derive(PartialEq)]
+enum Values {
+    Kept,
+    /// They were written again, and are the same unless the statement had `USING`.
+    Rewritten,
+    Changed,
+}
+
+/// Reads all in one statement, so that a rewrite shows as a whole. It takes no lock on any table.
+pub(super) async fn read(
+    connection: &mut Connection,
+    publication: &Publication,
+) -> Result<Storage, Error> {
+    let ids = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
+    // A partitioned table has no rows of its own, so only its partitions have missing values.
+    let query = format!(
+        "SELECT 'column', attrelid, attnum::oid, json_build_array(attname, atttypid::int8, atttypmod,
+             coalesce(nullif(typelem, 0), nullif(typbasetype, 0), t.oid)::int8, a.xmin::text::int8,
+             atthasmissing OR relkind = 'p' AND (atthasdef OR attnotnull), atthasdef OR attnotnull)
+         FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid JOIN pg_class c ON c.oid = attrelid
+         WHERE attrelid = ANY ('{{{ids}}}'::oid[]) AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
+         UNION ALL
+         SELECT 'file', t.id, c.oid, json_build_array(relfilenode::int8, coalesce((
+             SELECT x.xmin FROM pg_index JOIN pg_class x ON x.oid = indexrelid WHERE indrelid = c.oid AND indisprimary),
+             c.xmin)::text::int8)
+         FROM pg_class c CROSS JOIN LATERAL (
+             SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid) WHERE c.relispartition) t(id)
+         WHERE relkind = 'r' AND t.id = ANY ('{{{ids}}}'::oid[])
+         UNION ALL
+         SELECT 'label', 0::oid, oid, json_build_array(enumtypid::int8, hashname(enumlabel)) FROM pg_enum"
+    );
+    let mut storage = Storage::default();
+    for row in connection.query(&query).await? {
+        let (table, id, json) = (
+            row.text(1).parse().map_err(malformed)?,
+            row.text(2).parse().map_err(malformed)?,
+            row.text(3),
+        );
+        match row.text(0) {
+            "column" => {
+                let column = serde_json::from_str(json).map_err(malformed)?;
+                storage
+                    .tables
+                    .entry(table)
+                    .or_default()
+                    .columns
+                    .insert(id, column);
+            }
+            "file" => {
+                let file = serde_json::from_str(json).map_err(malformed)?;
+                storage
+                    .tables
+                    .entry(table)
+                    .or_default()
+                    .files
+                    .insert(id, file);
+            }
+            _ => {
+                storage
+                    .labels
+                    .insert(id, serde_json::from_str(json).map_err(malformed)?);
+            }
+        }
+    }
+    Ok(storage)
+}
+
+impl Rewrites {
+    pub(super) async fn load(
+        capture: &Capture,
+        context: &SourceTaskContext,
+    ) -> Result<Self, Error> {
+        let offset = context.offset(&capture.common.partition_of(PART)).await?;
+        let Some(text) = offset
+            .as_ref()
+            .and_then(|offset| offset.get("storage"))
+            .and_then(Value::as_str)
+        else {
+            return Ok(Self::default());
+        };
+        let known = unpack(text).ok_or_else(|| {
+            Error::halt("the stored state of rewrites is malformed; remove that offset")
+        })?;
+        Ok(Self {
+            known,
+            is_unstored: false,
+        })
+    }
+
+    /// Opens the gaps that have arisen since the last check.
+    pub(super) fn check(&mut self, capture: &Capture, publication: &Publication, now: Storage) {
+        if now == self.known {
+            return;
+        }
+        let is_renamed = |(id, label): &(&u32, &Label)| {
+            self.known.labels.get(id).is_some_and(|old| old != *label)
+        };
+        let renamed = Vec::from_iter(
+            now.labels
+                .iter()
+                .filter(is_renamed)
+                .map(|(_, label)| label.type_id),
+        );
+        for (name, chosen) in &publication.tables {
+            if let Some((old, new)) = self
+                .known
+                .tables
+                .get(&chosen.id)
+                .zip(now.tables.get(&chosen.id))
+                && capture.includes(&name.0, &name.1).unwrap_or(true)
+            {
+                compare(capture, name, old, new, &renamed);
+            }
+        }
+        (self.known, self.is_unstored) = (now, true);
+    }
+
+    /// Returns the record that stores the state, if that has changed. The gaps must be taken after it, and sent before.
+    pub(super) fn record(&mut self, capture: &Capture) -> Option<SourceRecord> {
+        let mut text = Some(std::mem::take(&mut self.is_unstored).then(|| pack(&self.known))?);
+        if text
+            .take_if(|text| text.len() > DEFINITIONS_BYTES_MAX)
+            .is_some()
+        {
+            let message = "the columns of the tables are too many to store, so an ALTER TABLE that changes values goes \
+                           unnoticed while the task is stopped; divide the tables among connectors";
+            capture.warnings.set(PART, message);
+        }
+        Some(SourceRecord::offset_only(
+            capture.common.partition_of(PART),
+            Map::from([("storage", text.into())]),
+        ))
+    }
+}
+
+/// `renamed` are the enums of which a label was renamed.
+fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, renamed: &[u32]) {
+    let (common, dotted) = (&capture.common, format!("{schema}.{table}"));
+    if old.files.keys().any(|id| !new.files.contains_key(id)) {
+        common.coverage.open_gap_now(
+            &dotted,
+            "a partition was dropped or detached, and its rows have no delete events",
+        );
+    }
+    let is_new = |(id, file): &(&u32, &File)| {
+        old.files
+            .get(id)
+            .is_some_and(|old| old.number != file.number)
+    };
+    let writers = Vec::from_iter(new.files.iter().filter(is_new).map(|(_, file)| file.writer));
+    let (mut changed, mut rewritten) = (Vec::new(), Vec::new());
+    for (number, column) in &new.columns {
+        // Earlier records have another column's values under this name.
+        let has_taken_name = old
+            .columns
+            .iter()
+            .any(|(other, old)| other != number && old.name == column.name);
+        let is_changed = has_taken_name || renamed.contains(&column.base_type_id);
+        let values = if is_changed {
+            Values::Changed
+        } else {
+            column.since(old.columns.get(number), &writers)
+        };
+        if values != Values::Kept
+            && common
+                .includes_column(schema, table, &column.name)
+                .unwrap_or(true)
+        {
+            if values == Values::Changed {
+                &mut changed
+            } else {
+                &mut rewritten
+            }
+            .push(column.name.clone());
+        }
+    }
+    common
+        .coverage
+        .note_changed_values(&dotted, &jiff::Timestamp::now().to_string(), &changed);
+    if changed.is_empty() && !rewritten.is_empty() {
+        let message = format!(
+            "{dotted} was rewritten while the definition of {} changed; if that gave existing rows other values, as \
+             USING may, request a snapshot of it",
+            rewritten.join(", ")
+        );
+        capture
+            .warnings
+            .set(&format!("rewrite of {dotted}"), &message);
+    }
+}
+
+impl Column {
+    /// `writers` are the transactions behind the table's new files.
+    fn since(&self, old: Option<&Self>, writers: &[u32]) -> Values {
+        let Some(old) = old else {
+            return match writers {
+                _ if self.has_missing => Values::Changed,
+                [] => Values::Kept,
+                _ if self.is_filled => Values::Changed,
+                // It may have had a default that was dropped since.
+                _ => Values::Rewritten,
+            };
+        };
+        if writers.is_empty() || self.writer == old.writer {
+            return Values::Kept;
+        }
+        let is_explained = if (self.type_id, self.modifier) == (old.type_id, old.modifier) {
+            !writers.contains(&self.writer)
+                || self.name != old.name
+                || self.has_missing != old.has_missing
+        } else {
+            INTEGERS
+                .iter()
+                .skip_while(|id| **id != old.type_id)
+                .any(|id| *id == self.type_id)
+        };
+        if is_explained {
+            Values::Rewritten
+        } else {
+            Values::Changed
+        }
+    }
+}

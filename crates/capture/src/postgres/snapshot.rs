@@ -1,0 +1,307 @@
+//! Reads the existing rows before the stream: tables by name, rows by key. Under Debezium's name, the order of
+//! `table.include.list` comes first.
+//!
+//! An interrupted snapshot continues after its last key, and sees the remaining rows as they are then. The
+//! stream still starts where the slot was created, so it replays older changes of these rows and ends at
+//! their current state.
+
+use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::unstable::MapModel;
+use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
+
+use super::batch::Batch;
+use super::catalog::{self, Published, qualified};
+use super::connection::{Connection, SHUTTING_DOWN};
+use super::hidden::{self, Hidden};
+use super::identity::Identity;
+use super::pgoutput::{Row, malformed};
+use super::position::{Position, Resume};
+use super::settings::Capture;
+use super::source::Origin;
+use super::table::Table;
+use super::watch;
+use crate::engine::{Name, Op, Phase, stall};
+
+/// Returns the offset of a snapshot that has no row yet.
+pub(super) fn beginning() -> Map {
+    Map::from([("snapshot_table", "".into())])
+}
+
+/// Takes the snapshot of `snapshot.mode=initial_only`, which needs neither slot nor publication.
+pub(super) async fn take_alone(
+    capture: &Capture,
+    context: &SourceTaskContext,
+    outbox: &mut Outbox,
+) -> Result<(), Error> {
+    let offset = context
+        .offset(&capture.common.partition())
+        .await?
+        .unwrap_or_default();
+    if Resume::from_offset(&offset).is_some() {
+        return Ok(());
+    }
+    let mut connection = Connection::open(&capture.server, false).await?;
+    connection
+        .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
+        .await?;
+    let mut hidden = Hidden::load(capture, context).await?;
+    if hidden.is_needed(capture) {
+        let published = catalog::published(&mut connection, capture, None).await?;
+        let ids = Vec::from_iter(published.iter().map(|it| it.relation.id));
+        hidden.check_all(
+            capture,
+            &hidden::layouts(&mut connection, capture, &ids).await?,
+        )?;
+        outbox.send(Vec::from_iter(hidden.record(capture))).await?;
+    }
+    take(
+        capture,
+        &mut connection,
+        0,
+        &offset,
+        &mut Identity::default(),
+        outbox,
+    )
+    .await?;
+    connection.close().await;
+    Ok(())
+}
+
+/// Goes on after the offset `stored`. A table that the settings say to stop is noted in `identity`.
+pub(super) async fn take(
+    capture: &Capture,
+    connection: &mut Connection,
+    lsn: i64,
+    stored: &Map,
+    identity: &mut Identity,
+    outbox: &mut Outbox,
+) -> Result<(), Error> {
+    let filter = &capture.common.tables;
+    // An offset has no meaning in another order of the tables.
+    let order = capture.is_debezium().then(|| filter.fingerprint());
+    let is_same_order =
+        stored.get("snapshot_order").and_then(Value::as_i64) == order.map(i64::from);
+    let text = |name| {
+        stored
+            .get(name)
+            .and_then(Value::as_str)
+            .filter(|_| is_same_order)
+            .unwrap_or_default()
+    };
+    let rank =
+        |(schema, table): &Name| order.and_then(|_| filter.rank(&format!("{schema}.{table}")));
+    let (mut sources, mut tables) = (Vec::new(), Vec::new());
+    let mut published = catalog::published(connection, capture, None).await?;
+    published.sort_by_cached_key(|it| (rank(&it.relation.name), qualified(&it.relation.name)));
+    let is_done = |it: &Published| {
+        order.is_none() && qualified(&it.relation.name).as_str() < text("snapshot_table")
+    };
+    let current = published
+        .iter()
+        .position(|it| qualified(&it.relation.name) == text("snapshot_table"));
+    let done = current.unwrap_or_else(|| published.partition_point(is_done));
+    for source in published.into_iter().skip(done) {
+        let (name, quoted) = (&source.relation.name, qualified(&source.relation.name));
+        if capture.common.is_in_first_snapshot(name)? {
+            // A table that ALTER TABLE rewrites would look empty to this transaction. Reading it takes a lock against
+            // that.
+            connection
+                .query(&format!("SELECT {} LIMIT 0", source.rows))
+                .await?;
+            let table = Table::new(capture, source.relation.clone(), &source.description, None)?;
+            tables.push((table, offset_model(quoted, order)));
+            sources.push(source);
+        }
+    }
+    let next = connection
+        .query("SELECT pg_snapshot_xmax(pg_current_snapshot()), pg_backend_pid()")
+        .await?
+        .pop();
+    let next = next.ok_or_else(|| malformed(()))?;
+    let session: i32 = next.text(1).parse().map_err(malformed)?;
+    let transaction = next.text(0).parse().ok().filter(|_| capture.is_debezium());
+    let origin = Origin::of_snapshot(lsn, transaction, Phase::Snapshot);
+    let mut snapshot = Snapshot {
+        capture,
+        identity,
+        origin,
+        tables,
+        held: None,
+        records: Vec::new(),
+        batch: Batch::default(),
+    };
+    let mut phase = if text("snapshot_table").is_empty() {
+        Phase::First
+    } else {
+        Phase::FirstInTable
+    };
+    for (index, source) in sources.iter().enumerate() {
+        let (table, name) = (&snapshot.tables[index].0, qualified(&source.relation.name));
+        let after: Option<Vec<String>> = serde_json::from_str(text("snapshot_key"))
+            .ok()
+            .filter(|_| name == text("snapshot_table"));
+        tracing::info!(target: "klamm_connectors::postgres::snapshot", "reading the existing rows of {name}");
+        // A query of the user's has its own order, and a hidden key is not stored. Both begin again after a restart.
+        let is_hidden = |column: &String| {
+            capture
+                .common
+                .hides_key_column(&source.relation.name, column)
+        };
+        let is_by_key = !source.is_query && !source.description.order().iter().any(is_hidden);
+        let after = after.unwrap_or_default();
+        let select = source.select(table, None, is_by_key.then_some(&after));
+        let failed = format!("could not read {name}");
+        connection.start(&select).await?;
+        while let Some(row) = connection
+            .next_row()
+            .await
+            .map_err(|it| Error::new(&failed).caused_by(it))?
+        {
+            snapshot.push(Held {
+                table: index,
+                row,
+                phase,
+            })?;
+            phase = Phase::Snapshot;
+            if !snapshot.batch.has_room() {
+                stall::send(outbox, snapshot.batch.take(), blocking(capture, session)).await?;
+            }
+        }
+        phase = if phase == Phase::First {
+            phase
+        } else {
+            Phase::FirstInTable
+        };
+    }
+    snapshot.finish()?;
+    stall::send(outbox, snapshot.batch.take(), blocking(capture, session)).await
+}
+
+/// Waits until a statement or a shutdown waits for the snapshot's session.
+async fn blocking(capture: &Capture, session: i32) {
+    loop {
+        tokio::time::sleep(stall::PROBE_INTERVAL).await;
+        let found = is_blocking(capture, session).await;
+        if found.unwrap_or_else(|error| error.chain().any(|it| it.class() == SHUTTING_DOWN)) {
+            return;
+        }
+    }
+}
+
+async fn is_blocking(capture: &Capture, session: i32) -> Result<bool, Error> {
+    let query = format!(
+        "SELECT pid FROM pg_locks WHERE NOT granted AND {session} = ANY(pg_blocking_pids(pid))"
+    );
+    let mut connection = Connection::open(&capture.server, false).await?;
+    let waiting = connection.query(&query).await?;
+    connection.close().await;
+    Ok(!waiting.is_empty())
+}
+
+struct Snapshot<'s> {
+    capture: &'s Capture,
+    identity: &'s mut Identity,
+    origin: Origin<'s>,
+    /// With the models of their offsets.
+    tables: Vec<(Table<'s>, MapModel)>,
+    /// The newest row, whose event has to say whether it is the last.
+    held: Option<Held>,
+    records: Vec<SourceRecord>,
+    batch: Batch,
+}
+
+struct Held {
+    table: usize,
+    row: Row,
+    phase: Phase,
+}
+
+impl Snapshot<'_> {
+    fn push(&mut self, next: Held) -> Result<(), Error> {
+        let table = next.table;
+        match self.held.replace(next) {
+            Some(held) if held.table != table && held.phase != Phase::First => self.emit(Held {
+                phase: Phase::LastInTable,
+                ..held
+            }),
+            Some(held) => self.emit(held),
+            None => Ok(()),
+        }
+    }
+
+    fn finish(&mut self) -> Result<(), Error> {
+        if let Some(held) = self.held.take() {
+            self.emit(Held {
+                phase: Phase::Last,
+                ..held
+            })?;
+        }
+        // An empty snapshot has no record that could say that it is complete.
+        self.batch.push(SourceRecord::offset_only(
+            self.capture.common.partition(),
+            complete(),
+        ));
+        Ok(())
+    }
+
+    fn emit(
+        &mut self,
+        Held {
+            table,
+            mut row,
+            phase,
+        }: Held,
+    ) -> Result<(), Error> {
+        let (table, offsets) = &mut self.tables[table];
+        if self.identity.stopped.contains_key(&table.relation.name) {
+            return Ok(());
+        }
+        let key = row.split_texts(table.relation.columns.len());
+        let origin = Origin {
+            phase,
+            ..self.origin
+        };
+        if let Err(error) = table.change(Op::Read, None, Some(row), origin, None, &mut self.records)
+        {
+            self.capture.refuse(&table.relation.name, &error)?;
+            self.identity.stop(&table.relation.name, &error);
+            watch::warn_of_stopped(self.capture, self.identity);
+            self.batch.push(self.capture.identity_record(self.identity));
+        }
+        let Some(record) = self.records.pop() else {
+            return Ok(());
+        };
+        let offset = if phase == Phase::Last {
+            complete()
+        } else {
+            offsets.with([
+                Value::Null,
+                serde_json::to_string(&key)
+                    .expect("a list of texts is JSON")
+                    .into(),
+            ])
+        };
+        self.batch
+            .push(record.at(self.capture.common.partition(), offset));
+        Ok(())
+    }
+}
+
+fn offset_model(quoted_table: String, order: Option<i32>) -> MapModel {
+    let place = [
+        ("snapshot_table", quoted_table.into()),
+        ("snapshot_key", Value::Null),
+    ];
+    let order = order.map(|order| ("snapshot_order", Value::from(order)));
+    MapModel::new(
+        place
+            .into_iter()
+            .chain(order)
+            .map(|(name, value)| (name.into(), value))
+            .collect(),
+    )
+}
+
+fn complete() -> Map {
+    Position::default().to_offset(None, None)
+}

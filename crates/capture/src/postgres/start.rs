@@ -1,0 +1,321 @@
+//! The start of a task: it checks the server against the stored offsets, and prepares publication and slot.
+
+use klamm_connect_api::data::Map;
+use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
+
+use super::connection::Connection;
+use super::hidden::{self, Hidden};
+use super::identity::{self, Identity, Publication, Slot, System};
+use super::position::Resume;
+use super::rewrites::{self, Rewrites};
+use super::settings::{Capture, SnapshotMode};
+use super::{catalog, membership, publication, snapshot, watch};
+use crate::engine::{ALL_TABLES, Backlog, Name};
+
+pub(super) const FAILOVER_VERSION: u32 = 17;
+
+/// The connection is left in the transaction of the first snapshot.
+pub(super) struct Start {
+    pub(super) identity: Identity,
+    pub(super) hidden: Hidden,
+    pub(super) rewrites: Rewrites,
+    pub(super) resume: Resume,
+    pub(super) backlog: Backlog,
+    pub(super) slot_lsn: i64,
+    /// The offset from which a snapshot goes on, if one is due.
+    pub(super) snapshot: Option<Map>,
+    /// The server's major version.
+    pub(super) version: u32,
+}
+
+pub(super) async fn run(
+    capture: &Capture,
+    connection: &mut Connection,
+    context: &SourceTaskContext,
+    outbox: &mut Outbox,
+) -> Result<Start, Error> {
+    let common = &capture.common;
+    // The slot is read before the offsets, or a predecessor's last confirmation could look like a stranger's.
+    let mut slot = catalog::slot(connection, &capture.slot).await?;
+    let mut offset = context.offset(&common.partition()).await?;
+    let malformed = || capture.halt("the stored identity is malformed");
+    let stored = context.offset(&common.partition_of(Identity::PART)).await?;
+    let mut stored = stored
+        .map(|it| Identity::from_offset(&it).ok_or_else(malformed))
+        .transpose()?;
+    let (system, found) = (
+        catalog::system(connection).await?,
+        publication::read(connection, capture).await?,
+    );
+
+    let mut records = Vec::new();
+    if let Err(reason) = verify(
+        capture,
+        &system,
+        slot.as_ref(),
+        &found,
+        offset.as_ref(),
+        stored.as_ref(),
+    ) {
+        if capture.snapshot_mode != SnapshotMode::WhenNeeded {
+            return Err(capture.halt(&reason));
+        }
+        let reason = format!(
+            "{reason}; all tables are read again, but sinks keep the rows that were deleted"
+        );
+        common.coverage.open_gap_now(ALL_TABLES, &reason);
+        if slot.take_if(|slot| slot.is_invalid).is_some() {
+            connection
+                .query(&format!("DROP_REPLICATION_SLOT \"{}\"", capture.slot))
+                .await?;
+        }
+        (offset, stored) = (None, None);
+        records.push(SourceRecord::offset_only(
+            common.partition(),
+            snapshot::beginning(),
+        ));
+    }
+    let is_new = offset.is_none() && stored.is_none();
+    if is_new {
+        check_leftovers(capture, slot.as_ref(), &found)?;
+    }
+    // A slot that has stayed still has the deletes.
+    if is_new && slot.is_none() {
+        common.coverage.note_beginning();
+    }
+    let (mut identity, fresh) =
+        identify(capture, connection, system, found, stored.clone(), is_new).await?;
+    for name @ (schema, table) in &fresh {
+        if stored
+            .as_ref()
+            .is_some_and(|stored| !stored.tables.contains_key(name))
+        {
+            common.coverage.note_inclusion(&format!("{schema}.{table}"));
+        }
+    }
+    let prepared = publication::read(connection, capture).await?;
+    // Without an identity, the stored state may be that of another server.
+    let mut rewrites = if stored.is_some() {
+        Rewrites::load(capture, context).await?
+    } else {
+        Rewrites::default()
+    };
+    rewrites.check(
+        capture,
+        &prepared,
+        rewrites::read(connection, &prepared).await?,
+    );
+    records.extend(rewrites.record(capture));
+    let mut hidden = Hidden::load(capture, context).await?;
+    if hidden.is_needed(capture) {
+        let ids = prepared.published_ids();
+        hidden.check_all(capture, &hidden::layouts(connection, capture, &ids).await?)?;
+        records.extend(hidden.record(capture));
+    }
+
+    let stored_backlog = context.offset(&common.partition_of(Backlog::PART)).await?;
+    let mut backlog = Backlog::new(
+        stored_backlog.as_ref(),
+        offset.as_ref().filter(|_| stored_backlog.is_none()),
+    )?;
+    let resume = offset.as_ref().and_then(Resume::from_offset);
+    let snapshot = match capture.snapshot_mode {
+        SnapshotMode::NoData => None,
+        _ if resume.is_none() => Some(offset.unwrap_or_default()),
+        mode => (mode == SnapshotMode::Always).then(Map::new),
+    };
+    let before = backlog.clone();
+    plan(
+        capture,
+        &mut backlog,
+        &mut identity,
+        &fresh,
+        is_new && snapshot.is_some(),
+    )?;
+    // The jobs go first: once the identity has a table, it is no longer new.
+    records.extend(
+        (backlog != before || backlog.jobs().next().is_some()).then(|| backlog.record(common)),
+    );
+
+    let version = catalog::version(connection).await?;
+    let slot_lsn = begin(capture, connection, slot, version).await?;
+    let resume = resume.unwrap_or_default();
+    if stored.is_none() && resume.debezium_lsn.is_some_and(|lsn| slot_lsn > lsn) {
+        let message = "the slot is ahead of Debezium's offset; that is harmless if the captured tables were quiet, and \
+                       means missing changes if the slot was made again";
+        capture.warnings.set("slot", message);
+    }
+    identity.confirmed_lsn = identity.confirmed_lsn.max(slot_lsn);
+    // An unchanged identity is not written, since a predecessor may still have the slot and a newer position.
+    records
+        .extend((stored.as_ref() != Some(&identity)).then(|| capture.identity_record(&identity)));
+    records.splice(..0, common.coverage.take_record());
+    outbox.send(records).await?;
+    Ok(Start {
+        identity,
+        hidden,
+        rewrites,
+        resume,
+        backlog,
+        slot_lsn,
+        snapshot,
+        version,
+    })
+}
+
+/// Returns why the stream cannot go on from the stored offsets.
+fn verify(
+    capture: &Capture,
+    system: &System,
+    slot: Option<&Slot>,
+    publication: &Publication,
+    offset: Option<&Map>,
+    stored: Option<&Identity>,
+) -> Result<(), String> {
+    if offset.is_some() || stored.is_some() {
+        let commit_lsn = offset
+            .and_then(Resume::from_offset)
+            .unwrap_or_default()
+            .position
+            .commit_lsn;
+        identity::check_log(&capture.slot, commit_lsn, system, slot, publication)?;
+    }
+    let Some((stored, slot)) = stored.zip(slot) else {
+        return Ok(());
+    };
+    stored.check_server(system, &capture.slot, slot.confirmed_lsn)?;
+    stored.check_publication(publication)
+}
+
+/// Checks a slot that a connector without offsets finds.
+fn check_leftovers(
+    capture: &Capture,
+    slot: Option<&Slot>,
+    publication: &Publication,
+) -> Result<(), Error> {
+    match slot {
+        Some(slot) if slot.is_invalid => Err(Error::new(format!(
+            "{}; drop it",
+            identity::invalid_slot(&capture.slot)
+        ))),
+        Some(_) if publication.id.is_none() => Err(Error::new(format!(
+            "the replication slot {} exists and the publication {} does not, though it must be the older; check \
+             slot.name and publication.name, or drop the slot",
+            capture.slot, capture.publication
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Prepares the publication. Returns the present identity, and the tables that were not captured before.
+async fn identify(
+    capture: &Capture,
+    connection: &mut Connection,
+    System {
+        id: system,
+        timeline,
+        ..
+    }: System,
+    found: Publication,
+    stored: Option<Identity>,
+    is_new: bool,
+) -> Result<(Identity, Vec<Name>), Error> {
+    let is_known = stored.is_some();
+    let mut identity = Identity {
+        system,
+        timeline,
+        slot: capture.slot.clone(),
+        ..stored.unwrap_or_default()
+    };
+    membership::note_gaps(capture, &identity, &found);
+    let mut fresh = identity.adopt_tables(&found, |name| capture.may_follow(name));
+    // Offsets without an identity belong to the tables that are published.
+    fresh.retain(|_| is_known);
+    publication::set_full_identities(connection, capture, &found).await?;
+    publication::prepare(connection, capture, &found, &identity, is_new).await?;
+    let prepared = publication::read(connection, capture).await?;
+    identity.publication_id = prepared
+        .id
+        .ok_or_else(|| Error::new("the publication was dropped just now"))?;
+    membership::note_gaps(capture, &identity, &prepared);
+    fresh.extend(identity.adopt_tables(&prepared, |name| capture.may_follow(name)));
+    fresh.retain(|_| !is_new);
+    Ok((identity, fresh))
+}
+
+/// Adds the snapshots of new tables, and the one that the settings ask for unless the first snapshot `covers_all`.
+fn plan(
+    capture: &Capture,
+    backlog: &mut Backlog,
+    identity: &mut Identity,
+    fresh: &[Name],
+    covers_all: bool,
+) -> Result<(), Error> {
+    if capture.snapshot_mode != SnapshotMode::NoData {
+        watch::add_new(capture, backlog, fresh)?;
+    } else if let Some((schema, table)) = fresh.first() {
+        let message = format!(
+            "{} tables, such as {schema}.{table}, are captured from now on; snapshot.mode=no_data leaves out their \
+             existing rows",
+            fresh.len()
+        );
+        capture.warnings.set("new tables", &message);
+    }
+    match backlog.obey_settings(
+        &capture.common.requests,
+        &watch::captured(capture, identity),
+    ) {
+        Ok(()) if covers_all => backlog.clear(),
+        Ok(()) => capture.resume_tables(identity, &backlog.whole_tables()),
+        Err(error) => capture.warnings.set(
+            "request",
+            &format!("snapshot.request.tables has no effect: {error}"),
+        ),
+    }
+    Ok(())
+}
+
+/// Begins the snapshot's transaction and returns the slot's position. A new slot starts exactly at that snapshot.
+async fn begin(
+    capture: &Capture,
+    connection: &mut Connection,
+    slot: Option<Slot>,
+    version: u32,
+) -> Result<i64, Error> {
+    let (name, fails_over) = (
+        &capture.slot,
+        capture.slot_fails_over && version >= FAILOVER_VERSION,
+    );
+    if capture.slot_fails_over && !fails_over {
+        capture.warnings.set(
+            "failover",
+            "slot.failover needs PostgreSQL 17, so the slot will not survive a fail-over",
+        );
+    }
+    if fails_over && slot.as_ref().is_some_and(|slot| !slot.fails_over) {
+        connection
+            .query(&format!("ALTER_REPLICATION_SLOT \"{name}\" (FAILOVER)"))
+            .await?;
+    }
+    connection
+        .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
+        .await?;
+    if let Some(slot) = slot {
+        return Ok(slot.confirmed_lsn);
+    }
+    let options = if fails_over {
+        "(SNAPSHOT 'use', FAILOVER)"
+    } else {
+        "USE_SNAPSHOT"
+    };
+    connection
+        .query(&format!(
+            "CREATE_REPLICATION_SLOT \"{name}\" LOGICAL pgoutput {options}"
+        ))
+        .await?;
+    let gone = || Error::new(format!("the replication slot {name} was dropped just now"));
+    catalog::slot(connection, name)
+        .await?
+        .map(|slot| slot.confirmed_lsn)
+        .ok_or_else(gone)
+}

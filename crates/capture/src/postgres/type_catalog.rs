@@ -1,0 +1,231 @@
+//! The types of a table's columns, through domains and arrays, and the form that each has in Debezium's events.
+
+use std::collections::BTreeMap;
+
+use klamm_connect_api::Error;
+use klamm_connect_api::data::{Schema, Type};
+
+use super::connection::Connection;
+use super::forms::Form;
+use super::pgoutput::{self, malformed};
+use super::settings::Capture;
+use super::shapes::Shape;
+use crate::engine::{Column, logical};
+
+/// The ids below belong to PostgreSQL's own types.
+const FIRST_USER_ID: u32 = 16384;
+const RANGES: [&str; 6] = [
+    "int4range",
+    "int8range",
+    "numrange",
+    "daterange",
+    "tsrange",
+    "tstzrange",
+];
+
+#[derive(Default, PartialEq)]
+pub(super) struct Types {
+    by_id: BTreeMap<u32, Entry>,
+    /// The digits after the point of `money`, which depend on the server's locale.
+    money_scale: i32,
+}
+
+#[derive(PartialEq)]
+struct Entry {
+    name: String,
+    /// A domain's type, with its modifier.
+    base: Option<(u32, i32)>,
+    /// An array's items.
+    item: Option<u32>,
+    /// An enum's labels, between commas.
+    labels: Option<String>,
+    is_base_type: bool,
+}
+
+impl Types {
+    /// Reads these types, and those that they are made of.
+    pub(super) async fn read(connection: &mut Connection, ids: Vec<u32>) -> Result<Self, Error> {
+        let ids = Vec::from_iter(ids.iter().map(u32::to_string)).join(",");
+        let query = format!(
+            "WITH RECURSIVE wanted(id) AS (
+                 SELECT unnest('{{{ids}}}'::oid[]) UNION
+                 SELECT unnest(ARRAY[typbasetype, typelem]) FROM wanted JOIN pg_type ON oid = id)
+             SELECT t.oid, typname, typtype, typbasetype, typtypmod, CASE WHEN typcategory = 'A' THEN typelem END,
+                 (SELECT string_agg(enumlabel, ',' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid),
+                 scale(0::money::numeric)
+             FROM wanted JOIN pg_type t ON t.oid = id"
+        );
+        let mut types = Self::default();
+        for row in connection.query(&query).await? {
+            let base = row.text(3).parse().ok().zip(row.text(4).parse().ok());
+            let entry = Entry {
+                name: row.text(1).to_owned(),
+                base: base.filter(|_| row.text(2) == "d"),
+                item: row.text(5).parse().ok(),
+                labels: (row.text(2) == "e").then(|| row.text(6).to_owned()),
+                is_base_type: row.text(2) == "b",
+            };
+            types
+                .by_id
+                .insert(row.text(0).parse().map_err(malformed)?, entry);
+            types.money_scale = row.text(7).parse().map_err(malformed)?;
+        }
+        Ok(types)
+    }
+
+    /// Returns a column without its schema, and its form unless events leave its type out.
+    pub(super) fn describe(
+        &self,
+        column: &pgoutput::Column,
+        default: Option<&str>,
+        capture: &Capture,
+    ) -> (Column, Option<Form>) {
+        let is_counted = default.is_some_and(|default| default.starts_with("nextval("));
+        let type_name = match self
+            .by_id
+            .get(&column.type_id)
+            .map_or("", |entry| &entry.name)
+        {
+            "int2" if is_counted => "smallserial",
+            "int4" if is_counted => "serial",
+            "int8" if is_counted => "bigserial",
+            name => name,
+        };
+        let (id, modifier) = self.root(column.type_id, column.modifier);
+        let root = self
+            .by_id
+            .get(&id)
+            .map_or("", |entry| entry.name.trim_start_matches('_'));
+        let (length, scale) = size(root, modifier);
+        let described = Column {
+            name: column.name.clone(),
+            schema: None,
+            type_name: type_name.to_owned(),
+            length: Some(length),
+            scale,
+        };
+        (described, self.form(id, modifier, capture))
+    }
+
+    /// Follows domains to their type.
+    fn root(&self, mut id: u32, mut modifier: i32) -> (u32, i32) {
+        for _ in 0..self.by_id.len() {
+            let Some((base, own)) = self.by_id.get(&id).and_then(|entry| entry.base) else {
+                break;
+            };
+            (id, modifier) = (base, if modifier < 0 { own } else { modifier });
+        }
+        (id, modifier)
+    }
+
+    fn form(&self, id: u32, modifier: i32, capture: &Capture) -> Option<Form> {
+        let Some(item) = self.by_id.get(&id).and_then(|entry| entry.item) else {
+            return self.scalar(id, modifier, capture);
+        };
+        if capture.types.has_text_arrays {
+            return Some(Form::Text(Schema::string()));
+        }
+        let (item, modifier) = self.root(item, modifier);
+        // Boxes have another delimiter.
+        let form = self
+            .scalar(item, modifier, capture)
+            .filter(|form| !matches!(form, Form::Shape(Shape::Box)))?;
+        let is_enum = self
+            .by_id
+            .get(&item)
+            .is_some_and(|entry| entry.labels.is_some());
+        Some(Form::Array {
+            item: Box::new(form),
+            has_nulls: !is_enum,
+        })
+    }
+
+    fn scalar(&self, id: u32, modifier: i32, capture: &Capture) -> Option<Form> {
+        let text = |name| Form::Text(logical(Type::String, name));
+        // A type that was dropped after the change has only its text.
+        let Some(entry) = self.by_id.get(&id) else {
+            return Some(Form::Text(Schema::string()));
+        };
+        if let Some(labels) = &entry.labels {
+            return Some(Form::Text(
+                logical(Type::String, "data.Enum").parameter("allowed", labels),
+            ));
+        }
+        let (length, scale) = size(&entry.name, modifier);
+        let precision = scale.unwrap_or(0).unsigned_abs();
+        // A composite type of a user may have any name.
+        Some(
+            match if id < FIRST_USER_ID || entry.is_base_type {
+                entry.name.as_str()
+            } else {
+                ""
+            } {
+                "bool" => Form::Boolean,
+                "int2" => Form::Int16,
+                "int4" => Form::Int32,
+                "int8" | "oid" => Form::Int64,
+                "float4" => Form::Float32,
+                "float8" => Form::Float64,
+                "numeric" => Form::decimal(scale.map(|scale| (length, scale)), capture),
+                "money" => Form::Money {
+                    stored_scale: self.money_scale,
+                },
+                "text" | "varchar" | "bpchar" | "char" | "name" | "citext" | "isbn" => {
+                    Form::Text(Schema::string())
+                }
+                "inet" | "cidr" | "macaddr" | "macaddr8" => Form::Text(Schema::string()),
+                name if RANGES.contains(&name) => Form::Text(Schema::string()),
+                "json" | "jsonb" => text("data.Json"),
+                "uuid" => text("data.Uuid"),
+                "xml" => text("data.Xml"),
+                "ltree" => text("data.Ltree"),
+                "tsvector" => text("data.Tsvector"),
+                "bytea" => Form::Bytes,
+                "bit" | "varbit" if length == 1 => Form::Boolean,
+                "bit" | "varbit" => Form::Bits(length),
+                "date" => Form::Date,
+                "time" => Form::Time(precision),
+                "timetz" => Form::ZonedTime,
+                "timestamp" => Form::Timestamp(precision),
+                "timestamptz" => Form::ZonedTimestamp(precision),
+                "interval" => Form::Interval,
+                "hstore" => Form::Hstore,
+                name => Shape::named(name)
+                    .map(Form::Shape)
+                    .or(capture.types.includes_unknown.then_some(Form::Unknown))?,
+            },
+        )
+    }
+}
+
+/// Returns the length and the scale that PostgreSQL's JDBC driver reports.
+fn size(name: &str, modifier: i32) -> (i32, Option<i32>) {
+    let digits = if modifier < 0 {
+        6
+    } else {
+        (modifier & 0xffff).min(6)
+    };
+    let timed = |length: i32| (length + digits + digits.signum(), Some(digits));
+    // The modifier of a text or a numeric is 4 more than its length, or than its precision and scale side by side.
+    let own = modifier.saturating_sub(4);
+    let length = match name {
+        "numeric" if own < 0 => return (0, None),
+        "numeric" => return (own >> 16, Some(((own & 0x7ff) ^ 0x400) - 0x400)),
+        "float4" => return (8, Some(8)),
+        "float8" => return (17, Some(17)),
+        "time" => return timed(8),
+        "timetz" => return timed(14),
+        "timestamp" => return timed(22),
+        "timestamptz" => return timed(28),
+        "interval" => return (49, Some(digits)),
+        "bool" | "char" => 1,
+        "int2" => 5,
+        "int4" | "oid" => 10,
+        "int8" => 19,
+        "date" => 13,
+        "varchar" | "bpchar" if own >= 0 => own,
+        "bit" | "varbit" if modifier >= 0 => modifier,
+        _ => i32::MAX,
+    };
+    (length, Some(0))
+}

@@ -1,0 +1,248 @@
+//! Watches the server beside the stream, which says nothing of a new or replaced table and is not read while the task
+//! is paused.
+//!
+//! PostgreSQL does not shut down before its streams are read to their end. So while the stream is stalled, the
+//! watch connects every second, and has the task hang up when the server refuses. It keeps no session, since a
+//! smart shutdown would wait for that.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use klamm_connect_api::Error;
+
+use super::catalog::LOG_END;
+use super::connection::{Connection, SHUTTING_DOWN};
+use super::hidden::{self, Hidden};
+use super::identity::{Chosen, Identity};
+use super::rewrites::{self, Rewrites};
+use super::settings::Capture;
+use super::{membership, publication};
+use crate::engine::{Backlog, Name};
+
+const SUBJECT: &str = "watch";
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A large catalog is read less often, so that this takes a twentieth of the time at most.
+const PAUSE_FACTOR: u32 = 20;
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// The state that the watch and the stream share. Only the stream stores it.
+pub(super) struct Shared(Mutex<Watched>);
+
+#[derive(Default)]
+pub(super) struct Watched {
+    pub(super) identity: Identity,
+    pub(super) hidden: Hidden,
+    pub(super) rewrites: Rewrites,
+    /// Tables that have joined the identity, and whose existing rows are not in the stream.
+    pub(super) fresh: Vec<Name>,
+    /// An end of the log that the stream has not reached yet.
+    pub(super) log_end: Option<LogEnd>,
+    /// The end of the log at the last check.
+    pub(super) newest_lsn: Option<i64>,
+    /// Tables that have joined without a snapshot, by id.
+    unread: HashMap<u32, Name>,
+    /// The ids of the tables whose changes came under a name that is not captured.
+    passed_over: HashSet<u32>,
+}
+
+/// The end that the server's log had at some time. A stream that reaches it has all changes up to that time.
+pub(super) struct LogEnd {
+    pub(super) lsn: i64,
+    pub(super) time_ms: i64,
+}
+
+impl Watched {
+    /// Notes that the stream drops changes of a table. It may be filled under one name and then get a captured one.
+    pub(super) fn pass_over(&mut self, id: u32) {
+        self.passed_over.insert(id);
+        self.fresh.extend(self.unread.remove(&id));
+    }
+
+    /// Notes a new table that is published from its first row on. It needs a snapshot only if it is passed over.
+    fn join_whole(&mut self, id: u32, name: Name) {
+        if self.passed_over.contains(&id) {
+            self.fresh.push(name);
+        } else {
+            self.unread.insert(id, name);
+        }
+    }
+}
+
+impl Shared {
+    pub(super) fn new(identity: Identity, hidden: Hidden, rewrites: Rewrites) -> Self {
+        Self(Mutex::new(Watched {
+            identity,
+            hidden,
+            rewrites,
+            ..Watched::default()
+        }))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Watched> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the reason for which the stream has to end.
+pub(super) async fn run(capture: &Capture, shared: &Shared, is_stalled: &AtomicBool) -> Error {
+    let mut watch = Watch {
+        capture,
+        shared,
+        check_due: Instant::now(),
+        newest_id: u32::MAX,
+        omitted: Vec::new(),
+    };
+    loop {
+        if Instant::now() >= watch.check_due || is_stalled.load(Ordering::Relaxed) {
+            match watch.visit().await {
+                Ok(()) => capture.warnings.clear(SUBJECT),
+                Err(error)
+                    if error.is_halt() || error.chain().any(|it| it.class() == SHUTTING_DOWN) =>
+                {
+                    return error;
+                }
+                Err(error) => {
+                    capture.warnings.set(
+                        SUBJECT,
+                        &format!("a new or replaced table would go unnoticed for now: {error}"),
+                    );
+                }
+            }
+        }
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}
+
+struct Watch<'w> {
+    capture: &'w Capture,
+    shared: &'w Shared,
+    check_due: Instant,
+    /// The highest id of any table at the last check.
+    newest_id: u32,
+    /// The operations that the publication left out at the last check.
+    omitted: Vec<&'static str>,
+}
+
+impl Watch<'_> {
+    /// Connects, and compares the tables with the identity if that is due.
+    async fn visit(&mut self) -> Result<(), Error> {
+        let (capture, began) = (self.capture, Instant::now());
+        let mut connection = Connection::open(&capture.server, false).await?;
+        if began >= self.check_due {
+            let mut found = publication::read(&mut connection, capture).await?;
+            let identity = self.shared.lock().identity.clone();
+            identity
+                .check_publication(&found)
+                .map_err(|reason| capture.halt(&reason))?;
+            if publication::extend(&mut connection, capture, &found, &identity).await? {
+                found = publication::read(&mut connection, capture).await?;
+            }
+            if self.shared.lock().hidden.is_needed(capture) {
+                let layouts =
+                    hidden::layouts(&mut connection, capture, &found.published_ids()).await?;
+                self.shared.lock().hidden.check_all(capture, &layouts)?;
+            }
+            let storage = rewrites::read(&mut connection, &found).await?;
+            let time_ms = jiff::Timestamp::now().as_millisecond();
+            let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
+            let end = end
+                .and_then(|row| row.text(0).parse().ok())
+                .map(|lsn| LogEnd { lsn, time_ms });
+            let watched = &mut *self.shared.lock();
+            watched.newest_lsn = end.as_ref().map(|end| end.lsn);
+            watched.log_end = watched.log_end.take().or(end);
+            membership::note_gaps(capture, &watched.identity, &found);
+            watched.rewrites.check(capture, &found, storage);
+            if self.omitted != found.omitted {
+                publication::note_omitted(capture, &found);
+                self.omitted.clone_from(&found.omitted);
+            }
+            for name in watched
+                .identity
+                .adopt_tables(&found, |name| capture.may_follow(name))
+            {
+                let Chosen {
+                    id,
+                    is_implied,
+                    is_rewritten,
+                    ..
+                } = found.tables[&name];
+                if is_implied
+                    && !is_rewritten
+                    && id > self.newest_id
+                    && !identity.tables.contains_key(&name)
+                {
+                    watched.join_whole(id, name);
+                } else {
+                    watched.fresh.push(name);
+                }
+            }
+            self.newest_id = found.newest_id;
+            warn_of_stopped(capture, &watched.identity);
+            publication::warn_of_unpublished(capture, &found, &watched.identity);
+            self.check_due =
+                began + (began.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, PAUSE_MAX);
+        }
+        connection.close().await;
+        Ok(())
+    }
+}
+
+/// Returns the tables that have a topic, stopped or not.
+pub(super) fn captured(capture: &Capture, identity: &Identity) -> Vec<Name> {
+    let has_topic = |(schema, table): &&Name| capture.includes(schema, table).unwrap_or(true);
+    identity.tables.keys().filter(has_topic).cloned().collect()
+}
+
+pub(super) fn add_new(
+    capture: &Capture,
+    backlog: &mut Backlog,
+    fresh: &[Name],
+) -> Result<(), Error> {
+    for name in fresh {
+        if capture.includes(&name.0, &name.1)? {
+            backlog.add_new(&capture.common, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Keeps a warning in the status while tables are stopped.
+pub(super) fn warn_of_stopped(capture: &Capture, identity: &Identity) {
+    // Subjects are shown in their order, and the blank puts this one first.
+    const SUBJECT: &str = " stopped tables";
+    let reasons = Vec::from_iter(identity.stop_reasons());
+    capture.common.coverage.set_stopped_tables(reasons.len());
+    if reasons.is_empty() {
+        return capture.warnings.clear(SUBJECT);
+    }
+    let message = format!(
+        "the capture of {} table(s) has stopped; a table goes on when snapshot.request.tables or a signal asks for its \
+         snapshot: {}",
+        reasons.len(),
+        reasons.join("; ")
+    );
+    capture.warnings.set(SUBJECT, &message);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_was_filled_under_another_name_is_read_whichever_is_noticed_first() {
+        let (mut watched, name) = (Watched::default(), |table: &str| {
+            ("public".to_owned(), table.to_owned())
+        });
+        watched.pass_over(1);
+        watched.join_whole(1, name("a"));
+        watched.join_whole(2, name("b"));
+        watched.join_whole(3, name("c"));
+        watched.pass_over(2);
+        watched.pass_over(2);
+        assert_eq!(watched.fresh, [name("a"), name("b")]);
+    }
+}
