@@ -7,7 +7,6 @@ mod search;
 mod sink;
 mod webhook;
 
-#[cfg(feature = "objects")]
 pub(crate) use self::poller::Poller;
 pub(crate) use self::search::{ElasticsearchSink, SearchSink};
 pub(crate) use self::sink::HttpSink;
