@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use klamm_peers::launcher::{Process, Signal, free_ports_from};
+use klamm_harness::process::{Process, Signal, free_ports_from};
 
 use crate::binary::{Run, command};
 

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use klamm_client::{Admin, AdminConfig, Quorum, Uuid};
-use klamm_peers::launcher;
+use klamm_harness::process;
 use tokio::time::Instant;
 
 use crate::arguments::Arguments;
@@ -116,7 +116,7 @@ impl Cluster {
     }
 
     fn format_node(&self, node: &Node, voters: &[&str]) -> Result<()> {
-        let mut command = launcher::format_command(&self.klamm, &self.cluster_id, &node.settings());
+        let mut command = process::format_command(&self.klamm, &self.cluster_id, &node.settings());
         output_of(command.args(voters)).map(|_| ())
     }
 

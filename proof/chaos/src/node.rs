@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use klamm_peers::launcher::{Process, Signal};
+use klamm_harness::process::{Process, Signal};
 
 use crate::failure::{Failure, Result};
 

@@ -208,7 +208,7 @@ mod tests {
         tokio::spawn(serve_echo(listener));
         let wires = Wires::new();
         wires.set_pids(vec![(1, std::process::id())]);
-        let port = klamm_peers::launcher::free_port().unwrap();
+        let port = klamm_harness::process::free_port().unwrap();
         wires.lead(2, port, to_port);
         (wires, port)
     }
@@ -268,11 +268,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_port_of_a_node_that_is_gone_refuses_until_it_is_back() {
-        let to_port = klamm_peers::launcher::free_port().unwrap();
+        let to_port = klamm_harness::process::free_port().unwrap();
         let listener = TcpListener::bind(("127.0.0.1", to_port)).await.unwrap();
         let wires = Wires::new();
         wires.set_pids(vec![(1, std::process::id())]);
-        let port = klamm_peers::launcher::free_port().unwrap();
+        let port = klamm_harness::process::free_port().unwrap();
         wires.lead(2, port, to_port);
         let mut stream = connect(port).await;
         let (accepted, _) = listener.accept().await.unwrap();

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use klamm_peers::launcher::{Process, read_aside};
+use klamm_harness::process::{Process, read_aside};
 
 use crate::verdict::{Fault, Verdict};
 

@@ -12,7 +12,6 @@ pub mod client_load;
 pub mod everyday;
 pub mod failover;
 pub mod jars;
-pub mod launcher;
 pub mod python;
 pub mod streams;
 

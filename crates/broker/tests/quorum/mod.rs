@@ -4,6 +4,6 @@
 mod cluster;
 mod node;
 #[allow(unreachable_pub)]
-#[path = "../../../../proof/peers/src/launcher/ports.rs"]
+#[path = "../../../../proof/harness/src/process/ports.rs"]
 mod ports;
 mod voters;

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use klamm_peers::launcher::{Process, Ready, Signal, free_ports_from};
+use klamm_harness::process::{Process, Ready, Signal, free_ports_from};
 
 use crate::binary::{Run, command};
 

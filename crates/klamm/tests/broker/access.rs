@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use klamm_peers::launcher::free_ports_in_steps;
+use klamm_harness::process::free_ports_in_steps;
 
 use super::manual::{bash, blocks};
 use crate::binary::{Run, klamm};

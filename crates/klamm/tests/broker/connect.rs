@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use crate::binary::{Run, command};
 use crate::broker::Broker;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use klamm_peers::launcher::{Process, free_ports_from};
+use klamm_harness::process::{Process, free_ports_from};
 
 use super::Broker;
 use crate::binary::{Run, command};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use klamm_peers::launcher::free_port;
+use klamm_harness::process::free_port;
 
 use super::manual::{ANY_DISK, bash, folder_with_room};
 

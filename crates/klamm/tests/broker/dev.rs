@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{ChildStderr, Command, Stdio};
 use std::time::Duration;
 
-use klamm_peers::launcher::{Process, free_port, read_aside};
+use klamm_harness::process::{Process, free_port, read_aside};
 
 use super::Broker;
 use crate::binary::{Run, command};

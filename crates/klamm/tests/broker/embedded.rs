@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use klamm_embedded::{Broker, Error};
-use klamm_peers::launcher::free_port;
+use klamm_harness::process::free_port;
 
 use super::dev::get;
 

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use super::Broker;
 use crate::binary::{Run, command, klamm};

@@ -90,7 +90,7 @@ until_done() { until bash -ec "$1"; do sleep 0.2; done; }
 )]
 fn a_cluster_is_started_restarted_grown_mended_and_shrunk() {
     let [broker, controller] =
-        [(); 2].map(|()| klamm_peers::launcher::free_port().unwrap().to_string());
+        [(); 2].map(|()| klamm_harness::process::free_port().unwrap().to_string());
     let local = |text: &String| {
         text.replace("10.0.0.", "127.0.0.")
             .replace("9092", &broker)
@@ -163,7 +163,7 @@ fn a_cluster_is_started_restarted_grown_mended_and_shrunk() {
 fn a_tiered_topic_is_made_and_clients_are_asked_for_metrics() {
     let address = format!(
         "127.0.0.1:{}",
-        klamm_peers::launcher::free_ports_from(&[0, 1]).unwrap()
+        klamm_harness::process::free_ports_from(&[0, 1]).unwrap()
     );
     let tiering = blocks("tiered-storage.md", "sh")[0]
         .replace("/tmp/tier", "$PWD/tier")

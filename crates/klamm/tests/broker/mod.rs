@@ -23,7 +23,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::Stdio;
 
-use klamm_peers::launcher::{Process, Signal};
+use klamm_harness::process::{Process, Signal};
 
 use crate::binary::{Run, command};
 

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 use klamm_registry::{Client, Config, Error, Schema, SchemaId, SchemaType, Server};
 
 use crate::binary::command;

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use crate::binary::command;
 

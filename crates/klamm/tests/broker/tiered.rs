@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
-use klamm_peers::launcher::Signal;
+use klamm_harness::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -534,7 +534,7 @@ fn a_store_that_is_not_the_clusters_gets_no_copy() {
         }
         let metrics = std::net::SocketAddr::from((
             [127, 0, 0, 1],
-            klamm_peers::launcher::free_port().unwrap(),
+            klamm_harness::process::free_port().unwrap(),
         ));
         let it = Tiered {
             broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]),
@@ -576,7 +576,7 @@ fn a_topic_that_is_deleted_while_the_store_is_away_leaves_the_right_store() {
     fs::rename(&store, &away).unwrap();
     fs::create_dir(&store).unwrap();
     let metrics =
-        std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
+        std::net::SocketAddr::from(([127, 0, 0, 1], klamm_harness::process::free_port().unwrap()));
     let it = Tiered {
         broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]),
         root,
@@ -615,7 +615,7 @@ fn the_copy_lag_grows_while_a_copy_waits() {
     let root = tempfile::tempdir().unwrap();
     fs::create_dir(root.path().join("store")).unwrap();
     let metrics =
-        std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
+        std::net::SocketAddr::from(([127, 0, 0, 1], klamm_harness::process::free_port().unwrap()));
     let settings = [
         &*format!("klamm.metrics.listener={metrics}"),
         "remote.log.manager.copy.max.bytes.per.second=1",

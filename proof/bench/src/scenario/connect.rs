@@ -80,7 +80,7 @@ struct Worker {
 impl Worker {
     /// Returns a healthy worker, and how long it took to become so.
     fn start(stage: &Stage<'_>, broker: SocketAddr, folder: &Path) -> Result<(Self, Duration)> {
-        let address = SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port()?));
+        let address = SocketAddr::from(([127, 0, 0, 1], klamm_harness::process::free_port()?));
         let properties = folder.join("worker.properties");
         fs::write(&properties, settings(broker, address))?;
         let class = "org.apache.kafka.connect.cli.ConnectDistributed";

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use klamm_harness::process::{Process, Signal};
 use klamm_peers::jars::{self, Jars};
-use klamm_peers::launcher::{Process, Signal};
 
 use super::Stage;
 use crate::failure::{Failure, Result};

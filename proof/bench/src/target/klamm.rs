@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use klamm_peers::launcher;
+use klamm_harness::process;
 
 use super::{CLUSTER_ID, run_to_end};
 use crate::failure::Result;
@@ -19,7 +19,7 @@ pub(super) fn make_certificates(binary: &Path, folder: &Path) -> Result<()> {
 /// Makes the folder that the settings name ready for a cluster.
 pub(super) fn format(binary: &Path, settings: &Path) -> Result<()> {
     run_to_end(
-        &mut launcher::format_command(binary, CLUSTER_ID, settings),
+        &mut process::format_command(binary, CLUSTER_ID, settings),
         "formatting Klamm's folder",
     )
 }

@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use klamm_harness::process::{Process, Signal, free_port, start_command, tail};
 use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
-use klamm_peers::launcher::{Process, Signal, free_port, start_command, tail};
 use tempfile::TempDir;
 
 use super::{Launcher, Target, kafka, klamm, null, sendfile};

@@ -13,7 +13,7 @@ use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigResource, ConsumeError, Consumer, ConsumerConfig,
     Event, IsolationLevel, NewTopic, OffsetSpec, StartAt, TopicPartition,
 };
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 use klamm_peers::{jars, python};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use klamm_peers::launcher::free_port;
+use klamm_harness::process::free_port;
 
 /// A folder with a node's settings and data; nodes of either software may run on it, one after another.
 pub(crate) struct NodeFolder {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use klamm_peers::launcher::{self, Process};
+use klamm_harness::process::{self, Process};
 
 use crate::peers::{Peers, QUICK_JVM, java};
 use crate::program::{self, End};
@@ -17,7 +17,7 @@ mod folder;
 
 pub(crate) use cluster::{Cluster, Voters};
 pub(crate) use folder::{NodeFolder, Plan, free_ports};
-pub(crate) use klamm_peers::launcher::tail;
+pub(crate) use klamm_harness::process::tail;
 
 /// A JVM on a busy machine takes its time.
 const START_TIME_MAX: Duration = Duration::from_secs(180);
@@ -59,7 +59,7 @@ impl Software {
     /// The same without waiting.
     fn launch(&self, folder: &NodeFolder, peers: &Peers, jvm: &[&str]) -> Verdict<Node> {
         let mut command = match self {
-            Self::Klamm(binary) => launcher::start_command(binary, &folder.settings()),
+            Self::Klamm(binary) => process::start_command(binary, &folder.settings()),
             Self::Kafka => {
                 if !folder.data().join("meta.properties").exists() {
                     format(folder, peers, &[])?;
@@ -109,7 +109,7 @@ pub(crate) fn format_with(
     let Software::Klamm(binary) = software else {
         return format(folder, peers, options);
     };
-    let mut command = launcher::format_command(binary, CLUSTER_ID, &folder.settings());
+    let mut command = process::format_command(binary, CLUSTER_ID, &folder.settings());
     command.args(options);
     let output = program::run(&mut command, b"", START_TIME_MAX)?;
     output.successful("klamm format").map(drop)

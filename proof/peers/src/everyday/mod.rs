@@ -19,8 +19,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::failover::go_program;
-use crate::launcher::Process;
 use crate::{folder, jars, python};
+use klamm_harness::process::Process;
 
 /// Longer than the minute for which a program waits for missing records, so that it says how many they are.
 const PATIENCE: Duration = Duration::from_secs(75);

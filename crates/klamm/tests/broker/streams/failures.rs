@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
-use klamm_peers::launcher::Signal;
+use klamm_harness::process::Signal;
 use klamm_streams::{FailureResponse, LogAndContinue, State, Streams, StreamsError, Topology};
 
 use super::{EXACTLY_ONCE, NO_CACHE, Outcome, Stage, counting, eventually, metric, topology};

@@ -44,7 +44,7 @@ fn start(site: &Site, id: i32, controller: &str, more: &str) -> Node {
 fn nodes_authenticate_each_other_and_strangers_stay_out() {
     let site = Site::new();
     site.run("cert dev other");
-    let controller = format!("127.0.0.1:{}", klamm_peers::launcher::free_port().unwrap());
+    let controller = format!("127.0.0.1:{}", klamm_harness::process::free_port().unwrap());
     let (first, second) = (
         start(&site, 1, &controller, ""),
         start(&site, 2, &controller, ""),

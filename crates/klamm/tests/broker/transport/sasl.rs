@@ -211,7 +211,7 @@ fn a_topic_whose_creator_may_not_see_its_settings_is_audited_as_created() {
 fn failed_logins_and_changes_are_audited_and_counted() {
     let site = Site::new();
     let metrics =
-        std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
+        std::net::SocketAddr::from(([127, 0, 0, 1], klamm_harness::process::free_port().unwrap()));
     let node = site.single_node(
         "SASL_SSL",
         &format!("{PLAIN_USERS}\nklamm.metrics.listener={metrics}"),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 use tempfile::TempDir;
 
 use crate::binary::{Run, command};

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use crate::clients::mixed::wait_until;
 use crate::nodes::tail;

@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use super::{check, console_consumer, create, produce};
 use crate::program::End;

@@ -7,7 +7,7 @@ use std::process::{ChildStdin, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use super::python;
 use crate::nodes;

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use super::python;
 use crate::stage::{Check, Needs, Stage};

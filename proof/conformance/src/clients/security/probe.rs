@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use crate::stage::Stage;
 use crate::verdict::{Fault, Verdict, expect};

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fs, thread};
 
-use klamm_peers::launcher::Process;
+use klamm_harness::process::Process;
 
 use crate::nodes::free_ports;
 use crate::verdict::{Fault, Verdict};

@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::process::Command;
 
+mod child;
 mod ports;
-mod process;
 
+pub use child::{Process, Ready, read_aside, tail};
 pub use ports::{free_port, free_ports_from, free_ports_in_steps};
-pub use process::{Process, Ready, read_aside, tail};
 pub use rustix::process::Signal;
 
 /// Returns the command that runs a node of Klamm on a `server.properties`.
