@@ -1,7 +1,5 @@
 //! The order of the broker's folders: each uses only those before it, so no circle of imports crosses one.
 
-use std::path::Path;
-
 use super::imports::{named_at_root, sources};
 
 /// The folders and files of `crates/broker/src`, the lowest first.
@@ -55,7 +53,7 @@ fn wrong_imports(path: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn the_brokers_folders_use_only_those_below_them() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker/src");
+    let root = super::root().join("crates/broker/src");
     let sources = sources(&root, &root);
     assert!(sources.len() > ORDER.len());
     let modules = sources.iter().filter(|(path, _)| path != "lib.rs");
