@@ -1,13 +1,9 @@
 # shellcheck shell=bash
 # Sourced by the scripts of this folder: the build folder, timed steps, and the programs that checks need.
-# The build is kept in $CARGO_TARGET_DIR, or in ~/.cache/klamm-target where that folder exists, or in ./target.
+# The build is kept in $CARGO_TARGET_DIR, or in ./target.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-cache=${HOME:-/nonexistent}/.cache
-if [[ -z ${CARGO_TARGET_DIR:-} && -d $cache/klamm-target ]]; then
-  CARGO_TARGET_DIR=$cache/klamm-target
-fi
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 tools=$CARGO_TARGET_DIR/tools
 export CARGO_TARGET_DIR PYTHONPYCACHEPREFIX=$tools/pycache PYTHONPATH=$PWD/proof/systems

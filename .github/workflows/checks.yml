@@ -1,4 +1,4 @@
-# Runs the checks of every change on Linux, from empty caches.
+# Runs the checks of every change on Linux. Each job of .ci/run has a build of its own, and so a machine of its own.
 name: checks
 
 on:
@@ -12,6 +12,11 @@ permissions:
 
 jobs:
   linux:
+    name: ${{ matrix.job }}
+    strategy:
+      fail-fast: false
+      matrix:
+        job: [lints, simulation, tests]
     runs-on: ubuntu-24.04
     container:
       # .ci/run installs Debian's packages.
@@ -21,14 +26,11 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update && apt-get install -y --no-install-recommends python3-venv
-      - run: rustup component add clippy rustfmt
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/prepare
         with:
-          init-shell: none
-      - run: .ci/run
-      - if: failure()
+          cache: ${{ matrix.job }}
+      - run: .ci/run ${{ matrix.job }}
+      - if: failure() && matrix.job == 'tests'
         uses: actions/upload-artifact@v4
         with:
           name: conformance-transcripts

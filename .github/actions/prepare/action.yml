@@ -1,0 +1,31 @@
+name: prepare
+description: Installs what the scripts of .ci need in Rust's image, and restores the dependencies of an earlier run.
+
+inputs:
+  cache:
+    description: The name of the cache. Jobs that build with different profiles need different ones.
+    required: true
+
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        git config --global --add safe.directory "$GITHUB_WORKSPACE"
+        apt-get update && apt-get install -y --no-install-recommends python3-venv zstd
+        rustup component add clippy rustfmt
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+    # Keeps the downloaded and compiled dependencies, and none of Klamm's own crates. `.ci/long fresh` proves that the
+    # build needs no cache.
+    - uses: Swatinem/rust-cache@v2
+      with:
+        shared-key: ${{ inputs.cache }}
+        save-if: ${{ github.ref == 'refs/heads/main' }}
+    # Apache Kafka, the databases and the foreign clients. The files in the key name their versions.
+    - if: inputs.cache == 'tests' || inputs.cache == 'long'
+      uses: actions/cache@v4
+      with:
+        path: ~/.cache/klamm-peers
+        key: peers-${{ inputs.cache }}-${{ hashFiles('proof/peers/**', 'proof/systems/harness/**') }}

@@ -1,0 +1,42 @@
+# Runs the parts of .ci/long that have waited longest, and commits their verdicts to proof/verdicts.md.
+name: long
+
+on:
+  schedule:
+    - cron: "17 1,13 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: write
+
+# Two runs would choose the same parts.
+concurrency: long
+
+jobs:
+  oldest:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm
+      # Some parts make network namespaces, loop devices and containers of their own.
+      options: --init --privileged
+    timeout-minutes: 360
+    steps:
+      # The upgrades build an earlier release from the history.
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
+        with:
+          cache: long
+      # The step ends before the job does, so that the verdicts are committed after a part that hangs, too.
+      - run: .ci/long --oldest 150
+        timeout-minutes: 335
+      - if: always()
+        shell: bash
+        run: |
+          git config user.name "$GITHUB_WORKFLOW"
+          git config user.email "$GITHUB_WORKFLOW@localhost"
+          source .ci/parts.sh
+          commit_verdicts
+          git pull --rebase --autostash
+          git push
