@@ -158,11 +158,6 @@ impl Controller {
         })
     }
 
-    /// Whether some partition is not led by its first replica.
-    pub fn has_imbalanced_partitions(&self) -> bool {
-        !self.index.imbalanced().is_empty()
-    }
-
     /// Moves leaders back to their preferred replicas, as many as one step may;
     /// `auto.leader.rebalance.enable` asks for it now and then. The response says whether there may be more.
     pub fn balance_leaders(&self) -> Decision<bool> {

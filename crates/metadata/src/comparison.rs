@@ -1,12 +1,11 @@
-//! Compares two images: as a whole, and for one broker's replicas.
+//! Compares two images.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::delta::{LocalReplica, LocalReplicaChanges, MetadataDelta, RemovedReplica};
+use crate::delta::MetadataDelta;
 use crate::differing::differing;
 use crate::image::MetadataImage;
-use crate::partition::Partition;
 use crate::topics::{Topic, TopicIdPartition};
 
 impl MetadataDelta {
@@ -61,76 +60,5 @@ impl MetadataDelta {
                 topic_id,
                 partition,
             }));
-    }
-
-    /// What changed for the replicas of one broker between `old` and `new`, the two images this delta lies
-    /// between.
-    pub fn local_changes(
-        &self,
-        old: &MetadataImage,
-        new: &MetadataImage,
-        broker_id: i32,
-    ) -> LocalReplicaChanges {
-        let mut changes = LocalReplicaChanges::default();
-        for topic in self.deleted_topics.values() {
-            let held = topic
-                .partitions()
-                .filter(|(_, partition)| partition.replicas.contains(&broker_id));
-            changes
-                .removed
-                .extend(held.map(|(index, _)| RemovedReplica {
-                    id: TopicIdPartition {
-                        topic_id: topic.id,
-                        partition: index,
-                    },
-                    topic: topic.name.clone(),
-                    topic_deleted: true,
-                }));
-        }
-        for &id in &self.changed_partitions {
-            let Some(topic) = new.topics.by_id(id.topic_id) else {
-                continue;
-            };
-            let Some(partition) = topic.partition(id.partition) else {
-                continue;
-            };
-            changes.add(id, topic, old.topics.partition(id), partition, broker_id);
-        }
-        changes
-    }
-}
-
-impl LocalReplicaChanges {
-    fn add(
-        &mut self,
-        id: TopicIdPartition,
-        topic: &Topic,
-        old: Option<&Arc<Partition>>,
-        partition: &Arc<Partition>,
-        broker_id: i32,
-    ) {
-        let held = old.filter(|old| old.replicas.contains(&broker_id));
-        if !partition.replicas.contains(&broker_id) {
-            if held.is_some() {
-                self.removed.push(RemovedReplica {
-                    id,
-                    topic: topic.name.clone(),
-                    topic_deleted: false,
-                });
-            }
-            return;
-        }
-        let new_leader_epoch = held.is_none_or(|old| old.leader_epoch != partition.leader_epoch);
-        let replica = LocalReplica {
-            id,
-            topic: topic.name.clone(),
-            partition: partition.clone(),
-            new_leader_epoch,
-        };
-        if partition.leader == broker_id {
-            self.leaders.push(replica);
-        } else {
-            self.followers.push(replica);
-        }
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use klamm_protocol::Uuid;
 
 use crate::configs::ConfigResource;
-use crate::partition::Partition;
 use crate::security::{QuotaEntity, ScramKey};
 use crate::topics::{Topic, TopicIdPartition};
 
@@ -37,41 +36,6 @@ pub struct MetadataDelta {
     pub client_quotas: BTreeSet<QuotaEntity>,
     /// Delegation tokens set or removed, by id.
     pub delegation_tokens: BTreeSet<Arc<str>>,
-}
-
-/// What a delta asks of one broker's replicas.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct LocalReplicaChanges {
-    /// Partitions the broker no longer holds, with the topic's name; whether the whole topic is gone.
-    pub removed: Vec<RemovedReplica>,
-    /// Partitions the broker now leads, or still leads with other replicas, in-sync replicas or epochs.
-    pub leaders: Vec<LocalReplica>,
-    /// Partitions the broker now follows, or still follows with something changed.
-    pub followers: Vec<LocalReplica>,
-}
-
-/// A replica that this broker no longer holds.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RemovedReplica {
-    /// The partition.
-    pub id: TopicIdPartition,
-    /// Its topic's name.
-    pub topic: Arc<str>,
-    /// Whether the topic was deleted, rather than the replica moved away.
-    pub topic_deleted: bool,
-}
-
-/// A replica of this broker that is new or differs.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LocalReplica {
-    /// The partition.
-    pub id: TopicIdPartition,
-    /// Its topic's name.
-    pub topic: Arc<str>,
-    /// The partition as it is now.
-    pub partition: Arc<Partition>,
-    /// Whether the replica is new, or the leader epoch rose.
-    pub new_leader_epoch: bool,
 }
 
 impl MetadataDelta {

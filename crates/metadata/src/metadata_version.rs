@@ -79,18 +79,13 @@ impl MetadataVersion {
     pub const LATEST: Self = Self(FIRST_LEVEL + TABLE.len() as i16 - 1);
 
     const V3_4_IV0: Self = Self(8);
-    const V3_5_IV0: Self = Self(9);
-    const V3_5_IV1: Self = Self(10);
     const V3_5_IV2: Self = Self(11);
     const V3_6_IV0: Self = Self(12);
     const V3_6_IV1: Self = Self(13);
     const V3_6_IV2: Self = Self(14);
     const V3_7_IV0: Self = Self(15);
     const V3_7_IV2: Self = Self(17);
-    const V3_7_IV4: Self = Self(19);
-    const V3_9_IV0: Self = Self(21);
     const V4_0_IV1: Self = Self(23);
-    const V4_1_IV1: Self = Self(27);
     const V4_3_IV0: Self = Self(30);
     const V4_4_IV1: Self = Self(32);
     const V4_4_IV2: Self = Self(33);
@@ -215,18 +210,6 @@ impl MetadataVersion {
         }
     }
 
-    /// The Fetch version followers use.
-    pub fn fetch_request_version(self) -> i16 {
-        match self {
-            v if v >= Self::V4_1_IV1 => 18,
-            v if v >= Self::V3_9_IV0 => 17,
-            v if v >= Self::V3_7_IV4 => 16,
-            v if v >= Self::V3_5_IV1 => 15,
-            v if v >= Self::V3_5_IV0 => 14,
-            _ => 13,
-        }
-    }
-
     fn row(self) -> &'static Row {
         &TABLE[(self.0 - FIRST_LEVEL) as usize]
     }
@@ -275,25 +258,22 @@ mod tests {
 
     #[test]
     fn record_versions_per_level() {
-        // Level, RegisterBrokerRecord, PartitionRecord, Fetch.
+        // Level, RegisterBrokerRecord, PartitionRecord.
         let cases = [
-            (7, 1, 0, 13),
-            (8, 2, 0, 13),
-            (10, 2, 0, 15),
-            (17, 3, 1, 15),
-            (19, 3, 1, 16),
-            (23, 3, 2, 17),
-            (30, 4, 2, 18),
-            (33, 4, 2, 18),
+            (7, 1, 0),
+            (8, 2, 0),
+            (17, 3, 1),
+            (23, 3, 2),
+            (30, 4, 2),
+            (33, 4, 2),
         ];
-        for (level, register, partition, fetch) in cases {
+        for (level, register, partition) in cases {
             let version = MetadataVersion::from_level(level).unwrap();
             let got = (
                 version.register_broker_record_version(),
                 version.partition_record_version(),
-                version.fetch_request_version(),
             );
-            assert_eq!(got, (register, partition, fetch), "level {level}");
+            assert_eq!(got, (register, partition), "level {level}");
         }
     }
 

@@ -1,5 +1,4 @@
-//! Records in, images and deltas out: transactions, what changed for a broker, what two images share, and
-//! what does not fit.
+//! Records in, images and deltas out: transactions, what two images share, and what does not fit.
 
 use std::sync::Arc;
 
@@ -281,58 +280,6 @@ fn images_share_what_did_not_change() {
         1,
         "an image never changes"
     );
-}
-
-#[test]
-fn what_a_broker_has_to_do() {
-    let before = image(&[
-        topic("a", 1),
-        partition(1, 0, &[1, 2]),
-        partition(1, 1, &[2, 1]),
-        partition(1, 2, &[1, 2]),
-        partition(1, 3, &[2, 3]),
-        topic("b", 2),
-        partition(2, 0, &[2, 1]),
-    ]);
-    let records = [
-        change(1, 0, |record| record.isr = Some(vec![1])),
-        change(1, 1, |record| record.leader = 1),
-        change(1, 2, |record| record.leader = 2),
-        change(1, 3, |record| record.leader = 3),
-        remove(2),
-        topic("c", 3),
-        partition(3, 0, &[3, 1]),
-    ];
-    let (after, delta) = before.apply(&records, at(20)).unwrap();
-    let changes = delta.local_changes(&before, &after, 1);
-    let leaders: Vec<_> = changes
-        .leaders
-        .iter()
-        .map(|replica| (replica.id, replica.new_leader_epoch))
-        .collect();
-    assert_eq!(leaders, [(tip(1, 0), false), (tip(1, 1), true)]);
-    let followers: Vec<_> = changes
-        .followers
-        .iter()
-        .map(|replica| (replica.id, replica.new_leader_epoch))
-        .collect();
-    assert_eq!(followers, [(tip(1, 2), true), (tip(3, 0), true)]);
-    let [removed] = changes.removed.as_slice() else {
-        panic!("{changes:?}")
-    };
-    assert_eq!(
-        (removed.id, &*removed.topic, removed.topic_deleted),
-        (tip(2, 0), "b", true)
-    );
-
-    let (moved, delta) = after
-        .apply(
-            &[change(1, 0, |record| record.replicas = Some(vec![2]))],
-            at(21),
-        )
-        .unwrap();
-    let changes = delta.local_changes(&after, &moved, 1);
-    assert!(matches!(changes.removed.as_slice(), [removed] if !removed.topic_deleted));
 }
 
 #[test]

@@ -314,13 +314,13 @@ fn elections_on_request_and_by_balancing() {
     cluster.heartbeat(1, |request| request.want_fence = true);
     cluster.heartbeat(1, |_| {});
     propose(&mut cluster, &[1, 2, 3], |_| {});
-    assert!(cluster.controller.has_imbalanced_partitions());
+    assert_eq!(state(&cluster).0, 2);
     assert!(
         !cluster.decide(|controller, _| controller.balance_leaders()),
         "that was all"
     );
     assert_eq!(state(&cluster).0, 1);
-    assert!(!cluster.controller.has_imbalanced_partitions());
+    assert!(cluster.controller.balance_leaders().records.is_empty());
 }
 
 fn reassign(cluster: &mut Cluster, replicas: Option<&[i32]>) -> ErrorCode {
