@@ -153,7 +153,26 @@ pub fn claimed_user(mechanism: Mechanism, first: &[u8]) -> Option<String> {
             [_, user, _] => Some(user.to_owned()),
             _ => None,
         },
-        Mechanism::Scram(_) => scram::unescape_name(text.split(',').nth(2)?.strip_prefix("n=")?),
+        Mechanism::Scram(_) => {
+            // The server passes over a reserved attribute before the name, so it must not hide the name here.
+            let mut attributes = text.split(',').skip(2);
+            let name = attributes.find(|attribute| !attribute.starts_with("m="))?;
+            scram::unescape_name(name.strip_prefix("n=")?)
+        }
         Mechanism::OauthBearer | Mechanism::Gssapi => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reserved_attribute_does_not_hide_the_user() {
+        let mechanism = Mechanism::Scram(scram::Hash::Sha256);
+        for first in ["n,,n=a=2Cb,r=nonce", "n,,m=x,n=a=2Cb,r=nonce"] {
+            let user = claimed_user(mechanism, first.as_bytes());
+            assert_eq!(user.as_deref(), Some("a,b"), "{first}");
+        }
     }
 }
