@@ -46,7 +46,14 @@ impl LoginModule {
             .options
             .iter()
             .map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
-        format!("{} required{};", self.class, options.collect::<String>())
+
+        let is_plain = |c: char| c.is_alphanumeric() || "._$".contains(c);
+        let class = if !self.class.is_empty() && self.class.chars().all(is_plain) {
+            self.class.clone()
+        } else {
+            quote(&self.class)
+        };
+        format!("{class} required{};", options.collect::<String>())
     }
 }
 
@@ -296,6 +303,14 @@ mod tests {
                 parse(&format!("M required {text}")).is_err() || text.contains(';'),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn any_class_survives_being_written() {
+        for class in ["a.", "'two words'", "'A required user_x=y; B'", "a.'b"] {
+            let modules = parse(&format!("{class} required;")).unwrap();
+            assert_eq!(parse(&modules[0].to_text()), Ok(modules), "{class}");
         }
     }
 
