@@ -147,11 +147,13 @@ fn start_thread(
     let mut stopping = stopping.subscribe();
     // A runtime for tasks that stay on their thread has to be built on it.
     threads.push(std::thread::Builder::new().name(name).spawn(move || {
+        klamm_invariants::watch_this_thread();
         let runtime = Builder::new_current_thread()
             .enable_all()
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .thread_keep_alive(Duration::from_millis(BLOCKING_THREAD_IDLE_MS))
             .thread_name("klamm-disk")
+            .on_thread_start(klamm_invariants::watch_this_thread)
             .build_local(LocalOptions::default());
         let runtime = match runtime {
             Ok(runtime) => runtime,

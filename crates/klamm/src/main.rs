@@ -41,6 +41,7 @@ fn main() -> ExitCode {
             let cli = Cli::read(translation::translate(arguments));
             logging::start(cli.verbose);
             note_unoptimised_build(&cli.command);
+            spare_dev_the_invariants(&cli.command);
             run(&cli.command, cli.verbose)
         }
         Invocation::Tool(tool, arguments) => {
@@ -71,6 +72,15 @@ fn note_unoptimised_build(command: &Command) {
         note(
             "this build is not optimised, and several times slower; for real work, run cargo install --locked --path crates/klamm",
         );
+    }
+}
+
+/// `cargo run` builds the binary of the tests, which checks invariants. `klamm dev` is what people try it with,
+/// so that command does without the checks unless a test asks for them.
+fn spare_dev_the_invariants(command: &Command) {
+    let is_asked = std::env::var_os("KLAMM_CHECK_INVARIANTS").is_some();
+    if matches!(command, Command::Dev(_)) && !is_asked {
+        klamm_invariants::set_mode(klamm_invariants::Mode::Off);
     }
 }
 

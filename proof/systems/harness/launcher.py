@@ -31,6 +31,21 @@ START_SECONDS_MAX = 300
 # Python runs its exit handlers after SIGINT, but not after SIGTERM.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
+# A debug build of the workspace checks its invariants, and with this variable it does so in `klamm dev` too.
+CHECK_INVARIANTS = {"KLAMM_CHECK_INVARIANTS": "1"}
+os.environ.update(CHECK_INVARIANTS)
+# What the processes that aborted at a broken invariant have said.
+violations: set[str] = set()
+
+
+@atexit.register
+def fail_if_an_invariant_broke() -> None:
+    """A cluster outlives one node, so a test may pass although a node has aborted. This handler runs last."""
+    if violations:
+        print(*violations, sep="\n", file=sys.stderr, flush=True)
+        sys.stdout.flush()
+        os._exit(1)
+
 
 def reserve_ports() -> Iterator[int]:
     """Yields ports that stay reserved until the program ends.
@@ -74,7 +89,7 @@ def program(name: str, how_to_get: str) -> str:
 
 def clean_environment() -> dict[str, str]:
     """Returns the environment without the variables from which Klamm would take settings."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("KLAMM_")}
+    return {name: value for name, value in os.environ.items() if not name.startswith("KLAMM_")} | CHECK_INVARIANTS
 
 
 def run(
@@ -175,6 +190,8 @@ class Process(subprocess.Popen[bytes]):
     def end(self) -> None:
         """Sends SIGKILL to the process and its children, and waits for it."""
         if self.poll() is not None:
+            with suppress(OSError):
+                violations.update(re.findall(r"an invariant is broken.*\n.*", self.log()))
             return
         # A stopped process cannot start a child between the listing and the kill.
         self.send_signal(signal.SIGSTOP)

@@ -38,6 +38,12 @@ class Harness(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, "ended with 3\nno disk"):
             process.wait_for("is ready")
 
+    def test_a_broken_invariant_fails_the_program_although_nobody_has_looked(self):
+        command = ["sh", "-c", "echo an invariant is broken; echo two leaders"]
+        program = f"from harness.launcher import Process, scratch; Process(scratch() / 'log', {command}).wait()"
+        with self.assertRaisesRegex(OSError, "an invariant is broken\ntwo leaders"):
+            run(sys.executable, "-c", program)
+
     def test_another_program_does_not_get_a_reserved_port(self):
         own = next(PORTS)
         other = run(sys.executable, "-c", "from harness.launcher import PORTS; print(*(next(PORTS) for _ in range(9)))")

@@ -181,6 +181,8 @@ impl Driver {
             // The dropped answer tells the caller that this node is not the active controller.
             return Ok(());
         }
+        self.check_controller();
+
         let end_offset = self.parts.quorum.log().end_offset;
         if let Some(answer) = answer {
             self.answer_at(end_offset, answer);

@@ -29,6 +29,7 @@ use super::decision::{Request, Requests};
 use super::download::{Download, DownloadError};
 use super::explanations::Explanations;
 use super::fetched::{self, FetchedBatches, FetchedError};
+use super::invariants::Checkers;
 use super::joining::Joining;
 use super::known_commits::KnownCommits;
 use super::metadata_log::{MetadataLog, MetadataLogError};
@@ -167,6 +168,7 @@ pub(crate) struct Driver {
     resigned: Vec<oneshot::Sender<()>>,
     /// When `tick` is due at the latest.
     next_tick_ms: i64,
+    pub(super) checkers: Checkers,
 }
 
 impl Driver {
@@ -208,6 +210,7 @@ impl Driver {
             explanations: Explanations::default(),
             known_commits: KnownCommits::default(),
             resigned: Vec::new(),
+            checkers: Checkers::default(),
         }
     }
 
@@ -261,6 +264,7 @@ impl Driver {
         self.carry_out(outputs).await?;
         let mut stopping = self.parts.stopping.clone();
         loop {
+            self.check_quorum();
             self.start_flush();
             self.tell_status();
             self.explain();
@@ -327,6 +331,7 @@ impl Driver {
             .filter(|_| carried_out_ms - due_ms >= STALL_MS)
         {
             controller.resume_sessions(carried_out_ms);
+            self.check_controller();
         }
         self.decide_what_is_due()?;
         self.joining
@@ -340,6 +345,7 @@ impl Driver {
     async fn handle_all(&mut self, first: Request) -> Result<(), DriverError> {
         self.handle(first).await?;
         while let Ok(request) = self.parts.requests.try_recv() {
+            self.check_quorum();
             self.handle(request).await?;
         }
         Ok(())

@@ -19,6 +19,7 @@ mod driver;
 mod explanations;
 mod feature_update;
 mod fetched;
+mod invariants;
 mod joining;
 mod known_commits;
 mod metadata_log;

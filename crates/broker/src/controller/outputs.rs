@@ -163,6 +163,7 @@ impl Driver {
             .blocking(move || log.install_snapshot(id, timestamp_ms))
             .await??;
         let old = std::mem::replace(&mut self.loader, MetadataLoader::new(image.clone()));
+        self.check_image();
         let voters = snapshot.quorum.voters.as_ref().map(VoterSet::from_record);
         let kraft_version = snapshot.quorum.kraft_version;
         let outputs =
@@ -217,7 +218,9 @@ impl Driver {
             BatchContents::Metadata(records) => &records[..],
             BatchContents::Control(_) => &[],
         };
-        Ok(self.loader.apply(records, provenance)?)
+        let published = self.loader.apply(records, provenance)?;
+        self.check_image();
+        Ok(published)
     }
 
     /// Publishes the first image once it has all records that are known to be committed. A node

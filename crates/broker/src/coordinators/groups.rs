@@ -226,4 +226,9 @@ impl Machine for Shard {
     fn topics_deleted(&mut self, topics: &[(Uuid, &str)], now: Moment) {
         Self::topics_deleted(self, topics, now);
     }
+
+    fn check(&self) -> usize {
+        self.check_invariants();
+        self.entry_count()
+    }
 }

@@ -117,6 +117,9 @@ pub(crate) trait Machine: Sized + Send + 'static {
 
     /// Topics were deleted.
     fn topics_deleted(&mut self, _topics: &[(Uuid, &str)], _now: Moment) {}
+
+    /// Panics if an invariant is broken. Returns about how many entries it has visited.
+    fn check(&self) -> usize;
 }
 
 /// Adds a coordinator's record to a batch. `encode_value` returns false for a tombstone.

@@ -254,6 +254,7 @@ fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext)
             Ok(_) => {}
             Err(error) => replicas.note_storage_error(&error),
         }
+        partition.check_log();
     }
 }
 
@@ -341,6 +342,7 @@ fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cle
             );
         }
     }
+    partition.check_log();
 }
 
 /// Returns the offset below which compaction may remove tombstones and transaction markers.

@@ -45,6 +45,8 @@ pub(crate) mod progress;
 pub(crate) mod registration;
 mod sockets;
 pub(crate) mod storage;
+#[cfg(test)]
+mod tests;
 mod watch;
 
 use self::progress::StartProgress;
@@ -575,6 +577,11 @@ impl Server {
             .borrow()
             .clone()
             .or_else(|| self.lost_directory())
+    }
+
+    /// Whether a log directory is offline that the broker cannot go on without.
+    pub fn has_lost_directory(&self) -> bool {
+        self.lost_directory().is_some()
     }
 
     /// Why the broker cannot go on with the directories that are left, if that is so.

@@ -88,7 +88,7 @@ impl SharedPartition {
                 break taken;
             }
         };
-        self.reschedule(machine);
+        self.end_step(machine);
         taken
     }
 

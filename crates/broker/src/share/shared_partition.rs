@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use klamm_config::OffsetReset;
 use klamm_coordinator::{ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateReply};
+use klamm_invariants::Checker;
 use klamm_protocol::ErrorCode;
 use klamm_replica::share::{
     AcknowledgeError, Acknowledgement, DeadLetter, RecordState, SharePartition, StateBatch,
@@ -32,6 +33,7 @@ pub(crate) struct SharedPartition {
     rescheduled: Arc<Notify>,
     /// When the log last said that dead letters cannot be written, on the same clock.
     pub(super) warned_ms: Mutex<Option<i64>>,
+    checker: Checker,
 }
 
 pub(super) enum Phase {
@@ -60,6 +62,7 @@ impl SharedPartition {
             deadline_ms: AtomicI64::new(i64::MAX),
             rescheduled,
             warned_ms: Mutex::new(None),
+            checker: Checker::default(),
         }
     }
 
@@ -160,7 +163,7 @@ impl SharedPartition {
         );
         let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Loading) {
-            self.reschedule(&machine);
+            self.end_step(&machine);
             *phase = Phase::Active(Box::new(machine));
         }
         Ok(letters)
@@ -234,7 +237,11 @@ impl SharedPartition {
     ) -> Result<Option<Stored>, AcknowledgeError> {
         let now_ms = shares.node().environment().clock.monotonic_ms();
         let write = match &mut *self.phase.lock() {
-            Phase::Active(machine) => machine.acknowledge(member_id, batches, now_ms)?,
+            Phase::Active(machine) => {
+                let write = machine.acknowledge(member_id, batches, now_ms);
+                self.check_invariants(machine);
+                write?
+            }
             // Nobody has acquired anything of it.
             Phase::Loading | Phase::Ended(_) => {
                 let first = batches.first().map_or(0, |batch| batch.first_offset);
@@ -251,7 +258,11 @@ impl SharedPartition {
         member_id: &str,
     ) -> Option<Stored> {
         let write = match &mut *self.phase.lock() {
-            Phase::Active(machine) => machine.release(member_id),
+            Phase::Active(machine) => {
+                let write = machine.release(member_id);
+                self.check_invariants(machine);
+                write
+            }
             Phase::Loading | Phase::Ended(_) => None,
         };
         write.map(|write| self.store(shares, write))
@@ -261,7 +272,7 @@ impl SharedPartition {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => {
                 let write = machine.on_timer(now_ms);
-                self.reschedule(machine);
+                self.end_step(machine);
                 write
             }
             Phase::Loading | Phase::Ended(_) => None,
@@ -310,7 +321,7 @@ impl SharedPartition {
         match &mut *self.phase.lock() {
             Phase::Active(machine) => {
                 let letters = machine.written(id, is_stored);
-                self.reschedule(machine);
+                self.end_step(machine);
                 letters
             }
             Phase::Loading | Phase::Ended(_) => Vec::new(),
@@ -324,7 +335,11 @@ impl SharedPartition {
         letter: &DeadLetter,
     ) {
         let write = match &mut *self.phase.lock() {
-            Phase::Active(machine) => machine.dead_lettered(letter),
+            Phase::Active(machine) => {
+                let write = machine.dead_lettered(letter);
+                self.check_invariants(machine);
+                write
+            }
             Phase::Loading | Phase::Ended(_) => None,
         };
         if let Some(write) = write {
@@ -338,7 +353,17 @@ impl SharedPartition {
         self.changed.wake_all();
     }
 
-    pub(super) fn reschedule(&self, machine: &SharePartition) {
+    fn check_invariants(&self, machine: &SharePartition) {
+        self.checker.after_step(|| {
+            machine.check_invariants();
+            machine.entry_count()
+        });
+    }
+
+    /// Checks the machine, and publishes its next deadline.
+    pub(super) fn end_step(&self, machine: &SharePartition) {
+        self.check_invariants(machine);
+
         let deadline_ms = machine.next_deadline_ms().unwrap_or(i64::MAX);
         if self.deadline_ms.swap(deadline_ms, Ordering::Relaxed) > deadline_ms {
             self.rescheduled.notify_one();

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use klamm_config::RemoteConfig;
+use klamm_invariants::Checker;
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -35,6 +36,7 @@ const CONSUMER: i32 = -1;
 #[derive(Default)]
 pub(super) struct Replay {
     pub(super) catalog: Catalog,
+    checker: Checker,
     topic_id: Uuid,
     partition_count: usize,
     /// The partitions whose latest attempt to read to the end succeeded.
@@ -85,8 +87,16 @@ impl Replay {
                 }
             }
             self.catalog.skip_to(home, batch.last_offset() + 1);
+            self.check_invariants();
         }
         Ok(())
+    }
+
+    fn check_invariants(&self) {
+        self.checker.after_step(|| {
+            self.catalog.check_invariants();
+            self.catalog.entry_count()
+        });
     }
 }
 
@@ -233,6 +243,7 @@ impl Tier {
         let mut replay = self.state.replay.lock();
         replay.caught_up.remove(&home.index);
         replay.catalog.start_over(home.index, start);
+        replay.check_invariants();
         Ok(start)
     }
 

@@ -211,6 +211,7 @@ impl<'a> Step<'a> {
         let evicted = self
             .on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms))
             .await?;
+        self.partition.check_log();
         tracing::debug!(
             "{name}: {} segments below {offset} left the local disk",
             evicted.count

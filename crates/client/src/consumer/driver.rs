@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use klamm_invariants::Checker;
 use klamm_protocol::{ErrorCode, Uuid};
 use tokio::task::JoinSet;
 
@@ -82,6 +83,7 @@ impl Node {
 }
 
 struct Driver {
+    checker: Checker,
     shared: Arc<Shared>,
     events: JoinSet<Event>,
     requests: InFlight<Event>,
@@ -136,6 +138,7 @@ async fn drive(shared: Arc<Shared>) {
         .as_ref()
         .map(|group| GroupDriver::new(group, &shared.config));
     let mut driver = Driver {
+        checker: Checker::default(),
         shared,
         events: JoinSet::new(),
         requests: InFlight::new(),
@@ -156,6 +159,7 @@ async fn drive(shared: Arc<Shared>) {
         let now = now_ms();
         let wake_at = driver.act(now);
         driver.wait(wake_at, now).await;
+        driver.check_invariants();
     }
     // Nothing polls the fetches from here on, and one that is dialling holds locks that leaving may need.
     drop(driver.requests);
@@ -165,6 +169,15 @@ async fn drive(shared: Arc<Shared>) {
 }
 
 impl Driver {
+    /// Checks the positions, as this round and the application's calls have left them.
+    fn check_invariants(&self) {
+        self.checker.after_step(|| {
+            let positions = &self.shared.state.lock().positions;
+            positions.check_invariants();
+            positions.entry_count()
+        });
+    }
+
     /// Starts what is due. Says when to look again.
     fn act(&mut self, now: i64) -> Option<i64> {
         let group_at = match &mut self.group {

@@ -760,7 +760,7 @@ impl Positions {
             .min()
     }
 
-    #[cfg(test)]
+    /// Panics if an invariant is broken.
     pub(super) fn check_invariants(&self) {
         for (partition, state) in &self.states {
             assert!(state.position <= state.fetch_offset, "{partition}");
@@ -768,6 +768,11 @@ impl Positions {
         }
         let sum: usize = self.states.values().map(|state| state.buffered_bytes).sum();
         assert_eq!(sum, self.buffered_bytes);
+    }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub(super) fn entry_count(&self) -> usize {
+        self.states.len()
     }
 }
 

@@ -869,8 +869,9 @@ impl Accumulator {
         self.buffered_bytes = 0;
     }
 
-    #[cfg(test)]
+    /// Panics if an invariant is broken.
     pub(crate) fn check_invariants(&self) {
+        let active: BTreeSet<_> = self.active.iter().copied().collect();
         for (index, queue) in self.queues.iter().enumerate() {
             let ordinals: Vec<_> = queue
                 .closed
@@ -882,11 +883,7 @@ impl Accumulator {
                 ordinals.is_sorted(),
                 "queue {index} is out of order: {ordinals:?}"
             );
-            assert_eq!(
-                queue.is_active,
-                self.active.contains(&index),
-                "queue {index}"
-            );
+            assert_eq!(queue.is_active, active.contains(&index), "queue {index}");
             assert!(
                 queue.is_active || ordinals.is_empty(),
                 "queue {index} is forgotten"
@@ -899,6 +896,11 @@ impl Accumulator {
             .map(|batch| batch.buffered_bytes)
             .sum();
         assert!(queued <= self.buffered_bytes);
+    }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.queues.len() + self.incomplete.len()
     }
 }
 

@@ -30,6 +30,11 @@ impl ClassicGroup {
         }
     }
 
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.pending_members.len() + self.offers.values().sum::<usize>()
+    }
+
     fn check_members(&self) {
         let mut offers: BTreeMap<Box<str>, usize> = BTreeMap::new();
         let mut static_members = BTreeMap::new();

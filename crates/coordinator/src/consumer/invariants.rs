@@ -40,6 +40,11 @@ impl ConsumerGroup {
         );
     }
 
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.member_count() + self.state.owned_count() + self.state.subscriptions.topic_count()
+    }
+
     /// The promise of the protocol.
     fn check_ownership(&self) {
         let mut held = BTreeSet::new();

@@ -29,6 +29,10 @@ pub(crate) struct Subscriptions {
 }
 
 impl Subscriptions {
+    pub(super) fn topic_count(&self) -> usize {
+        self.topics.len()
+    }
+
     pub(super) fn add(&mut self, subscription: &Subscription) {
         self.members += 1;
         for topic in subscription.topics.iter() {

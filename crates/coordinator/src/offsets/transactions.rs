@@ -186,4 +186,20 @@ impl Offsets {
             "an offset waits for a transaction that is not open"
         );
     }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub(crate) fn entry_count(&self) -> usize {
+        let committed: usize = self
+            .committed
+            .groups()
+            .map(|(_, topics)| topics.len())
+            .sum();
+        let pending: usize = self
+            .open
+            .values()
+            .flat_map(|topics| topics.values())
+            .map(|partitions| partitions.len())
+            .sum();
+        committed + pending
+    }
 }

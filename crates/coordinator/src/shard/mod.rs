@@ -98,6 +98,15 @@ enum Group {
 }
 
 impl Group {
+    fn entry_count(&self) -> usize {
+        match self {
+            Self::Classic(group) => group.entry_count(),
+            Self::Consumer(group) => group.entry_count(),
+            Self::Share(group) => group.member_count(),
+            Self::Streams(group) => group.entry_count(),
+        }
+    }
+
     /// From when on the retention time of the group's offsets runs (KIP-211).
     fn expiry(&self) -> Expiry {
         match self {
@@ -341,5 +350,11 @@ impl Shard {
                 );
             }
         }
+    }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub fn entry_count(&self) -> usize {
+        let in_groups: usize = self.groups.values().map(Group::entry_count).sum();
+        self.groups.len() + in_groups + self.offsets.entry_count() + self.waiting.len()
     }
 }

@@ -217,4 +217,10 @@ impl ShareStateShard {
             );
         }
     }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub fn entry_count(&self) -> usize {
+        let batches: usize = self.states.values().map(|state| state.batches.len()).sum();
+        self.states.len() + batches + self.waiting.len()
+    }
 }

@@ -56,6 +56,12 @@ impl StreamsGroup {
         );
     }
 
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub(crate) fn entry_count(&self) -> usize {
+        let members = self.state.members.values();
+        members.map(|member| 1 + member.assigned.active.len()).sum()
+    }
+
     /// Checks the deadlines of a group whose shard is active.
     ///
     /// # Panics

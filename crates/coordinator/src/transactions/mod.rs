@@ -297,4 +297,9 @@ impl TransactionShard {
             "busy without a change, or the reverse"
         );
     }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub fn entry_count(&self) -> usize {
+        self.transactions.len() + self.waiting.len()
+    }
 }

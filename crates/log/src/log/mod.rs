@@ -146,9 +146,14 @@ impl Log {
 
     /// Replaces the settings.
     pub fn set_config(&self, config: Arc<LogConfig>) {
-        if self.config.swap(config).is_tiered {
-            self.leave_tier_if_disabled(&mut self.lock());
+        if !self.config.load().is_tiered {
+            return self.config.store(config);
         }
+
+        // Both change under the lock, or a log without a tier could start below its first segment.
+        let mut state = self.lock();
+        self.config.store(config);
+        self.leave_tier_if_disabled(&mut state);
     }
 
     /// The first offset that may be read.
@@ -458,6 +463,11 @@ impl Log {
             "producer state is that of the log end"
         );
         state.producers.check_invariants();
+    }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub fn entry_count(&self) -> usize {
+        self.segments.load().len() + self.producer_count()
     }
 
     /// Does something that only reads, while the log does not change.

@@ -369,4 +369,9 @@ impl SharePartition {
             "an available record is overlooked"
         );
     }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub fn entry_count(&self) -> usize {
+        self.in_flight.run_count()
+    }
 }

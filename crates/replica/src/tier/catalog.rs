@@ -208,4 +208,10 @@ impl Catalog {
     pub fn check_invariants(&self) {
         self.logs.values().for_each(RemoteLog::check_invariants);
     }
+
+    /// Returns about how many entries [`Self::check_invariants`] visits.
+    pub fn entry_count(&self) -> usize {
+        let segments: usize = self.logs.values().map(|log| log.segments().count()).sum();
+        self.logs.len() + segments
+    }
 }

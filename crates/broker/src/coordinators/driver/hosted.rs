@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use klamm_coordinator::{Moment, RequestId};
+use klamm_invariants::Checker;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_protocol::{ErrorCode, Uuid};
 use parking_lot::Mutex;
@@ -41,6 +42,7 @@ pub(crate) struct Hosted<M: Machine> {
 
 struct State<M: Machine> {
     machine: M,
+    checker: Checker,
     /// The requests without an answer yet. The map is ordered, so that dropping it wakes them in
     /// the same order in every run.
     waiting: BTreeMap<RequestId, oneshot::Sender<M::Response>>,
@@ -66,6 +68,7 @@ impl<M: Machine> Hosted<M> {
         machine.start_loading(leader_epoch);
         let state = Mutex::new(State {
             machine,
+            checker: Checker::default(),
             waiting: BTreeMap::new(),
             next_request: 0,
             deleted_meanwhile: Vec::new(),
@@ -121,7 +124,7 @@ impl<M: Machine> Hosted<M> {
                 state.deliver(answered, response);
             }
         }
-        self.reschedule(&state);
+        self.end_step(&state);
         match own {
             Some(response) => Reply::Now(response),
             None => {
@@ -149,7 +152,7 @@ impl<M: Machine> Hosted<M> {
             let answers = self.carry_out(&mut state, step, TIMER_WRITE_EXTRA_BYTES_MAX, now);
             state.deliver_all(answers);
         }
-        self.reschedule(&state);
+        self.end_step(&state);
         let redundant_below = state.machine.redundant_below();
         drop(state);
         if redundant_below > self.partition.log_start_offset()
@@ -166,6 +169,7 @@ impl<M: Machine> Hosted<M> {
         let mut state = self.state.lock();
         state.image = image.clone();
         state.machine.follow_metadata(image, delta);
+        state.check_invariants();
     }
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {
@@ -182,7 +186,7 @@ impl<M: Machine> Hosted<M> {
         state
             .machine
             .topics_deleted(topics, moment(&self.environment));
-        self.reschedule(&state);
+        self.end_step(&state);
     }
 
     /// Puts the replayed machine in the place of the one that was loading.
@@ -210,7 +214,7 @@ impl<M: Machine> Hosted<M> {
                 .machine
                 .topics_deleted(&deleted, moment(&self.environment));
         }
-        self.reschedule(&state);
+        self.end_step(&state);
     }
 
     pub(super) fn unload(&self) {
@@ -218,7 +222,7 @@ impl<M: Machine> Hosted<M> {
         state.is_loading = false;
         let mut machine = std::mem::replace(&mut state.machine, M::inactive(self.settings.clone()));
         let mut waiting = std::mem::take(&mut state.waiting);
-        self.reschedule(&state);
+        self.end_step(&state);
         drop(state);
         // Taking the state apart lasts as long as there are groups or ids, and the caller publishes the metadata.
         let now = moment(&self.environment);
@@ -321,7 +325,7 @@ impl<M: Machine> Hosted<M> {
             .committed(end_offset, moment(&self.environment));
         state.deliver_all(answers);
         self.commits.notify_waiters();
-        self.reschedule(&state);
+        self.end_step(&state);
         state.uncommitted = Some(end_offset..uncommitted.end).filter(|rest| !rest.is_empty());
         state.uncommitted.as_ref().map(|rest| rest.start)
     }
@@ -331,7 +335,10 @@ impl<M: Machine> Hosted<M> {
         format!("{}-{}", M::TOPIC, self.partition.index())
     }
 
-    fn reschedule(&self, state: &State<M>) {
+    /// Checks the machine, and publishes its next deadline.
+    fn end_step(&self, state: &State<M>) {
+        state.check_invariants();
+
         let deadline_ms = state.machine.next_deadline_ms().unwrap_or(i64::MAX);
         if self.deadline_ms.swap(deadline_ms, Ordering::Relaxed) > deadline_ms {
             self.rescheduled.notify_one();
@@ -340,6 +347,10 @@ impl<M: Machine> Hosted<M> {
 }
 
 impl<M: Machine> State<M> {
+    fn check_invariants(&self) {
+        self.checker.after_step(|| self.machine.check());
+    }
+
     fn deliver(&mut self, request: RequestId, response: M::Response) {
         if let Some(waiting) = self.waiting.remove(&request) {
             // The client may have closed its connection.

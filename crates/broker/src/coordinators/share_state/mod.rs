@@ -149,4 +149,9 @@ impl Machine for ShareStateShard {
     fn redundant_below(&self) -> i64 {
         Self::redundant_below(self)
     }
+
+    fn check(&self) -> usize {
+        self.check_invariants();
+        self.entry_count()
+    }
 }

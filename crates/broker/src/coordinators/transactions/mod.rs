@@ -161,6 +161,11 @@ impl Machine for TransactionShard {
     fn unload(&mut self, _now: Moment) -> Answers<Self> {
         pairs(Self::unload(self))
     }
+
+    fn check(&self) -> usize {
+        self.check_invariants();
+        self.entry_count()
+    }
 }
 
 /// What a request about a transactional id is told where nothing but an error is possible.

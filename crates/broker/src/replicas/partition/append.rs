@@ -273,6 +273,7 @@ impl Partition {
             log = self.log.load();
             appended = log.append_as_leader(slice::from_ref(batch), how);
         }
+        self.check_log();
         self.note_outcome(&appended);
         match appended {
             Err(klamm_log::AppendError::Closed) if !log.is_failed() => Err(AppendError::Replaced),

@@ -93,6 +93,7 @@ impl Partition {
         // watermark.
         log.advance_high_watermark(fetched.high_watermark);
         log.advance_log_start(fetched.log_start_offset);
+        self.check_log();
         self.high_watermark_waiters.advance(log.high_watermark());
         refusal.map_or(Ok(must_flush), |error| Err(error.into()))
     }
@@ -295,6 +296,7 @@ impl Partition {
         log: &Log,
         cut: Result<(), StorageError>,
     ) -> Result<(), FollowError> {
+        self.check_log();
         cut.inspect_err(|error| match error.postpones_truncation() {
             true => tracing::error!(
                 "{}-{}: the truncation is tried again: {error}",

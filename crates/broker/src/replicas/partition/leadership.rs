@@ -171,7 +171,9 @@ impl Partition {
                     .appended(moment)
             }
         };
+        self.check_log();
         if let Some(leader) = &*leader {
+            self.check_leader_machine(leader);
             self.leadership.store(Arc::new(new.with_isr_of(leader)));
             self.note_low_watermark(leader);
             // Unflushed records may keep the leader's own copy from counting. Without this flush
@@ -262,6 +264,7 @@ impl Partition {
         let step = known
             .fetched(fetch, moment)
             .map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        self.check_leader_machine(known);
         if step.proposal.is_some() {
             self.note_isr(known);
         }
@@ -321,6 +324,7 @@ impl Partition {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         log.advance_log_start(offset);
+        self.check_log();
         self.log_end_waiters.wake_all();
         self.high_watermark_waiters.wake_all();
         Ok(offset)
@@ -408,6 +412,7 @@ impl Partition {
         let mut leader = self.leader.lock();
         let known = leader.as_mut()?;
         let step = step(known, self.moment(&self.log.load()));
+        self.check_leader_machine(known);
         self.note_isr(known);
         self.note_low_watermark(known);
         self.carry_out(step)

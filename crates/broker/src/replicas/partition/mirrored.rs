@@ -94,6 +94,7 @@ impl Partition {
         self.check_isr(&leadership)?;
         let log = self.log();
         let appended = log.append_as_mirror(batches, end_offset, leader_epoch, now_ms);
+        self.check_log();
         self.note_outcome(&appended);
         if appended.as_ref().is_ok_and(|appended| {
             appended.flush_due != FlushDue::No || self.is_copy_due_for_flush(batches.len())

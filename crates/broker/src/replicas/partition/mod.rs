@@ -17,6 +17,7 @@ mod flush;
 mod flush_queues;
 mod following;
 mod hosted;
+mod invariants;
 mod leadership;
 mod mirrored;
 mod offset_waiters;
@@ -112,6 +113,7 @@ pub(crate) struct Partition {
     /// Gets every storage error, and decides whether the directory goes offline.
     log_dirs: Arc<LogDirs>,
     environment: Environment,
+    checkers: invariants::Checkers,
 }
 
 /// What a log could not give.
@@ -171,6 +173,7 @@ impl Partition {
             configuring: Mutex::default(),
             log_dirs,
             environment,
+            checkers: invariants::Checkers::default(),
         }
     }
 
@@ -299,6 +302,7 @@ impl Partition {
             log.advance_high_watermark(old.high_watermark());
             log.advance_log_start(old.log_start_offset());
             self.log.store(log.clone());
+            self.check_log();
         }
         // The hints are positions in the old log's files.
         self.hints.clear();

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use klamm_invariants::Checker;
 use klamm_log::remote::Bytes;
 use klamm_net::BufferPool;
 use klamm_net::peer::Link;
@@ -38,6 +39,7 @@ struct Task {
     replicas: Arc<Replicas>,
     slot: Arc<Slot>,
     fetcher: Fetcher,
+    checker: Checker,
     followed: BTreeMap<FetchKey, Followed>,
     connection: Option<PeerConnection>,
     /// The number of exchanges in a row that have failed.
@@ -83,6 +85,7 @@ pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
             replicas,
             slot,
             fetcher,
+            checker: Checker::default(),
             followed,
             connection: None,
             failures: 0,
@@ -97,6 +100,7 @@ fn move_to(place: Place, task: Task) {
         replicas,
         slot,
         fetcher,
+        checker,
         followed,
         connection,
         failures,
@@ -113,6 +117,7 @@ fn move_to(place: Place, task: Task) {
             replicas,
             slot,
             fetcher,
+            checker,
             followed,
             connection,
             failures,
@@ -202,6 +207,15 @@ impl Task {
             duties,
         )
         .await;
+        self.check_invariants();
+    }
+
+    fn check_invariants(&self) {
+        self.checker.after_step(|| {
+            self.fetcher.check_invariants();
+            // It looks at the session, and at no partition.
+            1
+        });
     }
 
     /// Makes one fetch. With a beat, the leader withholds the records of later ones, and answers at once.
@@ -214,7 +228,9 @@ impl Task {
         let Some(request) = self.fetcher.next_request(now_ms) else {
             return self.rest(now_ms).await;
         };
-        match self.exchange(&request, finished_beat, now_ms).await {
+        let exchanged = self.exchange(&request, finished_beat, now_ms).await;
+        self.check_invariants();
+        match exchanged {
             Ok(Exchanged::Answered) => {
                 self.failures = 0;
                 self.replicas
