@@ -149,7 +149,8 @@ impl From<ProduceError> for Error {
     }
 }
 
-fn of_code(code: ErrorCode) -> ErrorKind {
+/// Returns what an error code means for the application.
+pub fn of_code(code: ErrorCode) -> ErrorKind {
     match code {
         ErrorCode::SASL_AUTHENTICATION_FAILED => ErrorKind::Authentication,
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
@@ -167,12 +168,11 @@ fn of_code(code: ErrorCode) -> ErrorKind {
         | ErrorCode::FENCED_MEMBER_EPOCH => ErrorKind::Rebalanced,
         ErrorCode::PRODUCER_FENCED | ErrorCode::FENCED_INSTANCE_ID => ErrorKind::Fenced,
         ErrorCode::TRANSACTION_ABORTABLE => ErrorKind::Aborted,
-        _ if code
-            .name()
-            .is_some_and(|name| name.ends_with("_AUTHORIZATION_FAILED")) =>
-        {
-            ErrorKind::Authorization
-        }
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+        | ErrorCode::GROUP_AUTHORIZATION_FAILED
+        | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+        | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED => ErrorKind::Authorization,
         _ if code.is_retriable() => ErrorKind::Unavailable,
         _ => ErrorKind::Refused,
     }
@@ -222,7 +222,7 @@ fn of_delivery(error: &DeliveryError) -> ErrorKind {
     match error {
         DeliveryError::Refused { code, .. } => of_code(*code),
         DeliveryError::TimedOut { .. } => ErrorKind::TimedOut,
-        DeliveryError::NoProducerId { .. } => ErrorKind::Unavailable,
+        DeliveryError::NoProducerId { .. } => error.code().map_or(ErrorKind::Unavailable, of_code),
         DeliveryError::Aborted => ErrorKind::Aborted,
         DeliveryError::Closed => ErrorKind::Closed,
     }

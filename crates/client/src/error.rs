@@ -75,8 +75,11 @@ pub enum ConnectError {
 /// The source of a [`ConnectError::Dial`] that no retry can mend. A variant of its own would break exhaustive
 /// matches of users.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct AuthenticationFailure(String);
+#[error("{reason}")]
+struct AuthenticationFailure {
+    reason: String,
+    sasl_message: Option<String>,
+}
 
 /// The source of a [`ConnectError::Dial`] of a client whose task is gone.
 #[derive(Debug, thiserror::Error)]
@@ -103,19 +106,32 @@ impl ConnectError {
     /// Returns whether a certificate or a login was refused by either side, or the settings for them cannot
     /// be used.
     pub fn is_authentication(&self) -> bool {
-        let Self::Dial { source, .. } = self else {
-            return false;
-        };
-        source
-            .get_ref()
-            .is_some_and(|inner| inner.is::<AuthenticationFailure>())
+        self.authentication_failure().is_some()
     }
 
-    pub(crate) fn authentication(broker: BrokerName, reason: String) -> Self {
-        let source = std::io::Error::new(
-            std::io::ErrorKind::PermissionDenied,
-            AuthenticationFailure(reason),
-        );
+    /// Returns the message with which the broker refused a SASL login, unchanged.
+    #[doc(hidden)]
+    pub fn sasl_message(&self) -> Option<&str> {
+        self.authentication_failure()?.sasl_message.as_deref()
+    }
+
+    fn authentication_failure(&self) -> Option<&AuthenticationFailure> {
+        let Self::Dial { source, .. } = self else {
+            return None;
+        };
+        source.get_ref()?.downcast_ref()
+    }
+
+    pub(crate) fn authentication(
+        broker: BrokerName,
+        reason: String,
+        sasl_message: Option<String>,
+    ) -> Self {
+        let failure = AuthenticationFailure {
+            reason,
+            sasl_message,
+        };
+        let source = std::io::Error::new(std::io::ErrorKind::PermissionDenied, failure);
         Self::Dial {
             broker,
             source: Arc::new(source),

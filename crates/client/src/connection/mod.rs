@@ -104,6 +104,7 @@ impl Connection {
             failed(ConnectError::authentication(
                 broker.clone(),
                 error.to_string(),
+                None,
             ))
         })?;
         let dialled = Link::dial(
@@ -366,7 +367,11 @@ fn not_opened(broker: &BrokerName, error: PeerError) -> ConnectError {
                 source: Arc::new(source),
             }
         }
-        PeerError::Authentication { reason, .. } => ConnectError::authentication(broker, reason),
+        PeerError::Authentication {
+            reason,
+            sasl_message,
+            ..
+        } => ConnectError::authentication(broker, reason, sasl_message),
         PeerError::NoCredentials { reason, .. } => ConnectError::Dial {
             broker,
             source: Arc::new(std::io::Error::other(reason)),

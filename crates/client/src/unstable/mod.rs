@@ -17,4 +17,5 @@ pub use self::fetch::{
 };
 pub use self::nearby::{Nearby, nearby_replica};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};
+pub use crate::any_error::of_code as kind_of_code;
 pub use crate::group::topic_ids::TopicIds;

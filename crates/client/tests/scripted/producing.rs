@@ -230,6 +230,12 @@ async fn without_a_producer_id_records_fail_and_say_why() {
         matches!(&error, DeliveryError::NoProducerId { reason } if reason.ends_with("CLUSTER_AUTHORIZATION_FAILED")),
         "{error}"
     );
+
+    assert_eq!(error.code(), Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
+    assert_eq!(
+        klamm_client::Error::from(error).kind(),
+        klamm_client::ErrorKind::Authorization
+    );
 }
 
 #[tokio::test]

@@ -62,6 +62,8 @@ pub enum PeerError {
         peer: PeerAddress,
         /// The side that refused, and why.
         reason: String,
+        /// The message with which the server ended a SASL exchange, unchanged. For OAUTHBEARER it is JSON.
+        sasl_message: Option<String>,
     },
     /// The token or ticket for the login cannot be fetched at the moment.
     #[error("cannot log in to {peer}: {reason}")]
@@ -123,6 +125,7 @@ impl PeerError {
             Some(failure) => Self::Authentication {
                 peer: peer.clone(),
                 reason: failure.to_string(),
+                sasl_message: None,
             },
             None => Self::Disconnected {
                 peer: peer.clone(),

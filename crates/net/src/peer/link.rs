@@ -160,6 +160,7 @@ impl Link {
         PeerError::Authentication {
             peer: self.peer.clone(),
             reason,
+            sasl_message: None,
         }
     }
 

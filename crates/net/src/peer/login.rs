@@ -96,13 +96,18 @@ impl Link {
                 )
                 .await?;
             if response.error_code.is_error() {
-                let reason = response
-                    .error_message
-                    .map_or(response.error_code.to_string(), String::from);
-                return Err(self.refused(format!(
-                    "the server refused the {} login: {reason}",
-                    sasl.mechanism()
-                )));
+                let sasl_message = response.error_message.map(String::from);
+                let reason = sasl_message
+                    .clone()
+                    .unwrap_or_else(|| response.error_code.to_string());
+                return Err(PeerError::Authentication {
+                    peer: self.peer.clone(),
+                    reason: format!(
+                        "the server refused the {} login: {reason}",
+                        sasl.mechanism()
+                    ),
+                    sasl_message,
+                });
             }
             self.login_due = renewal(sent_at, response.session_lifetime_ms);
             next = exchange
