@@ -7,7 +7,7 @@ use klamm_http::requester::header::{AUTHORIZATION, HeaderValue};
 use klamm_http::requester::{Method, Request};
 use serde_json::Value;
 
-use super::{Client, Error};
+use super::{Client, Error, Failure};
 
 impl Client {
     /// Returns a client that answers a request for a login with this `Authorization`, such as `Bearer TOKEN`.
@@ -48,12 +48,12 @@ impl Client {
         }
     }
 
-    pub(super) async fn send_for_caller(&self, mut request: Request) -> Result<Value, Error> {
+    pub(super) async fn send_for_caller(&self, mut request: Request) -> Result<Value, Failure> {
         let Some(caller) = &self.caller else {
             return self.send(request).await;
         };
         match self.send(request.clone()).await {
-            Err(error) if asks_for_login(&error) => {
+            Err(Failure::Other(error)) if asks_for_login(&error) => {
                 request.headers.insert(AUTHORIZATION, caller.clone());
                 self.send(request).await
             }

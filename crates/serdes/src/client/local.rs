@@ -7,7 +7,7 @@ use klamm_net::BoxFuture;
 use serde_json::Value;
 use url::Url;
 
-use super::{Client, Error, interpret};
+use super::{Client, Error, Failure, interpret};
 
 pub(crate) type Local = Arc<dyn Fn(LocalRequest) -> BoxFuture<'static, LocalAnswer> + Send + Sync>;
 
@@ -43,7 +43,7 @@ pub(super) async fn call(
     method: &Method,
     url: &Url,
     body: &Value,
-) -> Result<Value, Error> {
+) -> Result<Value, Failure> {
     let answer = local(LocalRequest {
         method: method.to_string(),
         target: url[url::Position::BeforePath..].to_owned(),

@@ -1,6 +1,7 @@
 //! A client of the REST API, for Klamm's registry and for Confluent's.
 
 mod caller;
+mod failure;
 pub(crate) mod local;
 mod nodes;
 mod settings;
@@ -16,6 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use url::Url;
 
+use self::failure::Failure;
 use self::nodes::Preference;
 use crate::error::Error;
 use crate::languages::{Import, Parsed};
@@ -245,6 +247,16 @@ impl Client {
         query: &str,
         body: Value,
     ) -> Result<Value, Error> {
+        Ok(self.call_nodes(method, path, query, body).await?)
+    }
+
+    async fn call_nodes(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &str,
+        body: Value,
+    ) -> Result<Value, Failure> {
         // Registering and looking up may happen twice. The repeat of a deletion would be refused.
         let may_overlap = method == Method::GET
             || (method == Method::POST && matches!(path, ["subjects" | "compatibility", ..]));
@@ -261,7 +273,7 @@ impl Client {
         path: &[&str],
         query: &str,
         body: &Value,
-    ) -> Result<Value, Error> {
+    ) -> Result<Value, Failure> {
         let mut url = self.nodes[node].clone();
         url.path_segments_mut()
             .map_err(|()| Error::Address)?
@@ -285,7 +297,7 @@ impl Client {
         self.send_for_caller(request).await
     }
 
-    async fn send(&self, request: Request) -> Result<Value, Error> {
+    async fn send(&self, request: Request) -> Result<Value, Failure> {
         let node = request.url.origin().ascii_serialization();
         let answer = self.requester.follow(request).await;
         let answer = answer.map_err(|error| Error::Unreachable(format!("{node}: {error}")))?;
@@ -293,16 +305,17 @@ impl Client {
     }
 }
 
-fn interpret(status: StatusCode, url: &Url, body: &[u8]) -> Result<Value, Error> {
+fn interpret(status: StatusCode, url: &Url, body: &[u8]) -> Result<Value, Failure> {
     match serde_json::from_slice::<Value>(body) {
         Ok(json) if status.is_success() => Ok(json),
-        Ok(json) => Err(Error::Refused {
+        Ok(json) => Err(Failure::Other(Error::Refused {
             code: read(&json["error_code"]).unwrap_or(status.as_u16().into()),
             message: read(&json["message"]).unwrap_or_default(),
+        })),
+        Err(_) => Err(Failure::NotJson {
+            url: url.to_string(),
+            status,
         }),
-        Err(_) => Err(Error::Unreachable(format!(
-            "{url} answered {status} without JSON"
-        ))),
     }
 }
 

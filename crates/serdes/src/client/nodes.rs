@@ -8,6 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::timeout;
 
+use super::Failure;
 use crate::Error;
 
 /// After this time without an answer, the next node is asked too.
@@ -21,15 +22,17 @@ impl Preference {
     /// Asks `count` nodes in turn, and returns the first answer that is not a node's own failure.
     ///
     /// With `may_overlap`, a silent node keeps its request while the next one is asked, since it may only be slow.
-    pub(super) async fn first_answer<T, F: Future<Output = Result<T, Error>>>(
+    pub(super) async fn first_answer<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         count: usize,
         may_overlap: bool,
         ask: impl Fn(usize) -> F,
-    ) -> Result<T, Error> {
+    ) -> Result<T, Failure> {
         let first = self.0.load(Ordering::Relaxed);
-        let (mut turns, mut asked, mut failure) =
-            (0..count, FuturesUnordered::new(), Error::Address);
+        let mut turns = 0..count;
+        let mut asked = FuturesUnordered::new();
+        let mut failure = Failure::Other(Error::Address);
+
         loop {
             if let Some(turn) = turns.next() {
                 let node = (first + turn) % count;
@@ -55,8 +58,13 @@ impl Preference {
     }
 }
 
-fn is_nodes_fault(error: &Error) -> bool {
-    matches!(error, Error::Unreachable(_) | Error::Refused { code: 500..600 | 50000.., .. })
+fn is_nodes_fault(failure: &Failure) -> bool {
+    match failure {
+        Failure::NotJson { .. } => true,
+        Failure::Other(error) => {
+            matches!(error, Error::Unreachable(_) | Error::Refused { code: 500..600 | 50000.., .. })
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Calls that only Klamm's own programs need. They may change in any release.
 
-use klamm_http::requester::Method;
+use klamm_http::requester::{Method, StatusCode};
 use serde_json::{Value, json};
 use url::form_urlencoded::Serializer as Query;
 
-use super::{Client, Error, Registered, read, registered};
+use super::{Client, Error, Failure, Registered, read, registered};
 use crate::{Schema, SchemaId};
 
 impl Client {
@@ -89,24 +89,61 @@ impl Client {
         topic: &str,
         part: &str,
     ) -> Result<Vec<String>, Error> {
-        let (path, query) = (
-            ["associations", "resources", cluster, topic],
-            format!("resourceType=topic&associationType={part}"),
-        );
-        match self.get(&path, &query).await {
+        let path = ["associations", "resources", cluster, topic];
+        let query = format!("resourceType=topic&associationType={part}");
+
+        match self
+            .call_nodes(Method::GET, &path, &query, Value::Null)
+            .await
+        {
             Ok(answer) => answer
                 .as_array()
                 .into_iter()
                 .flatten()
-                .map(|it| read(&it["subject"]))
+                .map(|association| read(&association["subject"]))
                 .collect(),
             // Registries without associations.
-            Err(Error::Refused {
-                code: 404 | 405 | 40400..40600,
-                ..
-            }) => Ok(Vec::new()),
-            Err(Error::Unreachable(reason)) if reason.contains(" answered 404 ") => Ok(Vec::new()),
-            Err(error) => Err(error),
+            Err(
+                Failure::Other(Error::Refused {
+                    code: 404 | 405 | 40400..40600,
+                    ..
+                })
+                | Failure::NotJson {
+                    status: StatusCode::NOT_FOUND,
+                    ..
+                },
+            ) => Ok(Vec::new()),
+            Err(failure) => Err(failure.into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::client::local::LocalAnswer;
+
+    async fn associated(status: u16, body: &'static str) -> Result<Vec<String>, Error> {
+        let client = Client::local(Arc::new(move |_| {
+            let body = body.to_owned();
+            Box::pin(async move { LocalAnswer { status, body } })
+        }));
+        client?.associated("cluster", "orders", "value").await
+    }
+
+    #[tokio::test]
+    async fn only_the_status_says_that_a_registry_has_no_associations() {
+        assert!(associated(404, "<html>").await.unwrap().is_empty());
+        assert!(associated(404, "{}").await.unwrap().is_empty());
+
+        let outage = associated(502, "<html>").await.unwrap_err();
+        assert!(matches!(outage, Error::Unreachable(_)), "{outage}");
+        assert!(
+            outage
+                .to_string()
+                .ends_with("answered 502 Bad Gateway without JSON")
+        );
     }
 }
