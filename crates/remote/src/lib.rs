@@ -8,6 +8,7 @@ mod client;
 mod clouds;
 mod place;
 mod role;
+mod status;
 mod store;
 
 use std::path::Path;
@@ -21,6 +22,7 @@ use object_store::local::LocalFileSystem;
 pub use crate::clouds::{Proxy, S3Access};
 pub use crate::place::{Place, aws_credentials, settings};
 pub use crate::role::Role;
+pub use crate::status::http_status;
 pub use crate::store::describe;
 use crate::store::{Store, Urgency};
 

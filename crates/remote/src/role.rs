@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use object_store::CredentialProvider;
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{HttpClient, HttpRequest};
-use reqwest::Url;
+use reqwest::{StatusCode, Url};
 use tokio::sync::Mutex;
 
 use crate::{OpenError, failed};
@@ -39,6 +39,14 @@ pub(crate) struct AssumedRole {
     client: HttpClient,
     /// The lock lets only one caller ask the service.
     session: Mutex<Option<(Instant, Arc<AwsCredential>)>>,
+}
+
+/// The token service's refusal to give the role's credentials.
+#[derive(Debug, thiserror::Error)]
+#[error("the role cannot be assumed, since the token service answered {status}: {reason:.500}")]
+pub(crate) struct RoleRefused {
+    pub(crate) status: StatusCode,
+    reason: String,
 }
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -97,10 +105,8 @@ impl AssumedRole {
         let body = String::from_utf8_lossy(&body);
         if !status.is_success() {
             let reason = element(&body, "Message").unwrap_or("it gave no reason");
-            return Err(format!(
-                "the role cannot be assumed, since the token service answered {status}: {reason:.500}"
-            )
-            .into());
+            let reason = reason.to_owned();
+            return Err(RoleRefused { status, reason }.into());
         }
         // The values go into headers, and none of them has a character that XML escapes.
         let value = |name| {

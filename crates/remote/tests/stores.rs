@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use klamm_config::{Layers, RemoteConfig};
 use klamm_layout::store::{RemoteStore, StoreError};
+use klamm_remote::{Place, Role, S3Access, http_status};
+use object_store::ObjectStore;
 
 fn open(settings: &[(&str, &str)]) -> Result<Arc<dyn RemoteStore>, String> {
     let values = settings
@@ -261,4 +263,39 @@ async fn gcs_gets_a_token_signed_with_the_service_accounts_key() {
         "{head}"
     );
     assert!(error.contains("403") && !error.contains("eyJ"), "{error}");
+}
+
+/// Returns the error of a listing in a bucket at `endpoint`.
+async fn listing_error(endpoint: &str, access: &S3Access) -> object_store::Error {
+    let settings = [("endpoint", endpoint), ("region", "here")];
+    let settings = settings.map(|(name, value)| (format!("klamm.remote.{name}"), value.to_owned()));
+    let config = RemoteConfig::new(&Layers::new(settings.into_iter().collect()).unwrap());
+    let keys = [("aws_access_key_id", "a"), ("aws_secret_access_key", "b")];
+    let place = Place::open_s3("bucket", &config, &keys, access).unwrap();
+    place.objects().list_with_delimiter(None).await.unwrap_err()
+}
+
+#[tokio::test]
+async fn the_status_of_a_refusal_is_found_and_no_name_passes_for_one() {
+    let (store, _) = refusing_server();
+    let of_store = listing_error(&store, &S3Access::default()).await;
+    assert_eq!(http_status(&of_store), Some(403), "{of_store}");
+
+    let (token_service, _) = refusing_server();
+    let role = Role {
+        arn: "arn:aws:iam::1:role/backup".to_owned(),
+        session_name: "test".to_owned(),
+        external_id: None,
+        endpoint: token_service.clone(),
+    };
+    let mut access = S3Access::default();
+    access.role = Some(role);
+    let of_role = listing_error(&token_service, &access).await;
+    assert_eq!(http_status(&of_role), Some(403), "{of_role}");
+
+    let outage = object_store::Error::Generic {
+        store: "S3",
+        source: "cannot reach the folder `403 Forbidden`".into(),
+    };
+    assert_eq!(http_status(&outage), None);
 }
