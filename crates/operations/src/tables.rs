@@ -138,6 +138,10 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
     tables.into_values().map(complete).collect()
 }
 
+/// The start of the message that Kafka's workers put before a sink's own, and that tells a reader nothing. A trace has
+/// no code for it. Klamm's worker writes the same, which its recorded answers of Kafka's check.
+const SINK_EXIT: &str = "Exiting WorkerSinkTask";
+
 /// Returns the messages in the trace of a connector's or task's status as one line.
 pub fn problem(job: &Value) -> Option<String> {
     let causes = job["trace"]
@@ -149,7 +153,7 @@ pub fn problem(job: &Value) -> Option<String> {
             .map_or(line, |(_, message)| message)
             .trim_end_matches([':', '.', ' '])
     });
-    let messages = messages.filter(|message| !message.starts_with("Exiting WorkerSinkTask"));
+    let messages = messages.filter(|message| !message.starts_with(SINK_EXIT));
     Some(messages.collect::<Vec<_>>().join(": "))
 }
 

@@ -23,7 +23,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_client::{Admin, AdminError, ErrorCode, LogDir, Quorum, RequestError};
+use klamm_client::unstable::kind_of_code;
+use klamm_client::{Admin, AdminError, ErrorCode, ErrorKind, LogDir, Quorum, RequestError};
 use tokio::time::timeout;
 
 use crate::backups::{self, State};
@@ -441,7 +442,7 @@ impl Report {
 /// Whether the cluster works, and does not show something to this user or in this version.
 fn is_withheld(error: &Error) -> bool {
     let is_denied = |code: ErrorCode| {
-        code.to_string().contains("AUTHORIZATION_FAILED") || code == ErrorCode::UNSUPPORTED_VERSION
+        kind_of_code(code) == ErrorKind::Authorization || code == ErrorCode::UNSUPPORTED_VERSION
     };
     match error {
         Error::Admin(AdminError::Refused { refusal, .. }) => is_denied(refusal.code),

@@ -554,3 +554,17 @@ fn a_restore_that_has_not_ended_is_told_from_a_mirror() {
     assert_eq!(judge(MirrorRole::Promoting, "east"), ["switch-unfinished"]);
     assert_eq!(judge(MirrorRole::Fenced, "east"), ["topic-fenced"]);
 }
+
+#[test]
+fn the_code_of_a_refusal_says_whether_a_fact_is_withheld() {
+    let refused = |code| {
+        let message = Some("topic AUTHORIZATION_FAILED".to_owned());
+        let refusal = klamm_client::Refusal { code, message };
+        Error::Refused(vec![("orders".to_owned(), refusal)])
+    };
+
+    assert!(is_withheld(&refused(ErrorCode::TOPIC_AUTHORIZATION_FAILED)));
+    assert!(is_withheld(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED)));
+    assert!(is_withheld(&refused(ErrorCode::UNSUPPORTED_VERSION)));
+    assert!(!is_withheld(&refused(ErrorCode::KAFKA_STORAGE_ERROR)));
+}
