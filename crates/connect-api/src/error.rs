@@ -8,6 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::limits::WAIT_MAX;
+use crate::wording::INVALID_VALUE;
 
 /// Why something failed. Made of a message with [`Error::new`], or of another error with `?` and
 /// [`Context::context`].
@@ -66,7 +67,7 @@ impl Error {
     /// A setting has a value that it cannot have.
     pub fn invalid_value(name: &str, value: &str, message: impl fmt::Display) -> Self {
         Self::config(format!(
-            "Invalid value {value} for configuration {name}: {message}"
+            "{INVALID_VALUE} {value} for configuration {name}: {message}"
         ))
     }
 

@@ -90,6 +90,7 @@ mod sink;
 mod source;
 mod transforms;
 mod warnings;
+mod wording;
 
 pub use klamm_client::TopicPartition;
 

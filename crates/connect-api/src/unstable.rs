@@ -19,3 +19,4 @@ pub use crate::source::coverage::{ACCEPTED_GAPS, GAPS_PART, TopicIds, WrittenTop
 pub use crate::source::gauges::SourceGauges;
 pub use crate::source::headers::CommonHeaders;
 pub use crate::source::sweep::{SweepOrder, SweepOutcome, SweepOutcomes, SweepStep};
+pub use crate::wording::{FailedRecord, INVALID_VALUE, at_offset, failed_record, record_cannot_be};

@@ -1,6 +1,6 @@
 //! A client of the REST API, for the command line and for other workers.
 
-use reqwest::{Client, Method, RequestBuilder, Url};
+use reqwest::{Client, Method, RequestBuilder, StatusCode, Url};
 use serde_json::Value;
 
 use crate::limits::REQUEST_TIMEOUT;
@@ -8,6 +8,12 @@ use crate::validation::BAD_REQUEST;
 use crate::{Context, Error};
 
 pub(crate) const JSON: &str = "application/json";
+
+/// The start of each 409 that a rebalance or a concurrent change causes. A connector that exists already has the same
+/// status, and the answers of Kafka's workers and of earlier releases have no other code, so only this text tells.
+pub(crate) const CANNOT_COMPLETE: &str = "Cannot complete request";
+/// The start of the 500 with which Kafka's workers answer before a rebalance.
+const REBALANCE_EXPECTED: &str = "Request cannot be completed because a rebalance";
 
 /// Calls the REST API of a Klamm or Kafka Connect worker.
 #[derive(Clone)]
@@ -99,14 +105,44 @@ impl RestClient {
                 .to_owned(),
             _ => format!("{worker} answered {status} without Connect's JSON"),
         };
-        let is_passing = matches!(status.as_u16(), 409 | 500)
-            && ["rebalance", "stale configuration"]
-                .iter()
-                .any(|it| message.contains(it));
-        Err(if is_passing {
+        Err(if is_passing(status, &message) {
             Error::retriable(message)
         } else {
             Error::new(message)
         })
+    }
+}
+
+/// Only the start of a message counts, since the rest may quote a connector's name or its settings.
+fn is_passing(status: StatusCode, message: &str) -> bool {
+    match status {
+        StatusCode::CONFLICT => message.starts_with(CANNOT_COMPLETE),
+        StatusCode::INTERNAL_SERVER_ERROR => message.starts_with(REBALANCE_EXPECTED),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rebalance_passes_and_a_connector_of_that_name_does_not() {
+        let of_earlier_releases = [
+            "Cannot complete request because of a conflicting operation (e.g. worker rebalance)",
+            "Cannot complete request momentarily due to no known leader URL, likely because a rebalance was underway.",
+        ];
+        for message in of_earlier_releases {
+            assert!(is_passing(StatusCode::CONFLICT, message));
+        }
+
+        assert!(!is_passing(
+            StatusCode::CONFLICT,
+            "Connector rebalance-events already exists"
+        ));
+        assert!(!is_passing(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "table rebalance does not exist"
+        ));
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::{HIDDEN, Settings, parse};
 use crate::Error;
+use crate::wording::INVALID_VALUE;
 
 /// The settings that a plug-in accepts, in the order in which tools show them.
 #[derive(Debug, Clone, Default)]
@@ -378,7 +379,7 @@ impl Setting {
         match given.or(self.default_text()) {
             Some(text) => parse::normal(self.kind, text).map(Some).map_err(|problem| {
                 format!(
-                    "Invalid value {} for configuration {}: {problem}",
+                    "{INVALID_VALUE} {} for configuration {}: {problem}",
                     self.shown_value(text),
                     self.name
                 )

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Offsets;
 use crate::connector_events::ConnectorEvents;
+use crate::wording::{at_offset, record_cannot_be};
 use crate::{Error, SinkRecord, Warnings};
 
 /// Connect's side of a sink connector. Cheap to clone.
@@ -115,11 +116,12 @@ impl SinkTaskContext {
     pub async fn reject(&self, record: &SinkRecord, error: Error) -> Result<(), Error> {
         match self.errant_records() {
             Some(reporter) => reporter.report(record.clone(), error).await,
-            None => Err(Error::data(format!(
-                "the record at offset {} of {} cannot be written: {error}. To continue without such records, \
-                 set errors.tolerance=all and errors.deadletterqueue.topic.name",
-                record.offset,
-                record.origin()
+            None => Err(Error::data(record_cannot_be(
+                at_offset(record.offset, record.origin()),
+                format!(
+                    "written: {error}. To continue without such records, set errors.tolerance=all and \
+                     errors.deadletterqueue.topic.name"
+                ),
             ))),
         }
     }

@@ -9,6 +9,7 @@ use crate::Error;
 use crate::config::{Config, ConfigDef, Importance, Setting};
 use crate::data::java_text::{class_name, number_format};
 use crate::data::{Field, Schema, SchemaAndValue, SchemaCache, Type, Value, literal, numbers};
+use crate::wording::INVALID_VALUE;
 
 const PURPOSE: &str = "cast types";
 const TARGETS: &str = "INT8, INT16, INT32, INT64, FLOAT32, FLOAT64, BOOLEAN, STRING";
@@ -108,7 +109,7 @@ fn parse(list: &str) -> Result<Spec, String> {
             _ => {
                 let shown = list.replace(',', ", ");
                 return Err(format!(
-                    "Invalid value [{shown}] for configuration renames: Invalid rename mapping: {item}"
+                    "{INVALID_VALUE} [{shown}] for configuration renames: Invalid rename mapping: {item}"
                 ));
             }
         }
@@ -132,7 +133,7 @@ fn target(name: &str) -> Result<Type, String> {
             "Cast transformation does not support casting to {kind}; supported types are [{TARGETS}]"
         )),
         None => Err(format!(
-            "Invalid value java.lang.IllegalArgumentException: No enum constant \
+            "{INVALID_VALUE} java.lang.IllegalArgumentException: No enum constant \
              org.apache.kafka.connect.data.Schema.Type.{} for configuration Invalid type found in casting spec: {name}",
             name.to_uppercase()
         )),

@@ -10,6 +10,7 @@ use crate::data::{
     DATE, DAY_MS, DateFormat, Schema, SchemaAndValue, SchemaCache, Struct, TIME, TIMESTAMP, Type,
     Value,
 };
+use crate::wording::INVALID_VALUE;
 
 const PURPOSE: &str = "converting timestamp formats";
 const NS_PER_MS: i128 = 1_000_000;
@@ -69,7 +70,7 @@ impl PartTransform for TimestampConverter {
         };
         let format = DateFormat::new(&pattern).map_err(|error| {
             Error::config(format!(
-                "Invalid value {}: {error} for configuration TimestampConverter requires a \
+                "{INVALID_VALUE} {}: {error} for configuration TimestampConverter requires a \
                  SimpleDateFormat-compatible pattern for string timestamps: {pattern}",
                 error.class()
             ))

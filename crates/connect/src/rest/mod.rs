@@ -39,7 +39,7 @@ use crate::Context;
 use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};
 use crate::job::Job;
 use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
-use crate::rest_client::JSON;
+use crate::rest_client::{CANNOT_COMPLETE, JSON};
 use crate::rights::{Logins, Rights};
 
 const METRICS: &str = klamm_http::exposition::CONTENT_TYPE;
@@ -280,7 +280,9 @@ impl Request {
         if self.flag("forward") == Some(false) {
             return Err(Refusal::new(
                 409,
-                "Cannot complete request because of a conflicting operation (e.g. worker rebalance)",
+                format!(
+                    "{CANNOT_COMPLETE} because of a conflicting operation (e.g. worker rebalance)"
+                ),
             ));
         }
         let query = form_urlencoded::Serializer::new(String::new())
@@ -329,8 +331,10 @@ fn refused(refusal: Refusal) -> Response {
         Refusal::Status(status, message) => error(status, &message),
         Refusal::Forward(_) => error(
             409,
-            "Cannot complete request momentarily due to no known leader URL, \
-             likely because a rebalance was underway.",
+            &format!(
+                "{CANNOT_COMPLETE} momentarily due to no known leader URL, \
+                 likely because a rebalance was underway."
+            ),
         ),
     }
 }

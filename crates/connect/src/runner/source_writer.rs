@@ -8,7 +8,7 @@ use klamm_client::{
 };
 
 use super::pipeline::{Encoded, Failure, Pipeline};
-use super::tolerance::naming_record;
+use super::tolerance::Stop;
 use super::topic_creation::TopicCreation;
 use super::{Run, Tolerance};
 use crate::clients::{OwnedProducer, broker_error};
@@ -102,13 +102,12 @@ impl SourceWriter {
                 let delivery = self
                     .send_record(run, record, headers, &mut prepared)
                     .await
-                    .map_err(|error| {
+                    .map_err(|stop| {
                         let [partition, offset] =
                             [&partition, &offset].map(|map| map_to_json(map.clone()));
-                        naming_record(
-                            error,
-                            format_args!("with the source offset {offset} of {partition}"),
-                        )
+                        stop.naming_record(format_args!(
+                            "with the source offset {offset} of {partition}"
+                        ))
                     })?;
                 self.in_flight.push_back(InFlight {
                     origin: Origin::Record { partition, offset },
@@ -256,12 +255,11 @@ impl SourceWriter {
             } else {
                 self.send_record(run, unpack(place, &read), None, prepared)
                     .await
-                    .map_err(|error| {
+                    .map_err(|stop| {
                         let (offset, from) = (read.offset, &batch.fetched_from);
-                        naming_record(
-                            error,
-                            format_args!("with the source offset {offset} of {from}"),
-                        )
+                        stop.naming_record(format_args!(
+                            "with the source offset {offset} of {from}"
+                        ))
                     })?
             };
             self.in_flight.push_back(InFlight {
@@ -279,7 +277,7 @@ impl SourceWriter {
         record: Record,
         headers: Option<&[Header<'_>]>,
         prepared: &mut Prepared,
-    ) -> Result<Option<Delivery>, Error> {
+    ) -> Result<Option<Delivery>, Stop> {
         let original = self
             .tolerance
             .needs_original()
@@ -298,14 +296,11 @@ impl SourceWriter {
         };
         self.prepare(run, &topic, prepared).await?;
         let own = raw.headers();
-        self.produce(
-            run,
-            ProducerRecord {
-                partition,
-                ..raw.to_topic(&topic, headers.unwrap_or(&own))
-            },
-        )
-        .await
+        let record = ProducerRecord {
+            partition,
+            ..raw.to_topic(&topic, headers.unwrap_or(&own))
+        };
+        Ok(self.produce(run, record).await?)
     }
 
     async fn produce(
@@ -343,7 +338,7 @@ impl SourceWriter {
         &self,
         failure: Failure,
         original: Option<Box<Record>>,
-    ) -> Result<Option<Encoded>, Error> {
+    ) -> Result<Option<Encoded>, Stop> {
         let retried = match original.as_deref() {
             Some(record) => {
                 self.tolerance
@@ -364,15 +359,15 @@ impl SourceWriter {
             );
         }
         let class = "org.apache.kafka.connect.runtime.WorkerSourceTask".to_owned();
-        self.tolerance.skip(
-            Failure {
-                stage: "KAFKA_PRODUCE",
-                class,
-                error,
-                is_of_record: true,
-            },
-            &"a produced record",
-        )
+        let failure = Failure {
+            stage: "KAFKA_PRODUCE",
+            class,
+            error,
+            is_of_record: true,
+        };
+        self.tolerance
+            .skip(failure, &"a produced record")
+            .map_err(Stop::into_error)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::job::Job;
 use crate::metrics::{Counter, Counters};
 use crate::time::Backoff;
-use crate::unstable::DeadLetterSink;
+use crate::unstable::{DeadLetterSink, at_offset, record_cannot_be};
 use crate::{Error, SinkRecord, Warnings};
 
 /// Kafka's words for a record that ends its task.
@@ -93,7 +93,7 @@ impl Tolerance {
     }
 
     /// Logs and counts a failed record. Returns `Ok` if the task may go on without it.
-    pub(super) fn skip(&self, failure: Failure, record: &dyn Debug) -> Result<(), Error> {
+    pub(super) fn skip(&self, failure: Failure, record: &dyn Debug) -> Result<(), Stop> {
         let Failure {
             stage,
             class,
@@ -101,7 +101,7 @@ impl Tolerance {
             is_of_record,
         } = failure;
         if !is_of_record {
-            return Err(error);
+            return Err(Stop::Other(error));
         }
         self.counters.add(Counter::RecordErrors, 1);
         if self.logs {
@@ -117,7 +117,7 @@ impl Tolerance {
             self.counters.add(Counter::ErrorsLogged, 1);
         }
         if !self.tolerates {
-            return Err(Error::new(EXCEEDED).caused_by(error));
+            return Err(Stop::Exceeded(Error::new(EXCEEDED).caused_by(error)));
         }
         self.counters.add(Counter::Skipped, 1);
         self.warn(stage, &class);
@@ -178,11 +178,8 @@ impl Tolerance {
             offset,
             ..
         } = letter;
-        self.skip(failure, &letter).map_err(|error| {
-            naming_record(
-                error,
-                format_args!("at offset {offset} of {topic}-{partition}"),
-            )
+        self.skip(failure, &letter).map_err(|stop| {
+            stop.naming_record(at_offset(offset, format_args!("{topic}-{partition}")))
         })
     }
 
@@ -221,19 +218,40 @@ impl DeadLetterSink for Tolerance {
     }
 }
 
-/// Adds the place of the record to an error of [`Tolerance::skip`], and returns any other error as it is.
-/// The place comes last, since tools match the first lines of Kafka's traces.
-pub(super) fn naming_record(error: Error, place: impl Display) -> Error {
-    if error.message() != EXCEEDED {
-        return error;
+/// Why a task ends at a record.
+pub(super) enum Stop {
+    /// The record is at fault, and `errors.tolerance=all` would skip it.
+    Exceeded(Error),
+    Other(Error),
+}
+
+impl Stop {
+    /// Returns the error, with the place of the record if that is at fault. The place comes last, since tools match
+    /// the first lines of Kafka's traces.
+    pub(super) fn naming_record(self, place: impl Display) -> Error {
+        let error = match self {
+            Self::Exceeded(error) => error,
+            Self::Other(error) => return error,
+        };
+
+        let text = record_cannot_be(place, "processed; errors.tolerance=all skips such records");
+        let chain: Vec<_> = error.chain().cloned().collect();
+        chain
+            .into_iter()
+            .rev()
+            .fold(Error::new(text), |cause, outer| outer.caused_by(cause))
     }
-    let text =
-        format!("the record {place} cannot be processed; errors.tolerance=all skips such records");
-    let chain: Vec<_> = error.chain().cloned().collect();
-    chain
-        .into_iter()
-        .rev()
-        .fold(Error::new(text), |cause, outer| outer.caused_by(cause))
+
+    pub(super) fn into_error(self) -> Error {
+        let (Self::Exceeded(error) | Self::Other(error)) = self;
+        error
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
 }
 
 #[cfg(test)]
@@ -243,7 +261,7 @@ mod tests {
     #[test]
     fn a_trace_keeps_its_lines_and_ends_with_the_record() {
         let error = Error::new(EXCEEDED).caused_by(Error::halt("no JSON"));
-        let named = naming_record(error.clone(), "at offset 4 of clicks-0");
+        let named = Stop::Exceeded(error.clone()).naming_record(at_offset(4, "clicks-0"));
         let added = named
             .trace()
             .strip_prefix(&error.trace())
@@ -254,9 +272,11 @@ mod tests {
             "{added}"
         );
         assert!(named.is_halt());
-        assert_eq!(
-            naming_record(Error::new("no broker"), "x"),
-            Error::new("no broker")
-        );
+    }
+
+    #[test]
+    fn another_error_with_the_same_words_blames_no_record() {
+        let error = Error::new(EXCEEDED);
+        assert_eq!(Stop::from(error.clone()).naming_record("x"), error);
     }
 }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::Submitted;
 use crate::config::{ConfigDef, ConfigValue, HIDDEN, Kind, Setting};
+use crate::unstable::INVALID_VALUE;
 
 /// Each setting's definition, if it has one, with its value and errors.
 #[derive(Default)]
@@ -65,12 +66,12 @@ impl Findings {
                 if found
                     .errors
                     .iter()
-                    .any(|error| error.starts_with("Invalid value"))
+                    .any(|error| error.starts_with(INVALID_VALUE))
                 {
                     let problem =
                         "the value resolved from the config provider reference failed validation";
                     found.errors = vec![format!(
-                        "Invalid value for configuration '{name}': {problem}"
+                        "{INVALID_VALUE} for configuration '{name}': {problem}"
                     )];
                 }
             }

@@ -5,7 +5,7 @@ use super::{Submitted, Validation, definitions};
 use crate::Plugin;
 use crate::config::{ConfigDef, Importance, Setting, Settings, Width};
 use crate::limits::ALIASES_MAX;
-use crate::unstable::{PluginRole, items};
+use crate::unstable::{INVALID_VALUE, PluginRole, items};
 
 const CONVERTERS: [(&str, PluginRole); 3] = [
     ("header", PluginRole::HeaderConverter),
@@ -176,7 +176,7 @@ impl<'a> Validation<'a> {
         } else {
             let lack = super::missing::explanation(class);
             format!(
-                "Invalid value {class} for configuration {setting}: Class {class} could not be found.{lack}"
+                "{INVALID_VALUE} {class} for configuration {setting}: Class {class} could not be found.{lack}"
             )
         }
     }
