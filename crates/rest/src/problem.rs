@@ -26,6 +26,8 @@ pub(crate) struct Problem {
     /// An HTTP status, or one with two more digits.
     pub(crate) code: u32,
     pub(crate) message: String,
+    /// Whether a record was left out to keep the order, which says nothing against the records after it.
+    pub(crate) is_passed: bool,
 }
 
 impl Problem {
@@ -33,6 +35,7 @@ impl Problem {
         Self {
             code,
             message: message.to_string(),
+            is_passed: false,
         }
     }
 
@@ -148,11 +151,12 @@ impl From<SendError> for Problem {
 
 impl From<DeliveryError> for Problem {
     fn from(error: DeliveryError) -> Self {
-        let denial = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.to_string();
         match &error {
             DeliveryError::Refused { code, .. } => Self::of_kafka(*code, error),
             // A user that may write to no topic gets no producer id.
-            DeliveryError::NoProducerId { reason } if reason.contains(&denial) => {
+            DeliveryError::NoProducerId { .. }
+                if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) =>
+            {
                 Self::new(FORBIDDEN, error)
             }
             _ => Self::new(RETRIABLE, error),
@@ -204,5 +208,17 @@ impl From<klamm_serdes::Error> for Problem {
             Error::NoSchemaId | Error::Value(..) => UNFIT_VALUE,
         };
         Self::new(code, error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_no_missing_right_whatever_the_broker_is_called() {
+        let reason = "cannot connect to CLUSTER_AUTHORIZATION_FAILED:9092 within 10 ms".to_owned();
+        let problem = Problem::from(DeliveryError::NoProducerId { reason });
+        assert_eq!(problem.code, RETRIABLE);
     }
 }

@@ -77,7 +77,14 @@ fn jam_of<T>(result: &Result<T>) -> Option<&Problem> {
     result
         .as_ref()
         .err()
-        .filter(|problem| problem.code == RETRIABLE && problem.message != PASSED)
+        .filter(|problem| problem.code == RETRIABLE && !problem.is_passed)
+}
+
+fn passed() -> Problem {
+    Problem {
+        is_passed: true,
+        ..Problem::new(RETRIABLE, PASSED)
+    }
 }
 
 /// Records that share no lane cannot pass each other, so any number of them is one wave.
@@ -121,7 +128,7 @@ async fn write_wave(
     for (index, outcome) in outcomes.into_iter().enumerate() {
         results.push(match outcome {
             Outcome::Settled(result) => result,
-            Outcome::Suspect { .. } if is_passed(index) => Err(Problem::new(RETRIABLE, PASSED)),
+            Outcome::Suspect { .. } if is_passed(index) => Err(passed()),
             Outcome::Suspect { partition, problem } => {
                 suspects.push((partition, index));
                 Err(problem)
@@ -321,5 +328,20 @@ impl Outgoing {
         self.partition
             .map(Lane::Partition)
             .or(self.key.as_deref().map(Lane::Key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_passed_record_is_no_jam_whatever_its_message_says() {
+        let reworded = Problem {
+            message: "Passed".to_owned(),
+            ..passed()
+        };
+        assert!(jam_of::<()>(&Err(reworded)).is_none());
+        assert!(jam_of::<()>(&Err(Problem::new(RETRIABLE, PASSED))).is_some());
     }
 }
