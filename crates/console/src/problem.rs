@@ -225,7 +225,9 @@ impl From<DeliveryError> for Problem {
     fn from(error: DeliveryError) -> Self {
         match error {
             DeliveryError::Refused { code, .. } => Self::refused(code, error),
-            DeliveryError::NoProducerId { reason } if reason.contains("AUTHORIZATION_FAILED") => {
+            DeliveryError::NoProducerId { .. }
+                if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) =>
+            {
                 // The brokers give a producer id to everybody who may write to any topic.
                 Self::denied(AclResourceType::Topic, "you may write to no topic")
             }
@@ -274,4 +276,18 @@ impl From<klamm_serdes::Error> for Problem {
 
 pub(crate) fn no_such_page() -> Problem {
     Problem::missing("The console has no page at this address.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_no_missing_right_whatever_the_broker_is_called() {
+        let reason = "cannot connect to CLUSTER_AUTHORIZATION_FAILED:9092 within 10 ms".to_owned();
+        let problem = Problem::from(DeliveryError::NoProducerId { reason });
+
+        assert_eq!(problem.status, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(problem.denied, None);
+    }
 }

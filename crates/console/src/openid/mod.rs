@@ -11,6 +11,7 @@ mod refusal;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use klamm_client::ConnectError;
 use klamm_net::tls::{TlsConnector, verify_es512};
 use klamm_security::sasl::oauthbearer::Jwks;
 use reqwest::{RequestBuilder, StatusCode, Url};
@@ -182,7 +183,7 @@ impl Provider {
     }
 
     /// Says why the brokers may have refused a grant's token. `reason` is the error of the login.
-    pub(crate) fn explain(&self, grant: &Grant, reason: &str) -> String {
+    pub(crate) fn explain(&self, grant: &Grant, reason: &ConnectError) -> String {
         refusal::explain(grant, self.settings.token, reason)
     }
 

@@ -1,7 +1,9 @@
 //! Says why brokers have refused a token. They answer only `invalid_token`, so the cause is read from the token.
 
+use klamm_client::ConnectError;
 use klamm_operations::time::now_ms;
 use klamm_security::sasl::oauthbearer::{expiry_ms, groups};
+use serde_json::Value;
 
 use super::Grant;
 use super::id_token::unchecked_claims;
@@ -23,9 +25,9 @@ pub(super) fn is_opaque(token: &str) -> bool {
     !claims.is_object() || claims["aud"].as_str().is_some_and(is_for_provider)
 }
 
-pub(super) fn explain(grant: &Grant, setting: BrokerToken, reason: &str) -> String {
+pub(super) fn explain(grant: &Grant, setting: BrokerToken, reason: &ConnectError) -> String {
     let token = grant.token.get();
-    if !reason.contains("invalid_token") {
+    if !reason.sasl_message().is_some_and(says_invalid_token) {
         return format!("The cluster refused the login with your token: {reason}.");
     }
     let start = match (grant.uses_id_token, setting) {
@@ -46,6 +48,12 @@ pub(super) fn explain(grant: &Grant, setting: BrokerToken, reason: &str) -> Stri
     )
 }
 
+/// A broker refuses a token with a JSON object, whose `status` is a code of OAuth (RFC 7628).
+fn says_invalid_token(sasl_message: &str) -> bool {
+    serde_json::from_str::<Value>(sasl_message)
+        .is_ok_and(|answer| answer["status"] == "invalid_token")
+}
+
 fn likely_cause(token: &str) -> String {
     if expiry_ms(token).is_some_and(|end_ms| end_ms <= now_ms()) {
         return "It has expired already, so the provider's clock differs from that of the console."
@@ -63,4 +71,20 @@ fn likely_cause(token: &str) -> String {
         "It has the audience {audience} and the issuer {issuer}. The brokers need them in \
          sasl.oauthbearer.expected.audience and sasl.oauthbearer.expected.issuer."
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_security::sasl::oauthbearer::TokenRefusal;
+
+    use super::*;
+
+    #[test]
+    fn only_the_status_says_that_a_token_is_invalid() {
+        assert!(says_invalid_token(&TokenRefusal::UnknownKey.to_json()));
+
+        let lacks_scope = TokenRefusal::InsufficientScope(vec!["invalid_token".to_owned()]);
+        assert!(!says_invalid_token(&lacks_scope.to_json()));
+        assert!(!says_invalid_token("user invalid_token is locked"));
+    }
 }

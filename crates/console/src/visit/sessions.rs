@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use klamm_client::{Admin, AdminConfig, AdminError, ClientConfig};
+use klamm_client::{Admin, AdminConfig, AdminError, ClientConfig, ConnectError, RequestError};
 use parking_lot::Mutex;
 use ring::rand::{SystemRandom, generate};
 use serde_json::Value;
@@ -267,7 +267,9 @@ impl Sessions {
             let task = tokio::spawn(keep_fresh(provider, grant, session.user.clone(), now));
             ending = task.await.map_err(Problem::unavailable)??;
         } else if now - session.checked >= LOGIN_CHECK_INTERVAL {
-            ending = refusal(&session.user.client).await?;
+            ending = refusal(&session.user.client)
+                .await?
+                .map(|error| error.to_string());
             self.open
                 .lock()
                 .entry(token)
@@ -298,7 +300,7 @@ impl Sessions {
         if let Some(reason) = refusal(&client).await? {
             return Err(refuse(
                 name,
-                &reason,
+                &reason.to_string(),
                 "The cluster refused the login. Check user, password and mechanism.",
             )
             .await);
@@ -323,7 +325,8 @@ impl Sessions {
             reason = refusal(&client).await?;
         }
         if let Some(reason) = reason {
-            return Err(refuse(&grant.name, &reason, &provider.explain(&grant, &reason)).await);
+            let explanation = provider.explain(&grant, &reason);
+            return Err(refuse(&grant.name, &reason.to_string(), &explanation).await);
         }
         let token = random()?;
         self.begin_with_grant(token, Instant::now() + SESSION_LIFE, grant)
@@ -484,7 +487,7 @@ async fn keep_fresh(
 }
 
 /// Logs in on a new connection. Returns the reason if the cluster refuses.
-async fn refusal(client: &ClientConfig) -> Result<Option<String>> {
+async fn refusal(client: &ClientConfig) -> Result<Option<ConnectError>> {
     match Admin::new(AdminConfig {
         client: client.clone(),
     })
@@ -492,7 +495,9 @@ async fn refusal(client: &ClientConfig) -> Result<Option<String>> {
     .await
     {
         Ok(_) => Ok(None),
-        Err(AdminError::Request(error)) if error.is_authentication() => Ok(Some(error.to_string())),
+        Err(AdminError::Request(RequestError::Connect(error))) if error.is_authentication() => {
+            Ok(Some(error))
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -1,5 +1,6 @@
 //! The fields of a connector's form, made from the definitions and findings of Connect's validation.
 
+use klamm_connect_api::unstable::INVALID_VALUE;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -60,7 +61,7 @@ pub(super) fn fields<'a>(
         let has_value = typed.is_some_and(|it| !it.is_empty() || draft.is_stored(name));
         let mut errors = messages("errors");
         // A value that does not parse is reported once more, as a missing one.
-        errors.dedup_by(|later, _| later.starts_with("Invalid value null for"));
+        errors.dedup_by(|later, _| later.starts_with(&format!("{INVALID_VALUE} null for")));
         fields.push(Field {
             name,
             errors,

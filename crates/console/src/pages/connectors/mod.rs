@@ -12,6 +12,7 @@ mod fields;
 pub(super) mod offsets;
 
 use klamm_client::{AclOperation, TopicPartition};
+use klamm_connect_api::unstable::failed_record;
 use maud::{Markup, html};
 use reqwest::Method;
 use serde_json::Value;
@@ -239,7 +240,9 @@ impl<'a> Connector<'a> {
                 .unwrap_or(shown);
             cells![name, html! { code { (cut(value, 4000)) } }]
         });
-        let has_messages = self.errors(true).0.contains(MASKED);
+        let has_messages = self
+            .parts()
+            .any(|part| part["trace"].is_string() || !items(&part["warnings"]).is_empty());
         let errors = self.errors(self.is_masked(has_messages).await?);
         let content = html! {
             (facts(&[
@@ -262,11 +265,9 @@ impl<'a> Connector<'a> {
     /// Returns the record that a trace of Klamm's worker names. This is shown even where the trace is masked, so
     /// nothing passes but two numbers and a topic that the settings name or leave open.
     fn failed_record(&self, trace: &str) -> Option<(TopicPartition, i64)> {
-        let (offset, rest) = trace
-            .rsplit_once("the record at offset ")?
-            .1
-            .split_once(" of ")?;
-        let (topic, partition) = rest.split_once(" cannot be ")?.0.rsplit_once('-')?;
+        let record = failed_record(trace)?;
+        let topic = record.topic;
+
         let is_valid = topic.len() <= TOPIC_NAME_BYTES_MAX
             && topic
                 .bytes()
@@ -274,18 +275,15 @@ impl<'a> Connector<'a> {
         let topics = named_topics(&self.config, "topics");
         let is_read =
             self.is_sink() && (topics.is_empty() || topics.iter().any(|name| name == topic));
-        (is_valid && is_read).then_some((
-            TopicPartition::new(topic, partition.parse().ok()?),
-            offset.parse().ok()?,
-        ))
+        (is_valid && is_read).then(|| (TopicPartition::new(topic, record.partition), record.offset))
+    }
+
+    /// Returns the status of the connector, and then that of each task.
+    fn parts(&self) -> impl Iterator<Item = &Value> {
+        std::iter::once(&self.status["connector"]).chain(items(&self.status["tasks"]))
     }
 
     fn errors(&self, is_masked: bool) -> Markup {
-        let parts = || {
-            [&self.status["connector"]]
-                .into_iter()
-                .chain(items(&self.status["tasks"]))
-        };
         let shown = |message: &Value| match is_masked {
             true => {
                 format!("{MASKED} The message can quote records whose fields are masked for you.")
@@ -293,7 +291,7 @@ impl<'a> Connector<'a> {
             false => cut(&self.secrets.redact(text(message)), SHOWN_BYTES_MAX).into_owned(),
         };
         html! {
-            @for part in parts().filter(|it| it["trace"].is_string()).take(ERRORS_SHOWN_MAX) {
+            @for part in self.parts().filter(|it| it["trace"].is_string()).take(ERRORS_SHOWN_MAX) {
                 section {
                     h2 { "Error of " @if part["id"].is_null() { "the connector" } @else { "task " (part["id"]) } }
                     @if let Some((name, offset)) = self.failed_record(text(&part["trace"])) {
@@ -307,7 +305,7 @@ impl<'a> Connector<'a> {
                     pre.notice.bad { (shown(&part["trace"])) }
                 }
             }
-            @for warning in parts().flat_map(|part| items(&part["warnings"])).take(ERRORS_SHOWN_MAX) {
+            @for warning in self.parts().flat_map(|part| items(&part["warnings"])).take(ERRORS_SHOWN_MAX) {
                 p.notice.warning { (shown(warning)) }
             }
         }
