@@ -2,20 +2,13 @@
 //! answer of its own version, to the last byte.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::mpsc::channel;
-use std::time::Duration;
 
-use klamm_broker::environment::{Environment, Place, SystemClock, SystemRandom};
-use klamm_broker::{Server, WorkerThreads};
-use klamm_config::load::{Options, load};
-use klamm_log::disk::RealDisk;
-use klamm_net::TcpNetwork;
-use klamm_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use klamm_protocol::{ApiKey, Decode, Reader, Writer, frame, header, messages};
+use klamm_harness::in_process::{CONTROLLER, Client, Node, PLAINTEXT, framed, read_frame};
+use klamm_protocol::messages::ApiVersionsRequest;
+use klamm_protocol::{ApiKey, Decode, Reader, header, messages};
 
 /// Decodes a response by its API's name; how many bytes are left.
 fn decode_response(name: &str, version: i16, reader: &mut Reader<'_>) -> Result<usize, String> {
@@ -33,97 +26,15 @@ fn decode_response(name: &str, version: i16, reader: &mut Reader<'_>) -> Result<
     Ok(reader.remaining().len())
 }
 
-/// A broker in a folder of its own, stopped when dropped.
-struct Running {
-    threads: Arc<WorkerThreads>,
-    addresses: Vec<(String, SocketAddr)>,
-    _data: tempfile::TempDir,
-}
-
-impl Running {
-    fn start() -> Self {
-        let data = tempfile::tempdir().unwrap();
-        let options = Options {
-            file: None,
-            set: vec![
-                "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0".into(),
-                "group.initial.rebalance.delay.ms=0".into(),
-            ],
-            data: Some(data.path().to_owned()),
-            listen: None,
-        };
-        let loaded = load(&options).unwrap();
-        let threads = Arc::new(WorkerThreads::start(1).unwrap());
-        let environment = Environment {
-            network: Arc::new(TcpNetwork),
-            disk: Arc::new(RealDisk),
-            clock: Arc::new(SystemClock),
-            random: Arc::new(SystemRandom),
-            executors: threads.clone(),
-            log_level: Arc::default(),
-        };
-        let (report, started) = channel();
-        let starting = environment.clone();
-        environment.spawn(Place::Control, move || async move {
-            let server: Server = klamm_broker::start(loaded, starting).await.unwrap();
-            report.send(server.addresses().to_vec()).unwrap();
-            std::future::pending::<()>().await;
-        });
-        Self {
-            threads,
-            addresses: started.recv().unwrap(),
-            _data: data,
-        }
-    }
-
-    fn connect(&self, listener: &str) -> TcpStream {
-        let (_, address) = self
-            .addresses
-            .iter()
-            .find(|(name, _)| name == listener)
-            .unwrap();
-        let stream = TcpStream::connect(address).unwrap();
-        stream
-            .set_read_timeout(Some(Duration::from_secs(30)))
-            .unwrap();
-        stream
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.threads.stop();
-    }
-}
-
-/// One exchange of whole frames without their sizes.
-fn exchange(stream: &mut TcpStream, request: &[u8]) -> std::io::Result<Vec<u8>> {
-    stream.write_all(&(request.len() as u32).to_be_bytes())?;
-    stream.write_all(request)?;
-    let mut size = [0; 4];
-    stream.read_exact(&mut size)?;
-    let mut response = vec![0; u32::from_be_bytes(size) as usize];
-    stream.read_exact(&mut response)?;
-    Ok(response)
-}
-
 /// What a listener serves: the version ranges by key.
-fn advertised(stream: &mut TcpStream) -> BTreeMap<i16, (i16, i16)> {
+fn advertised(mut client: Client) -> BTreeMap<i16, (i16, i16)> {
     let request = ApiVersionsRequest {
         client_software_name: "test".into(),
         client_software_version: "1".into(),
         ..ApiVersionsRequest::default()
     };
-    let mut writer = Writer::new();
-    frame::encode_request(&mut writer, &request, 3, 7, None).unwrap();
-    let response = exchange(stream, &writer.as_bytes()[4..]).unwrap();
-    let mut reader = Reader::new(&response);
-    assert_eq!(
-        header::decode_response(&mut reader, ApiKey::ApiVersions, 3).unwrap(),
-        7
-    );
-    let response = ApiVersionsResponse::decode(&mut reader, 3).unwrap();
-    response
+    client
+        .ask(&request, 3)
         .api_keys
         .iter()
         .map(|api| (api.api_key, (api.min_version, api.max_version)))
@@ -144,8 +55,9 @@ fn golden_requests(path: &Path) -> Vec<(i16, Vec<u8>)> {
     requests.collect()
 }
 
-fn check_listener(running: &Running, listener: &str) -> usize {
-    let served = advertised(&mut running.connect(listener));
+fn check_listener(node: &Node, listener: &str) -> usize {
+    let connect = || Client::connect(node.address(listener)).unwrap();
+    let served = advertised(connect());
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/golden/rpc");
     let mut paths: Vec<_> = std::fs::read_dir(folder)
         .unwrap()
@@ -161,7 +73,7 @@ fn check_listener(running: &Running, listener: &str) -> usize {
                 .is_some_and(|(min, max)| (*min..=*max).contains(&version));
             if is_served {
                 checked += 1;
-                if let Err(reason) = check(&mut running.connect(listener), api, version, &request) {
+                if let Err(reason) = check(&mut connect().stream, api, version, &request) {
                     failures.push(format!("{api} version {version}: {reason}"));
                 }
             }
@@ -176,7 +88,10 @@ fn check_listener(running: &Running, listener: &str) -> usize {
 }
 
 fn check(stream: &mut TcpStream, api: ApiKey, version: i16, request: &[u8]) -> Result<(), String> {
-    let response = exchange(stream, request).map_err(|error| format!("no answer: {error}"))?;
+    let response = stream
+        .write_all(&framed(request))
+        .and_then(|()| read_frame(stream))
+        .map_err(|error| format!("no answer: {error}"))?;
     let mut reader = Reader::new(&response);
     let correlation =
         header::decode_response(&mut reader, api, version).map_err(|error| error.to_string())?;
@@ -192,9 +107,9 @@ fn check(stream: &mut TcpStream, api: ApiKey, version: i16, request: &[u8]) -> R
 
 #[test]
 fn every_advertised_version_is_answered() {
-    let running = Running::start();
-    let on_broker = check_listener(&running, "PLAINTEXT");
-    let on_controller = check_listener(&running, "CONTROLLER");
+    let node = Node::in_temporary_folder(&["group.initial.rebalance.delay.ms=0"]).started();
+    let on_broker = check_listener(&node, PLAINTEXT);
+    let on_controller = check_listener(&node, CONTROLLER);
     assert!(on_broker > 150, "{on_broker} requests");
     assert!(on_controller > 20, "{on_controller} requests");
 }

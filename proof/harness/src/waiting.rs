@@ -1,8 +1,8 @@
 //! Waits for conditions, so that no test or instrument has to guess how long something takes.
 //!
 //! A wait repeats a look, which gives a [`Sighting`]: a `bool`, an `Option`, or a `Result` whose
-//! error says what is there instead. Tests use [`until`], [`until_async`] and [`soon`], which
-//! panic. Instruments use [`Wait`], which returns an error.
+//! error says what is there instead. Tests use [`until`], [`until_async`], [`becomes`] and
+//! [`soon`], which panic. Instruments use [`Wait`], which returns an error.
 
 use std::error::Error;
 use std::fmt::{self, Debug, Display, Formatter};
@@ -42,6 +42,21 @@ pub fn until_async<S: Sighting>(
             Err(timed_out) => panic!("{caller}: {timed_out}"),
         }
     }
+}
+
+/// Waits as [`until_async`] does until a look gives the expected value.
+#[track_caller]
+pub fn becomes<T: PartialEq<E> + Debug, E: Debug>(
+    expected: E,
+    mut look: impl AsyncFnMut() -> T,
+) -> impl Future<Output = ()> {
+    until_async("the expected value", async move || {
+        let found = look().await;
+        if found == expected {
+            return Ok(());
+        }
+        Err(format!("{found:?} is not {expected:?}"))
+    })
 }
 
 /// Awaits work that must end.

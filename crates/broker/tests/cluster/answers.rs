@@ -1,12 +1,13 @@
 //! What clients are told in a cluster by brokers that lack something: a replica, a topic, a live neighbour.
 
+use klamm_harness::in_process::{Cluster, Role, requests};
+use klamm_harness::waiting::until;
 use klamm_log::disk::{Disk, read_file, replace_file};
 use klamm_metadata::snapshot::SnapshotId;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use klamm_protocol::messages::describe_producers_request::{
     DescribeProducersRequest, TopicRequest,
 };
@@ -14,38 +15,19 @@ use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::metadata_response::MetadataResponsePartition;
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use klamm_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, FindCoordinatorRequest, MetadataRequest,
-    OffsetFetchRequest,
+    ApiVersionsRequest, FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest,
 };
 use std::path::Path;
-
-use crate::cluster::nodes::{Cluster, Role, eventually};
 
 const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];
 
 /// Makes the topic `t` of one partition with these replicas.
 fn create(cluster: &Cluster, replicas: &[i32]) {
-    let assignment = CreatableReplicaAssignment {
-        partition_index: 0,
-        broker_ids: replicas.to_vec(),
-    };
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: vec![assignment],
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: 10_000,
-        ..Default::default()
-    };
-    assert_eq!(
-        cluster.ask(2, &request, 7).topics[0].error_code,
-        ErrorCode::NONE
-    );
-    eventually("both brokers know it", || {
+    let created = cluster
+        .client(2)
+        .create(requests::topic_on("t", 1, replicas));
+    assert_eq!(created.error_code, ErrorCode::NONE);
+    until("both brokers know it", || {
         (2..=3).all(|id| !partitions(cluster, id, "t", 12).is_empty())
     });
 }
@@ -73,10 +55,11 @@ fn partitions(
 #[test]
 fn a_topic_made_on_first_use_is_as_the_file_of_the_broker_that_is_asked_says() {
     let mut cluster = Cluster::new(SPLIT, &[]);
-    cluster.write_into_file(2, "num.partitions=5");
-    cluster.write_into_file(2, "default.replication.factor=2");
+    cluster
+        .node_mut(2)
+        .set(&["num.partitions=5", "default.replication.factor=2"]);
     cluster.start_all(&[1, 2, 3]);
-    eventually("both brokers are alive", || cluster.alive(2) == [2, 3]);
+    until("both brokers are alive", || cluster.alive(2) == [2, 3]);
     let shape = |by, topic| {
         let partitions = partitions(&cluster, by, topic, 12);
         (
@@ -95,7 +78,7 @@ fn the_oldest_clients_are_not_told_of_dead_replicas() {
     let mut cluster = Cluster::started(SPLIT);
     create(&cluster, &[2, 3]);
     cluster.kill(3);
-    eventually("the dead replica is left out", || {
+    until("the dead replica is left out", || {
         let [partition] = &partitions(&cluster, 2, "t", 0)[..] else {
             return false;
         };
@@ -199,7 +182,7 @@ fn find_coordinator_says_why_there_is_none() {
 #[test]
 fn the_features_that_kafka_formatted_a_folder_with_are_those_of_the_cluster() {
     let mut cluster = Cluster::formatted(&[Role::Both], &[], Some("3.8-IV0"));
-    let disk = cluster.disk(1);
+    let disk = cluster.node(1).disk();
     let folder = Path::new("/data/__cluster_metadata-0");
     let formatted = folder.join(SnapshotId::BOOTSTRAP.to_string());
     let chosen = read_file(disk, &formatted, 1 << 20).unwrap();

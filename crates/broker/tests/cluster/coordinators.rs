@@ -1,10 +1,10 @@
 //! Group coordinators move with their partitions.
 
 use std::io::Read;
-use std::net::TcpStream;
 
+use klamm_harness::in_process::{Cluster, Role, requests};
+use klamm_harness::waiting::until;
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -13,12 +13,10 @@ use klamm_protocol::messages::offset_fetch_request::{
 };
 use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
 use klamm_protocol::messages::{
-    ConsumerGroupDescribeRequest, FetchRequest, FindCoordinatorRequest, ListGroupsRequest,
-    OffsetCommitRequest, OffsetFetchRequest, StreamsGroupDescribeRequest,
-    StreamsGroupHeartbeatRequest,
+    ConsumerGroupDescribeRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest,
+    OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
 };
 
-use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually, receive, send};
 use crate::cluster::replicated::Replicated;
 
 fn coordinator(cluster: &Cluster, by: i32) -> i32 {
@@ -73,35 +71,33 @@ fn committed(cluster: &Cluster, from: i32) -> Result<i64, ErrorCode> {
 /// Asks a new broker for offsets, and only then makes it their coordinator.
 fn ask_early(software: &'static str) -> ErrorCode {
     let cluster = Cluster::started_with(&[Role::Both], &["offsets.topic.replication.factor=1"]);
-    let mut stream = cluster.connect_as(1, software);
+    let mut client = cluster.client(1).named(software);
     let group = OffsetFetchRequestGroup {
         group_id: "g".into(),
         ..Default::default()
     };
-    send(
-        &mut stream,
+    client.send(
         &OffsetFetchRequest {
             groups: vec![group],
             ..Default::default()
         },
         8,
     );
-    send(
-        &mut stream,
+    client.send(
         &FindCoordinatorRequest {
             coordinator_keys: vec!["g".into()],
             ..Default::default()
         },
         4,
     );
-    receive::<OffsetFetchRequest<'_>>(&mut stream, 8).groups[0].error_code
+    client.receive::<OffsetFetchRequest<'_>>(8).groups[0].error_code
 }
 
 #[test]
 fn librdkafka_gets_its_offsets_from_a_broker_that_is_about_to_coordinate_them() {
     assert_eq!(ask_early("apache-kafka-java"), ErrorCode::NOT_COORDINATOR);
     // The wait is limited, and a busy machine may need longer.
-    eventually("the request waits for the coordinator", || {
+    until("the request waits for the coordinator", || {
         ask_early("librdkafka") == ErrorCode::NONE
     });
 }
@@ -110,15 +106,15 @@ fn librdkafka_gets_its_offsets_from_a_broker_that_is_about_to_coordinate_them() 
 fn committed_offsets_outlive_their_coordinator() {
     let mut replicated = Replicated::new("1");
     replicated.produce_until_acknowledged(1, "a");
-    eventually("there is a coordinator", || {
+    until("there is a coordinator", || {
         coordinator(&replicated.cluster, 1) > 0
     });
     let mut latest = 0;
     for round in 0..2 {
-        let running: Vec<i32> = (1..=3).filter(|id| replicated.cluster.is_up(*id)).collect();
+        let running = replicated.cluster.running();
         let by = running[0];
         let mut old = -1;
-        eventually("an offset is committed", || {
+        until("an offset is committed", || {
             old = coordinator(&replicated.cluster, by);
             latest += 1;
             running.contains(&old) && commit(&replicated.cluster, old, latest) == ErrorCode::NONE
@@ -132,7 +128,7 @@ fn committed_offsets_outlive_their_coordinator() {
         }
         replicated.cluster.kill(old);
         let witness = running.iter().copied().find(|id| *id != old).unwrap();
-        eventually("another one knows the offset", || {
+        until("another one knows the offset", || {
             let new = coordinator(&replicated.cluster, witness);
             replicated.cluster.is_up(new) && committed(&replicated.cluster, new) == Ok(latest)
         });
@@ -168,8 +164,8 @@ fn a_streams_member_learns_why_its_internal_topic_is_not_created() {
             state_changelog_topics: vec![changelog],
             ..Default::default()
         });
-    eventually("there is a coordinator", || coordinator(&cluster, 1) > 0);
-    eventually("the status names the cause", || {
+    until("there is a coordinator", || coordinator(&cluster, 1) > 0);
+    until("the status names the cause", || {
         let statuses = cluster
             .ask(coordinator(&cluster, 1), &request, 0)
             .status
@@ -181,16 +177,7 @@ fn a_streams_member_learns_why_its_internal_topic_is_not_created() {
 }
 
 fn fetch_error(cluster: &Cluster, from: i32) -> ErrorCode {
-    let partitions = vec![FetchPartition::default()];
-    let topic = FetchTopic {
-        topic: "t".into(),
-        partitions,
-        ..FetchTopic::default()
-    };
-    let request = FetchRequest {
-        topics: vec![topic],
-        ..FetchRequest::default()
-    };
+    let request = requests::fetch("t", 0);
     cluster.ask(from, &request, 12).responses[0].partitions[0].error_code
 }
 
@@ -204,17 +191,17 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     let mut cluster = Cluster::new(&[Role::Broker, Role::Broker, Role::Controller], &settings);
     cluster.start_all(&[1, 3]);
     assert_eq!(cluster.create_topic(1, "t", 1), ErrorCode::NONE);
-    eventually("1 coordinates", || {
+    until("1 coordinates", || {
         coordinator(&cluster, 1) == 1 && commit(&cluster, 1, 7) == ErrorCode::NONE
     });
     cluster.start_all(&[2]);
-    eventually("1 knows of 2", || cluster.alive(1) == [1, 2]);
+    until("1 knows of 2", || cluster.alive(1) == [1, 2]);
 
     cluster.kill(3);
-    eventually("1 asks 2", || cluster.dialled(2) > 0);
+    until("1 asks 2", || cluster.dialled(2) > 0);
     cluster.kill(2);
     let dialled = cluster.dialled(2);
-    eventually("1 has found that 2 is gone", || {
+    until("1 has found that 2 is gone", || {
         cluster.dialled(2) > dialled + 1
     });
     assert_eq!(
@@ -223,8 +210,7 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     );
     assert_eq!(fetch_error(&cluster, 1), ErrorCode::NONE);
 
-    let mut waiting = TcpStream::connect(cluster.address(1, 9092)).unwrap();
-    waiting.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut waiting = cluster.client(1).stream;
     // With one worker, the first connection is served before a later one.
     cluster.metadata(1);
     cluster.make_unreachable(2);
@@ -259,8 +245,8 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     );
 
     cluster.start_all(&[3]);
-    eventually("1 serves again", || committed(&cluster, 1) == Ok(7));
-    eventually("1 leads again", || {
+    until("1 serves again", || committed(&cluster, 1) == Ok(7));
+    until("1 leads again", || {
         fetch_error(&cluster, 1) == ErrorCode::NONE
     });
 }

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use klamm_harness::in_process::{Cluster, Resource, Role};
+use klamm_harness::waiting::until;
 use klamm_log::disk::simulated::{Fault, Operation};
 use klamm_metadata::MetadataVersion;
 use klamm_protocol::messages::assign_replicas_to_dirs_request as assign;
@@ -12,7 +14,6 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::cluster::nodes::{Cluster, Resource, Role, eventually};
 use crate::cluster::replicated::{ALL, Replicated};
 
 const TWO_DISKS: &[&str] = &["metadata.log.dir=/metadata", "log.dirs=/first,/second"];
@@ -30,7 +31,8 @@ const OPERATIONS: [Operation; 7] = [
 fn fail(cluster: &Cluster, id: i32, folder: &str) {
     for operation in OPERATIONS {
         cluster
-            .disk(id)
+            .node(id)
+            .disk()
             .inject(Fault::always(operation, folder, io::ErrorKind::Other));
     }
 }
@@ -76,7 +78,7 @@ fn a_failed_disk_takes_its_replicas_and_nothing_else() {
     let victim = replicated.leader(1);
     let cluster = &replicated.cluster;
     assert_eq!(cluster.create_topic(1, "other", 3), ErrorCode::NONE);
-    eventually("the other topic is in sync", || {
+    until("the other topic is in sync", || {
         state(cluster, victim, "other").1 == [1, 2, 3]
     });
     let lost = directory_of(cluster, victim, "t");
@@ -90,7 +92,7 @@ fn a_failed_disk_takes_its_replicas_and_nothing_else() {
     replicated.produce_until_acknowledged(witness, "after");
     let others: Vec<i32> = (1..=3).filter(|id| *id != victim).collect();
     for id in 1..=3 {
-        eventually("the leader has moved", || {
+        until("the leader has moved", || {
             let (leader, isr, offline) = state(cluster, id, "t");
             others.contains(&leader) && isr == others && offline == [victim]
         });
@@ -113,7 +115,7 @@ fn a_failed_disk_takes_its_replicas_and_nothing_else() {
     };
     assert_eq!(of(&lost), ErrorCode::KAFKA_STORAGE_ERROR);
     replicated.cluster.stop(victim);
-    replicated.cluster.disk(victim).heal();
+    replicated.cluster.node(victim).disk().heal();
     replicated.cluster.start_all(&[victim]);
     replicated.settles();
     let mut found = replicated.values(victim);
@@ -135,7 +137,7 @@ fn a_follower_whose_disk_failed_leaves_the_isr_and_comes_back_with_a_new_one() {
     let others: Vec<i32> = (1..=3).filter(|id| *id != victim).collect();
     // It notices when it has something to write.
     replicated.produce_until_acknowledged(leader, "after");
-    eventually("it is out of sync", || {
+    until("it is out of sync", || {
         let (_, isr, offline) = state(&replicated.cluster, leader, "t");
         isr == others && offline == [victim]
     });
@@ -149,7 +151,7 @@ fn a_follower_whose_disk_failed_leaves_the_isr_and_comes_back_with_a_new_one() {
         ErrorCode::KAFKA_STORAGE_ERROR
     );
     replicated.cluster.stop(victim);
-    replicated.cluster.disk(victim).heal();
+    replicated.cluster.node(victim).disk().heal();
     replicated.cluster.start_all(&[victim]);
     replicated.settles();
 }
@@ -158,9 +160,9 @@ fn a_follower_whose_disk_failed_leaves_the_isr_and_comes_back_with_a_new_one() {
 #[test]
 fn a_replica_that_the_metadata_has_in_a_wrong_directory_is_set_right() {
     let cluster = Cluster::started_with(&[Role::Both, Role::Broker], TWO_DISKS);
-    eventually("all brokers are alive", || cluster.alive(1) == [1, 2]);
+    until("all brokers are alive", || cluster.alive(1) == [1, 2]);
     assert_eq!(cluster.create_topic(1, "t", 2), ErrorCode::NONE);
-    eventually("the topic is in sync", || {
+    until("the topic is in sync", || {
         state(&cluster, 2, "t").1 == [1, 2]
     });
     let topic_id = cluster.metadata(1).topics[0].topic_id;
@@ -186,8 +188,8 @@ fn a_replica_that_the_metadata_has_in_a_wrong_directory_is_set_right() {
         "the epoch is the offset of the registration"
     );
     let other = 3 - leader;
-    eventually("it leads no more", || state(&cluster, 1, "t").0 == other);
-    eventually("it is where it was", || {
+    until("it leads no more", || state(&cluster, 1, "t").0 == other);
+    until("it is where it was", || {
         state(&cluster, 1, "t").2.is_empty()
     });
 }
@@ -213,18 +215,18 @@ fn a_disk_that_fails_after_an_upgrade_is_noted() {
     let roles = [Role::Both, Role::Broker];
     let mut cluster = Cluster::formatted(&roles, TWO_DISKS, Some("3.6"));
     cluster.start_all(&[1, 2]);
-    eventually("all brokers are alive", || cluster.alive(1) == [1, 2]);
+    until("all brokers are alive", || cluster.alive(1) == [1, 2]);
     assert_eq!(cluster.create_topic(1, "t", 2), ErrorCode::NONE);
-    eventually("the topic is in sync", || {
+    until("the topic is in sync", || {
         state(&cluster, 2, "t").1 == [1, 2]
     });
     let latest = MetadataVersion::LATEST.level();
-    eventually("both support the latest level", || {
+    until("both support the latest level", || {
         raise_metadata_version(&cluster, latest) == ErrorCode::NONE
     });
     let lost = directory_of(&cluster, 2, "t");
     fail(&cluster, 2, &format!("{lost}/"));
-    eventually("the replica is lost", || {
+    until("the replica is lost", || {
         // Something that is to be written there makes the broker notice.
         cluster.create_topic(1, "u", 2);
         state(&cluster, 1, "t") == (1, vec![1], vec![2])
@@ -242,7 +244,7 @@ fn a_broker_without_a_disk_stops() {
     }
     // The checkpoints are in every directory.
     replicated.produce_until_acknowledged(victim % 3 + 1, "after");
-    let reason = replicated.cluster.end(victim);
+    let reason = replicated.cluster.node_mut(victim).expect_failure();
     assert!(
         reason.starts_with("all log directories are offline"),
         "{reason}"
@@ -261,7 +263,7 @@ fn cordon(cluster: &Cluster, broker: i32, dirs: &'static str) -> ErrorCode {
 #[test]
 fn cordoned_directories_get_no_new_replicas() {
     let cluster = Cluster::started_with(&[Role::Both, Role::Broker], TWO_DISKS);
-    eventually("all brokers are alive", || cluster.alive(1) == [1, 2]);
+    until("all brokers are alive", || cluster.alive(1) == [1, 2]);
     assert_eq!(cordon(&cluster, 2, "/first"), ErrorCode::NONE);
     let is_cordoned = || {
         log_dirs(&cluster, 2)
@@ -269,18 +271,18 @@ fn cordoned_directories_get_no_new_replicas() {
             .map(|dir| dir.is_cordoned)
             .collect::<Vec<_>>()
     };
-    eventually("the first is cordoned", || is_cordoned() == [true, false]);
+    until("the first is cordoned", || is_cordoned() == [true, false]);
     for name in ["a", "b", "c"] {
         assert_eq!(cluster.create_topic(1, name, 2), ErrorCode::NONE);
-        eventually("the topic is in sync", || {
+        until("the topic is in sync", || {
             state(&cluster, 2, name).1 == [1, 2]
         });
         assert_eq!(directory_of(&cluster, 2, name), "/second");
     }
     assert_eq!(cordon(&cluster, 2, "*"), ErrorCode::NONE);
     let mut attempts = 0;
-    eventually("the broker gets no replicas", || {
+    until("the broker gets no replicas", || {
         attempts += 1;
-        cluster.create_topic(1, format!("d{attempts}"), 2) == ErrorCode::INVALID_REPLICATION_FACTOR
+        cluster.create_topic(1, &format!("d{attempts}"), 2) == ErrorCode::INVALID_REPLICATION_FACTOR
     });
 }

@@ -1,13 +1,11 @@
 //! Envelopes and registrations as a broker of another make might send them.
 
-use klamm_protocol::messages::create_topics_request::CreatableTopic;
+use klamm_harness::in_process::{Cluster, Role, requests};
 use klamm_protocol::messages::{
     BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest, CreateTopicsResponse,
     DefaultPrincipalData, EnvelopeRequest, FetchRequest,
 };
 use klamm_protocol::{ApiKey, Decode, Encode, ErrorCode, Reader, Request, Writer, header};
-
-use crate::cluster::nodes::{Cluster, Role};
 
 const ALONE: &[Role] = &[Role::Both];
 
@@ -40,17 +38,7 @@ fn envelope(request_data: Vec<u8>) -> EnvelopeRequest<'static> {
 }
 
 fn new_topic() -> CreateTopicsRequest<'static> {
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: 10_000,
-        ..Default::default()
-    }
+    requests::creation(requests::topic("t", 1, 1, &[]))
 }
 
 #[test]

@@ -1,16 +1,16 @@
 //! Nodes join, hand on what only the controller can do, leave, and die.
 
+use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use klamm_protocol::messages::create_topics_request::CreatableTopic;
-use klamm_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use klamm_harness::in_process::{CONTROLLER, Cluster, Role, requests};
+use klamm_harness::waiting::{PATIENCE, equal, until};
+use klamm_log::disk::Disk;
 use klamm_protocol::messages::{
-    BrokerHeartbeatRequest, CreateTopicsRequest, DescribeClusterRequest, DescribeQuorumRequest,
-    MetadataRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+    BrokerHeartbeatRequest, CreateTopicsRequest, DescribeClusterRequest, MetadataRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest,
 };
 use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader, header};
-
-use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually};
 
 const THREE: &[Role] = &[Role::Both, Role::Both, Role::Both];
 const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];
@@ -19,7 +19,7 @@ const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];
 fn three_combined_nodes_find_each_other() {
     let cluster = Cluster::started(THREE);
     for id in 1..=3 {
-        eventually("all brokers are alive", || cluster.alive(id) == [1, 2, 3]);
+        until("all brokers are alive", || cluster.alive(id) == [1, 2, 3]);
     }
     let controller = cluster.active_controller(1);
     assert!((1..=3).contains(&controller));
@@ -29,7 +29,7 @@ fn three_combined_nodes_find_each_other() {
 fn brokers_and_a_controller_apart() {
     let cluster = Cluster::started(SPLIT);
     for id in 2..=3 {
-        eventually("both brokers are alive", || cluster.alive(id) == [2, 3]);
+        until("both brokers are alive", || cluster.alive(id) == [2, 3]);
     }
 }
 
@@ -46,13 +46,13 @@ fn controllers(cluster: &Cluster, asked: i32) -> Vec<i32> {
 #[test]
 fn a_controller_is_forgotten_when_it_is_asked_for() {
     let mut cluster = Cluster::started(THREE);
-    eventually("all controllers are registered", || {
+    until("all controllers are registered", || {
         controllers(&cluster, 1) == [1, 2, 3]
     });
     cluster.kill(3);
     let gone = UnregisterControllerRequest { controller_id: 3 };
     assert_eq!(cluster.ask(1, &gone, 0).error_code, ErrorCode::NONE);
-    eventually("it is gone", || {
+    until("it is gone", || {
         (1..=2).all(|id| controllers(&cluster, id) == [1, 2])
     });
     let active = cluster.active_controller(1);
@@ -66,12 +66,12 @@ fn a_controller_is_forgotten_when_it_is_asked_for() {
 fn a_broker_that_finds_no_controller_gives_up_when_its_time_is_over() {
     for (roles, alone) in [(THREE, 1), (SPLIT, 2)] {
         let mut cluster = Cluster::new(roles, &["initial.broker.registration.timeout.ms=300"]);
-        cluster.begin(alone);
+        cluster.node_mut(alone).begin();
         let expected = format!(
             "broker {alone} could not register within 300 ms (initial.broker.registration.timeout.ms): \
              no active controller answered"
         );
-        let refusal = cluster.refusal(alone);
+        let refusal = cluster.node(alone).refusal();
         assert!(refusal.starts_with(&expected), "{refusal}");
     }
 }
@@ -87,7 +87,7 @@ fn any_broker_makes_a_topic() {
         );
     }
     for id in 1..=3 {
-        eventually("all topics are known", || {
+        until("all topics are known", || {
             cluster.metadata(id).topics.len() == 3
         });
     }
@@ -99,35 +99,22 @@ fn any_broker_makes_a_topic() {
 fn replicas_that_are_placed_on_a_starting_broker_stay() {
     let mut cluster = Cluster::new(SPLIT, &[]);
     cluster.start_all(&[1, 2]);
-    cluster.begin(3);
+    cluster.node_mut(3).begin();
     let mut made = 0;
-    while !cluster.has_become_ready(3) {
-        let topic = CreatableTopic {
-            name: format!("t{made}").into(),
-            num_partitions: 20,
-            replication_factor: 2,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: 10_000,
-            ..Default::default()
-        };
-        match cluster.ask(2, &request, 7).topics[0].error_code {
+    while !cluster.node(3).is_ready() {
+        let name = format!("t{made}");
+        let topic = requests::topic(&name, 20, 2, &[]);
+        match cluster.client(2).create(topic).error_code {
             ErrorCode::NONE => made += 1,
             error_code => assert_eq!(error_code, ErrorCode::INVALID_REPLICATION_FACTOR),
         }
     }
-    let is_replica = |name: &String| name.starts_with('t');
-    eventually("all replicas are there", || {
-        cluster
-            .folders(3)
-            .iter()
-            .filter(|name| is_replica(name))
-            .count()
-            == 20 * made
+    let folders = until("all replicas are there", || {
+        let entries = cluster.node(3).disk().list(Path::new("/data")).unwrap();
+        let folders: Vec<_> = entries.into_iter().map(|entry| entry.name).collect();
+        let replicas = folders.iter().filter(|name| name.starts_with('t'));
+        equal(replicas.count(), 20 * made).map(|()| folders)
     });
-    let folders = cluster.folders(3);
     let strays: Vec<_> = folders
         .iter()
         .filter(|name| name.ends_with("-stray"))
@@ -141,7 +128,7 @@ fn hold_heartbeats(
     broker_id: i32,
 ) -> Receiver<(BrokerHeartbeatRequest, Sender<()>)> {
     let (hold, heartbeats) = channel();
-    cluster.intercept_controller(1, move |request| {
+    cluster.intercept(1, CONTROLLER, move |request| {
         let mut reader = Reader::new(request);
         let Ok((ApiKey::BrokerHeartbeat, header)) = header::decode_request(&mut reader) else {
             return;
@@ -187,7 +174,7 @@ fn a_broker_that_is_unregistered_while_it_starts_registers_again() {
     let mut cluster = Cluster::new(SPLIT, &[]);
     cluster.start_all(&[1, 2]);
     let heartbeats = hold_heartbeats(&cluster, 3);
-    cluster.begin(3);
+    cluster.node_mut(3).begin();
     let mut stale_epoch = -1;
     // A broker wants to stay fenced while it catches up, and then waits to be unfenced.
     for want_fence in [true, false, true] {
@@ -197,15 +184,15 @@ fn a_broker_that_is_unregistered_while_it_starts_registers_again() {
             .unwrap();
         stale_epoch = heartbeat.broker_epoch;
         assert!(
-            !cluster.has_become_ready(3),
+            !cluster.node(3).is_ready(),
             "it was registered before it was ready"
         );
         let request = UnregisterBrokerRequest { broker_id: 3 };
         assert_eq!(cluster.ask(2, &request, 0).error_code, ErrorCode::NONE);
     }
     drop(heartbeats);
-    cluster.ready(3);
-    eventually("it is alive", || cluster.alive(2) == [2, 3]);
+    cluster.node(3).ready();
+    until("it is alive", || cluster.alive(2) == [2, 3]);
 }
 
 #[test]
@@ -233,16 +220,9 @@ fn a_controller_that_is_not_active_says_so() {
     let cluster = Cluster::started(THREE);
     let active = cluster.active_controller(1);
     let standby = (1..=3).find(|id| *id != active).unwrap();
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
     let request = CreateTopicsRequest {
-        topics: vec![topic],
         timeout_ms: 1000,
-        ..Default::default()
+        ..requests::creation(requests::topic("t", 1, 1, &[]))
     };
     let refused = cluster.ask_controller(standby, &request, 7);
     assert_eq!(refused.topics[0].error_code, ErrorCode::NOT_CONTROLLER);
@@ -258,11 +238,15 @@ const ENDLESS_SESSION: &str = "broker.session.timeout.ms=3600000";
 #[test]
 fn a_killed_broker_is_fenced_at_once() {
     let mut cluster = Cluster::started_with(SPLIT, &[ENDLESS_SESSION]);
-    eventually("both brokers are alive", || cluster.alive(2) == [2, 3]);
+    until("both brokers are alive", || cluster.alive(2) == [2, 3]);
     cluster.kill(3);
-    eventually("the killed one is fenced", || cluster.alive(2) == [2]);
+    until("the killed one is fenced", || cluster.alive(2) == [2]);
+    let request = DescribeClusterRequest {
+        include_fenced_brokers: true,
+        ..Default::default()
+    };
     let fenced: Vec<_> = cluster
-        .describe(2)
+        .ask(2, &request, 2)
         .brokers
         .iter()
         .filter(|b| b.is_fenced)
@@ -270,7 +254,7 @@ fn a_killed_broker_is_fenced_at_once() {
         .collect();
     assert_eq!(fenced, [3]);
     cluster.start_all(&[3]);
-    eventually("it is back", || cluster.alive(2) == [2, 3]);
+    until("it is back", || cluster.alive(2) == [2, 3]);
 }
 
 #[test]
@@ -280,22 +264,22 @@ fn a_killed_broker_can_start_again_at_once() {
         cluster.kill(3);
         cluster.start_all(&[3]);
     }
-    eventually("it is back", || cluster.alive(2) == [2, 3]);
+    until("it is back", || cluster.alive(2) == [2, 3]);
 }
 
 #[test]
 fn a_killed_controller_takes_its_broker_along() {
     let mut cluster = Cluster::started_with(THREE, &[ENDLESS_SESSION]);
-    eventually("all brokers are alive", || cluster.alive(1).len() == 3);
+    until("all brokers are alive", || cluster.alive(1).len() == 3);
     let dead = cluster.active_controller(1);
     let left: Vec<i32> = (1..=3).filter(|id| *id != dead).collect();
     cluster.kill(dead);
-    eventually("the killed one is fenced", || {
+    until("the killed one is fenced", || {
         cluster.alive(left[0]) == left
     });
     assert_eq!(cluster.create_topic(left[1], "after", 2), ErrorCode::NONE);
     cluster.start_all(&[dead]);
-    eventually("it is back", || cluster.alive(left[0]) == [1, 2, 3]);
+    until("it is back", || cluster.alive(left[0]) == [1, 2, 3]);
 }
 
 #[test]
@@ -305,9 +289,9 @@ fn a_broker_that_stops_hands_its_leaderships_over() {
         SPLIT,
         &[ENDLESS_SESSION, "broker.heartbeat.interval.ms=600000"],
     );
-    eventually("both brokers are alive", || cluster.alive(2) == [2, 3]);
+    until("both brokers are alive", || cluster.alive(2) == [2, 3]);
     assert_eq!(cluster.create_topic(2, "t", 2), ErrorCode::NONE);
-    eventually("it is known", || cluster.metadata(2).topics.len() == 1);
+    until("it is known", || cluster.metadata(2).topics.len() == 1);
     let leader = cluster.metadata(2).topics[0].partitions[0].leader_id;
     let other = 5 - leader;
     cluster.stop(leader);
@@ -318,17 +302,17 @@ fn a_broker_that_stops_hands_its_leaderships_over() {
     );
     assert_eq!(cluster.alive(other), [other]);
     cluster.start_all(&[leader]);
-    eventually("it is back", || cluster.alive(other) == [2, 3]);
+    until("it is back", || cluster.alive(other) == [2, 3]);
 }
 
 #[test]
 fn brokers_learn_that_the_only_controllers_broker_has_stopped() {
     let mut cluster = Cluster::started(&[Role::Both, Role::Broker, Role::Broker]);
-    eventually("all brokers are alive", || {
+    until("all brokers are alive", || {
         (2..=3).all(|id| cluster.alive(id) == [1, 2, 3])
     });
     cluster.stop(1);
-    eventually("broker 1 is fenced", || {
+    until("broker 1 is fenced", || {
         (2..=3).all(|id| cluster.alive(id) == [2, 3])
     });
 }
@@ -341,7 +325,7 @@ fn all_nodes_stop_and_start_again() {
         cluster.stop(id);
     }
     cluster.start_all(&[1, 2, 3]);
-    eventually("all brokers are alive", || cluster.alive(2) == [1, 2, 3]);
+    until("all brokers are alive", || cluster.alive(2) == [1, 2, 3]);
     assert_eq!(cluster.metadata(3).topics.len(), 1);
 }
 
@@ -350,19 +334,12 @@ fn all_nodes_stop_and_start_again() {
 fn metadata_goes_on_while_nothing_happens() {
     let cluster = Cluster::started(&[Role::Controller, Role::Broker]);
     let high_watermark = || {
-        let partition = PartitionData { partition_index: 0 };
-        let topic = TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![partition],
-        };
-        let request = DescribeQuorumRequest {
-            topics: vec![topic],
-        };
+        let request = requests::describe_quorum();
         cluster.ask_controller(1, &request, 2).topics[0].partitions[0].high_watermark
     };
-    eventually("the broker is alive", || cluster.alive(2) == [2]);
+    until("the broker is alive", || cluster.alive(2) == [2]);
     let before = high_watermark();
-    eventually("records that change nothing are written", || {
+    until("records that change nothing are written", || {
         high_watermark() >= before + 5
     });
 }

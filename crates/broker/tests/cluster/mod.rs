@@ -7,8 +7,6 @@ mod envelopes;
 mod franz_go;
 mod hanging_fetchers;
 mod membership;
-mod network;
-pub(crate) mod nodes;
 mod replicated;
 mod replication;
 mod settings;

@@ -2,15 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use klamm_harness::in_process::{Cluster, Role, requests};
+use klamm_harness::waiting::until;
 use klamm_protocol::messages::fetch_response::PartitionData;
-use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use klamm_protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
-use klamm_protocol::{ErrorCode, Records, Uuid};
-use klamm_records::{BatchBuilder, NewRecord, batches};
-
-use crate::cluster::nodes::{Cluster, Role, eventually};
+use klamm_protocol::{ErrorCode, Uuid};
+use klamm_records::batches;
 
 const THREE: &[Role] = &[Role::Both, Role::Both, Role::Both];
 /// The acks of a record that all in sync are to have.
@@ -48,31 +44,28 @@ impl Replicated {
         min_insync_replicas: &'static str,
     ) -> Self {
         let cluster = Cluster::started_with(THREE, set);
-        eventually("all brokers are alive", || cluster.alive(1) == [1, 2, 3]);
-        let config = CreatableTopicConfig {
-            name: "min.insync.replicas".into(),
-            value: Some(min_insync_replicas.into()),
-        };
-        let topic = CreatableTopic {
-            name: "t".into(),
-            num_partitions,
-            replication_factor: 3,
-            configs: vec![config],
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: 10_000,
-            ..Default::default()
-        };
-        let created = cluster.ask(1, &request, 7);
-        assert_eq!(created.topics[0].error_code, ErrorCode::NONE);
+        until("all brokers are alive", || cluster.alive(1) == [1, 2, 3]);
+
+        let settings = [("min.insync.replicas", min_insync_replicas)];
+        let created = cluster
+            .client(1)
+            .create(requests::topic("t", num_partitions, 3, &settings));
+        // After an election the broker repeats the request, and the topic may exist by then.
+        assert!(
+            matches!(
+                created.error_code,
+                ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS
+            ),
+            "{created:?}"
+        );
+
+        let topic = until("the topic is known", || cluster.metadata(1).topics.pop());
         let replicated = Self {
             cluster,
-            topic_id: created.topics[0].topic_id,
+            topic_id: topic.topic_id,
         };
         for id in 1..=3 {
-            eventually("the topic is led", || {
+            until("the topic is led", || {
                 replicated.seen(id).is_some_and(|seen| seen.leader > 0)
             });
         }
@@ -102,33 +95,12 @@ impl Replicated {
 
     /// Asks a node to take records; the offset they got.
     pub(crate) fn produce(&self, to: i32, acks: i16, values: &[String]) -> Result<i64, ErrorCode> {
-        let mut builder = BatchBuilder::new(0);
-        for value in values {
-            let value = Some(value.as_bytes());
-            builder.append(&NewRecord {
-                timestamp: 1000,
-                key: None,
-                value,
-                headers: &[],
-            });
-        }
-        let batch = builder.finish();
-        let records = [&batch.header().write()[..], batch.body()].concat();
-        let partition = PartitionProduceData {
-            index: 0,
-            records: Some(Records::from(records)),
-        };
-        let topic = TopicProduceData {
-            topic_id: self.topic_id,
-            partition_data: vec![partition],
-            ..TopicProduceData::default()
-        };
-        let request = ProduceRequest {
-            acks,
-            timeout_ms: 5000,
-            topic_data: vec![topic],
-            ..ProduceRequest::default()
-        };
+        let batch = requests::batch(1000, values);
+        let mut request = requests::produce("", 0, &batch);
+        request.acks = acks;
+        request.timeout_ms = 5000;
+        request.topic_data[0].topic_id = self.topic_id;
+
         let response = self.cluster.ask(to, &request, 13);
         let answer = &response.responses[0].partition_responses[0];
         answer.error_code.check().map(|()| answer.base_offset)
@@ -137,7 +109,7 @@ impl Replicated {
     /// Has records acknowledged by all in sync, by whoever leads.
     pub(crate) fn produce_until_acknowledged(&self, by: i32, value: &str) {
         let values = [value.to_owned()];
-        eventually("a record is acknowledged", || {
+        until("a record is acknowledged", || {
             let leader = self.leader(by);
             leader > 0 && self.cluster.is_up(leader) && self.produce(leader, ALL, &values).is_ok()
         });
@@ -150,22 +122,10 @@ impl Replicated {
         offset: i64,
         rack: &'static str,
     ) -> PartitionData<'static> {
-        let wanted = FetchPartition {
-            fetch_offset: offset,
-            partition_max_bytes: 1 << 20,
-            ..Default::default()
-        };
-        let topic = FetchTopic {
-            topic_id: self.topic_id,
-            partitions: vec![wanted],
-            ..FetchTopic::default()
-        };
-        let request = FetchRequest {
-            max_wait_ms: 0,
-            topics: vec![topic],
-            rack_id: rack.into(),
-            ..FetchRequest::default()
-        };
+        let mut request = requests::fetch("", offset);
+        request.rack_id = rack.into();
+        request.topics[0].topic_id = self.topic_id;
+
         let response = self.cluster.ask(from, &request, 16);
         let topic = response
             .responses
@@ -219,13 +179,13 @@ impl Replicated {
     /// Waits until all are in sync and what they hold is the same.
     pub(crate) fn settles(&self) {
         let all: BTreeSet<i32> = [1, 2, 3].into();
-        eventually("all are in sync", || {
+        until("all are in sync", || {
             (1..=3).all(|id| {
                 self.seen(id)
                     .is_some_and(|seen| seen.isr == all && seen.leader > 0)
             })
         });
-        eventually("all replicas are equal", || {
+        until("all replicas are equal", || {
             let first = self.read(1);
             first.0 >= 0 && first == self.read(2) && first == self.read(3)
         })

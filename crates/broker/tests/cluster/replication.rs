@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use klamm_harness::waiting::until;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -13,7 +14,6 @@ use klamm_protocol::messages::{
     AlterPartitionReassignmentsRequest, DeleteRecordsRequest, UnregisterBrokerRequest,
 };
 
-use crate::cluster::nodes::eventually;
 use crate::cluster::replicated::{ALL, LEADER, Replicated};
 
 #[test]
@@ -26,7 +26,7 @@ fn acknowledged_records_outlive_their_leader() {
     let old = replicated.leader(1);
     let witness = old % 3 + 1;
     replicated.cluster.kill(old);
-    eventually("another one leads", || {
+    until("another one leads", || {
         let leader = replicated.leader(witness);
         leader > 0 && leader != old
     });
@@ -61,7 +61,7 @@ fn leader_dies_ahead(replicated: &mut Replicated) -> (i32, i32) {
             .unwrap();
     }
     replicated.cluster.kill(old);
-    eventually("another one leads", || {
+    until("another one leads", || {
         ![old, -1].contains(&replicated.leader(witness))
     });
     (old, witness)
@@ -98,13 +98,13 @@ fn too_few_replicas_take_no_records_that_all_are_to_have() {
     let leader = replicated.leader(1);
     let killed = leader % 3 + 1;
     replicated.cluster.kill(killed);
-    eventually("two are in sync", || {
+    until("two are in sync", || {
         replicated
             .seen(leader)
             .is_some_and(|seen| seen.isr.len() == 2)
     });
     let value = ["with two".to_owned()];
-    eventually("a record for all is refused", || {
+    until("a record for all is refused", || {
         replicated.produce(leader, ALL, &value) == Err(ErrorCode::NOT_ENOUGH_REPLICAS)
     });
     assert!(replicated.produce(leader, LEADER, &value).is_ok());
@@ -116,7 +116,7 @@ fn too_few_replicas_take_no_records_that_all_are_to_have() {
     );
     replicated.cluster.start_all(&[killed]);
     replicated.settles();
-    eventually("it is committed", || {
+    until("it is committed", || {
         replicated
             .values(leader)
             .last()
@@ -174,7 +174,7 @@ pub(crate) fn reassign(replicated: &Replicated, replicas: &[i32]) {
     );
     let wanted = replicas.iter().copied().collect();
     for id in 1..=3 {
-        eventually("the replicas have moved", || {
+        until("the replicas have moved", || {
             let seen = replicated.seen(id);
             seen.is_some_and(|seen| seen.isr == wanted && wanted.contains(&seen.leader))
         });
@@ -247,14 +247,14 @@ fn a_partition_among_many_idle_ones_is_replicated_when_it_changes() {
     replicated.cluster.stop(old);
     replicated.produce_until_acknowledged(witness, "without it");
     replicated.cluster.start_all(&[old]);
-    eventually("every partition has all replicas in sync", || {
+    until("every partition has all replicas in sync", || {
         let metadata = replicated.cluster.metadata(witness);
         metadata.topics[0]
             .partitions
             .iter()
             .all(|partition| partition.isr_nodes.len() == 3)
     });
-    eventually("it has the new record", || {
+    until("it has the new record", || {
         replicated.fetch(old, 3, "").high_watermark >= 6
     });
 }
@@ -262,7 +262,7 @@ fn a_partition_among_many_idle_ones_is_replicated_when_it_changes() {
 /// Has the records before an offset deleted, when they are committed.
 fn delete_records(replicated: &Replicated, witness: i32, offset: i64) {
     let leader = replicated.leader(witness);
-    eventually("they are committed", || {
+    until("they are committed", || {
         replicated.fetch(leader, 0, "").high_watermark >= offset
     });
     let partition = DeleteRecordsPartition {
@@ -299,7 +299,7 @@ fn a_new_replica_begins_in_the_middle_of_a_batch() {
     reassign(&replicated, &[replicated.leader(1)]);
     reassign(&replicated, &[1, 2, 3]);
     for id in 1..=3 {
-        eventually("it has what the leader has", || {
+        until("it has what the leader has", || {
             replicated.fetch(id, 3, "").log_start_offset == 3
         });
         assert_eq!(
@@ -318,14 +318,8 @@ fn a_diverged_replica_goes_on_in_the_middle_of_a_batch() {
     let (old, witness) = leader_dies_ahead(&mut replicated);
     let new = replicated.leader(witness);
     let values: Vec<String> = (0..30).map(|n| n.to_string()).collect();
-    let mut base_offset = -1;
-    eventually("it takes records", || {
-        replicated
-            .produce(new, LEADER, &values)
-            .is_ok_and(|offset| {
-                base_offset = offset;
-                true
-            })
+    let base_offset = until("it takes records", || {
+        replicated.produce(new, LEADER, &values)
     });
     delete_records(&replicated, witness, base_offset + 3);
     replicated.cluster.start_all(&[old]);
@@ -353,7 +347,7 @@ fn a_leader_that_was_unregistered_follows_when_it_is_registered_again() {
         ErrorCode::NONE
     );
     let witness = old % 3 + 1;
-    eventually("another one leads", || {
+    until("another one leads", || {
         ![old, -1].contains(&replicated.leader(witness))
     });
     replicated.settles();

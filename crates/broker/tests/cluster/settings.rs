@@ -1,21 +1,19 @@
 //! Who checks a change of settings, against what, and what follows from it.
 
-use std::net::TcpStream;
 use std::time::Duration;
 
+use klamm_harness::in_process::{Cluster, Resource, Role, requests};
+use klamm_harness::waiting::{PATIENCE, until};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_configs_request as whole;
-use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use klamm_protocol::messages::{
-    AlterConfigsRequest, ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest,
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    AlterConfigsRequest, ApiVersionsRequest, DescribeClusterRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest,
 };
-
-use crate::cluster::nodes::{Cluster, PATIENCE, Resource, Role, eventually, receive, send};
 
 const BROKER: i8 = 4;
 const LOGGER: i8 = 8;
@@ -54,7 +52,7 @@ fn change(cluster: &Cluster, resources: Vec<AlterConfigsResource<'static>>) -> V
 #[test]
 fn a_broker_checks_its_settings_against_its_own_file() {
     let mut cluster = Cluster::new(&[Role::Controller, Role::Broker], &[]);
-    cluster.write_into_file(2, "num.io.threads=32");
+    cluster.node_mut(2).set(&["num.io.threads=32"]);
     cluster.start_all(&[1, 2]);
     let cases = [
         ("2", "num.io.threads", "40", ErrorCode::NONE),
@@ -161,45 +159,27 @@ fn the_level_of_the_log_is_that_of_the_logger_root() {
 #[test]
 fn more_fetchers_take_their_share_of_what_is_followed_already() {
     let cluster = Cluster::started(&[Role::Both, Role::Broker]);
-    let assignment = |partition_index| CreatableReplicaAssignment {
-        partition_index,
-        broker_ids: vec![1, 2],
-    };
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: (0..4).map(assignment).collect(),
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: 10_000,
-        ..CreateTopicsRequest::default()
-    };
-    assert_eq!(
-        cluster.ask(1, &request, 7).topics[0].error_code,
-        ErrorCode::NONE
-    );
-    eventually("the follower fetches", || cluster.dialled(1) > 0);
+    let created = cluster
+        .client(1)
+        .create(requests::topic_on("t", 4, &[1, 2]));
+    assert_eq!(created.error_code, ErrorCode::NONE);
+    until("the follower fetches", || cluster.dialled(1) > 0);
     let before = cluster.dialled(1);
     let set = cluster.set(2, Resource::AllBrokers, "num.replica.fetchers", Some("2"));
     assert_eq!(set, ErrorCode::NONE);
-    eventually("a second fetcher fetches", || cluster.dialled(1) > before);
+    until("a second fetcher fetches", || cluster.dialled(1) > before);
 }
 
 #[test]
 fn at_max_connections_clients_wait_and_controllers_are_served() {
     let cluster = Cluster::started_with(&[Role::Both], &["max.connections=2"]);
-    let connect = || TcpStream::connect(cluster.address(1, 9092)).unwrap();
     let request = ApiVersionsRequest::default();
-    let mut served = [connect(), connect()];
-    for stream in &mut served {
-        send(stream, &request, 0);
-        receive::<ApiVersionsRequest<'_>>(stream, 0);
+    let mut served = [cluster.client(1), cluster.client(1)];
+    for client in &mut served {
+        client.ask(&request, 0);
     }
-    let mut waiting = connect();
-    send(&mut waiting, &request, 0);
+    let mut waiting = cluster.client(1);
+    waiting.send(&request, 0);
     let asked = DescribeClusterRequest {
         endpoint_type: 2,
         ..Default::default()
@@ -209,13 +189,17 @@ fn at_max_connections_clients_wait_and_controllers_are_served() {
         ErrorCode::NONE
     );
     waiting
+        .stream
         .set_read_timeout(Some(Duration::from_millis(50)))
         .unwrap();
-    assert!(waiting.peek(&mut [0]).is_err(), "it has no place yet");
+    assert!(
+        waiting.stream.peek(&mut [0]).is_err(),
+        "it has no place yet"
+    );
     drop(served);
-    waiting.set_read_timeout(Some(PATIENCE)).unwrap();
+    waiting.stream.set_read_timeout(Some(PATIENCE)).unwrap();
     assert_eq!(
-        receive::<ApiVersionsRequest<'_>>(&mut waiting, 0).error_code,
+        waiting.receive::<ApiVersionsRequest<'_>>(0).error_code,
         ErrorCode::NONE
     );
 }

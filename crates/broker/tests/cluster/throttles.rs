@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use klamm_harness::in_process::Resource;
 use klamm_protocol::ErrorCode;
 
-use crate::cluster::nodes::Resource;
 use crate::cluster::replicated::{ALL, LEADER, Replicated};
 use crate::cluster::replication::reassign;
 
@@ -30,7 +30,7 @@ fn with_one_replica() -> (Replicated, i32) {
 
 fn set(
     replicated: &Replicated,
-    resource: Resource,
+    resource: Resource<'_>,
     name: &'static str,
     value: Option<&'static str>,
 ) {

@@ -1,17 +1,14 @@
 //! A connection of a flow: requests go out as they come, answers are read when the flow expects them.
 
 use std::collections::VecDeque;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
+use klamm_harness::in_process::{connect, read_frame};
 use klamm_protocol::{ApiKey, Reader, Writer, frame, header};
 use serde_json::Value;
 
 use crate::golden::layout::Layouts;
-
-/// How long an answer may take.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request whose answer has not been read.
 struct Unanswered {
@@ -30,12 +27,9 @@ pub(crate) struct Connection<'a> {
 
 impl<'a> Connection<'a> {
     pub(crate) fn open(address: SocketAddr, name: &str, layouts: &'a Layouts) -> Self {
-        let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
-        stream.set_nodelay(true).unwrap();
         Self {
             layouts,
-            stream,
+            stream: connect(address).unwrap(),
             client_id: format!("flow-{name}"),
             sent: 0,
             unanswered: VecDeque::new(),
@@ -67,7 +61,7 @@ impl<'a> Connection<'a> {
             .unanswered
             .pop_front()
             .expect("a request without an answer");
-        let response = match self.read_frame() {
+        let response = match read_frame(&mut self.stream) {
             Ok(response) => response,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 panic!("{} is not answered", request.api)
@@ -86,13 +80,5 @@ impl<'a> Connection<'a> {
     pub(crate) fn call(&mut self, api: &str, version: i16, body: &Value) -> Value {
         self.send(api, version, body);
         self.receive().expect("an open connection").1
-    }
-
-    fn read_frame(&mut self) -> io::Result<Vec<u8>> {
-        let mut size = [0; 4];
-        self.stream.read_exact(&mut size)?;
-        let mut frame = vec![0; u32::from_be_bytes(size) as usize];
-        self.stream.read_exact(&mut frame)?;
-        Ok(frame)
     }
 }

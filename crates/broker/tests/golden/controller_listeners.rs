@@ -4,14 +4,14 @@ use serde_json::json;
 
 use crate::golden::connection::Connection;
 use crate::golden::layout::Layouts;
-use crate::golden::node::Node;
+use crate::golden::node::{self, QUORUM};
 use crate::golden::{Flow, logins, player};
 
 /// A node that is given the leader's port of another listener would speak the wrong protocol to it.
 #[test]
 fn the_quorum_names_its_leader_on_the_listener_that_was_asked() {
     let layouts = Layouts::load();
-    let node = Node::start("tokens", &layouts);
+    let node = node::start("tokens", &layouts);
     let text = "user node pw SCRAM-SHA-256\nacl ALLOW User:node * CLUSTER_ACTION CLUSTER LITERAL kafka-cluster";
     player::play(
         &node,
@@ -21,7 +21,7 @@ fn the_quorum_names_its_leader_on_the_listener_that_was_asked() {
             text: text.to_owned(),
         },
     );
-    let address = node.quorum_address.unwrap();
+    let address = node.address(QUORUM);
     let mut peer = Connection::open(address, "peer", &layouts);
     logins::log_in(&mut peer, "node", "pw", "SCRAM-SHA-256");
     let log = json!({"TopicId": "AAAAAAAAAAAAAAAAAAAAAQ", "Partitions": [{"CurrentLeaderEpoch": 0, "LastFetchedEpoch": 0}]});

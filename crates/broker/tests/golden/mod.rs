@@ -30,7 +30,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use layout::Layouts;
-use node::Node;
 
 /// One test for each folder.
 macro_rules! kinds {
@@ -93,7 +92,7 @@ fn play_folder(kind: &str) {
     let layouts = Layouts::load();
     let failures = Mutex::new(Vec::new());
     for (settings, flows) in flows(kind) {
-        let node = Node::start(&settings, &layouts);
+        let node = node::start(&settings, &layouts);
         let waiting = Mutex::new(flows);
         std::thread::scope(|scope| {
             for _ in 0..AT_ONCE {

@@ -1,22 +1,18 @@
 //! A node in this process, with the settings that flows name.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::mpsc::channel;
-
-use klamm_broker::environment::{Environment, Place, SystemClock, SystemRandom};
-use klamm_broker::{Server, WorkerThreads};
-use klamm_config::load::{Options, load};
-use klamm_log::disk::RealDisk;
-use klamm_net::TcpNetwork;
+use klamm_harness::in_process::{Node, PLAINTEXT};
 use serde_json::json;
 
 use crate::golden::connection::Connection;
 use crate::golden::layout::Layouts;
 use crate::golden::steps;
 
-const ALL: &str = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0 \
-    auto.create.topics.enable=false group.initial.rebalance.delay.ms=0 \
+/// The listener on which clients log in, with the settings `secure` and `tokens`.
+pub(crate) const SASL: &str = "SASL_PLAINTEXT";
+/// The controller's listener on which clients log in, with the settings `tokens`.
+pub(crate) const QUORUM: &str = "QUORUM";
+
+const ALL: &str = "auto.create.topics.enable=false group.initial.rebalance.delay.ms=0 \
     offsets.topic.replication.factor=1 transaction.state.log.replication.factor=1 \
     transaction.state.log.min.isr=1 share.coordinator.state.topic.replication.factor=1 \
     share.coordinator.state.topic.min.isr=1";
@@ -61,85 +57,23 @@ fn settings(name: &str) -> String {
     format!("{ALL} {own}")
 }
 
-/// Stopped when dropped.
-pub(crate) struct Node {
-    threads: Arc<WorkerThreads>,
-    pub(crate) address: SocketAddr,
-    /// The listener on which clients log in, if there is one.
-    pub(crate) sasl_address: Option<SocketAddr>,
-    /// The controller's listener on which clients log in, if there is one.
-    pub(crate) quorum_address: Option<SocketAddr>,
-    _data: tempfile::TempDir,
+/// Starts a node with the settings that a flow calls `broker NAME`.
+pub(crate) fn start(name: &str, layouts: &Layouts) -> Node {
+    let settings = settings(name);
+    let mut node = Node::in_temporary_folder(&Vec::from_iter(settings.split_whitespace()));
+    node.workers = 2;
+    node.start();
+
+    if let Some(level) = name.strip_prefix("tv") {
+        lower_transaction_version(&node, level.parse().unwrap(), layouts);
+    }
+    node
 }
 
-impl Node {
-    pub(crate) fn start(name: &str, layouts: &Layouts) -> Self {
-        let data = tempfile::tempdir().unwrap();
-        let set = settings(name)
-            .split_whitespace()
-            .map(str::to_owned)
-            .collect();
-        let options = Options {
-            file: None,
-            set,
-            data: Some(data.path().to_owned()),
-            listen: None,
-        };
-        let loaded = load(&options).unwrap();
-        let threads = Arc::new(WorkerThreads::start(2).unwrap());
-        let environment = Environment {
-            network: Arc::new(TcpNetwork),
-            disk: Arc::new(RealDisk),
-            clock: Arc::new(SystemClock),
-            random: Arc::new(SystemRandom),
-            executors: threads.clone(),
-            log_level: Arc::default(),
-        };
-        let (report, started) = channel();
-        let starting = environment.clone();
-        environment.spawn(Place::Control, move || async move {
-            let server: Server = klamm_broker::start(loaded, starting).await.unwrap();
-            let addresses = server.addresses().iter();
-            let address = |wanted: &str| {
-                addresses
-                    .clone()
-                    .find(|(name, _)| name == wanted)
-                    .map(|(_, address)| *address)
-            };
-            report
-                .send((
-                    address("PLAINTEXT").unwrap(),
-                    address("SASL_PLAINTEXT"),
-                    address("QUORUM"),
-                ))
-                .unwrap();
-            std::future::pending::<()>().await;
-        });
-        let (address, sasl_address, quorum_address) = started.recv().unwrap();
-        let node = Self {
-            threads,
-            address,
-            sasl_address,
-            quorum_address,
-            _data: data,
-        };
-        if let Some(level) = name.strip_prefix("tv") {
-            node.lower_transaction_version(level.parse().unwrap(), layouts);
-        }
-        node
-    }
-
-    fn lower_transaction_version(&self, level: i16, layouts: &Layouts) {
-        const SAFE_DOWNGRADE: i8 = 2;
-        let update = json!({"Feature": "transaction.version", "MaxVersionLevel": level, "UpgradeType": SAFE_DOWNGRADE});
-        let mut control = Connection::open(self.address, "control", layouts);
-        let answer = control.call("UpdateFeatures", 1, &json!({"FeatureUpdates": [update]}));
-        steps::assert_no_error(&answer);
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.threads.stop();
-    }
+fn lower_transaction_version(node: &Node, level: i16, layouts: &Layouts) {
+    const SAFE_DOWNGRADE: i8 = 2;
+    let update = json!({"Feature": "transaction.version", "MaxVersionLevel": level, "UpgradeType": SAFE_DOWNGRADE});
+    let mut control = Connection::open(node.address(PLAINTEXT), "control", layouts);
+    let answer = control.call("UpdateFeatures", 1, &json!({"FeatureUpdates": [update]}));
+    steps::assert_no_error(&answer);
 }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use klamm_harness::in_process::{Node, PLAINTEXT};
+use klamm_harness::waiting::{TimedOut, Wait, until};
 use serde_json::{Value, json};
 
 use crate::golden::Flow;
@@ -11,11 +13,10 @@ use crate::golden::connection::Connection;
 use crate::golden::expectation::{Bindings, fill, fill_known, unify};
 use crate::golden::layout::Layouts;
 use crate::golden::logins;
-use crate::golden::node::Node;
-use crate::golden::steps::{self, until};
+use crate::golden::node::SASL;
+use crate::golden::steps;
 
-/// How long a request is repeated (`a~`) until its answer is the expected one, and how often.
-const REPEAT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a request (`a~`) is repeated until its answer is the expected one.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What clients of a coordinator try again after.
@@ -39,11 +40,11 @@ pub(crate) fn play(node: &Node, layouts: &Layouts, flow: &Flow) {
     let mut player = Player {
         node,
         layouts,
-        control: Connection::open(node.address, "control", layouts),
+        control: Connection::open(node.address(PLAINTEXT), "control", layouts),
         connections: BTreeMap::new(),
         repeated: None,
         login: None,
-        bindings: Bindings::from([("port".to_owned(), json!(node.address.port()))]),
+        bindings: Bindings::from([("port".to_owned(), json!(node.address(PLAINTEXT).port()))]),
     };
     player.wait_for_coordinators(flow);
     for (index, line) in flow.text.lines().enumerate() {
@@ -90,7 +91,7 @@ impl<'a> Player<'a> {
         let request = json!({"TransactionalId": null, "TransactionTimeoutMs": 60_000});
         until("a producer id", || {
             let answer = self.control.call("InitProducerId", 4, &request);
-            (answer["ErrorCode"] == 0).then_some(answer)
+            answer["ErrorCode"] == 0
         });
     }
 
@@ -105,7 +106,7 @@ impl<'a> Player<'a> {
         let find = json!({"KeyType": key_type, "CoordinatorKeys": [key]});
         until("a coordinator", || {
             let found = self.control.call("FindCoordinator", 4, &find);
-            (found["Coordinators"][0]["ErrorCode"] == 0).then_some(found)
+            found["Coordinators"][0]["ErrorCode"] == 0
         });
         until(api, || {
             let answer = self.control.call(api, version, request);
@@ -114,7 +115,7 @@ impl<'a> Player<'a> {
                 .or(answer.get("TransactionStates"))
                 .unwrap();
             let error_code = described[0]["ErrorCode"].as_i64().unwrap();
-            (!COORDINATOR_ERRORS.contains(&error_code)).then_some(answer)
+            !COORDINATOR_ERRORS.contains(&error_code)
         });
     }
 
@@ -155,15 +156,11 @@ impl<'a> Player<'a> {
     }
 
     fn open_sasl(&self, name: &str) -> Connection<'a> {
-        Connection::open(
-            self.node.sasl_address.expect("a SASL listener"),
-            name,
-            self.layouts,
-        )
+        Connection::open(self.node.address(SASL), name, self.layouts)
     }
 
     fn connection(&mut self, name: &str) -> &mut Connection<'a> {
-        let open = || Connection::open(self.node.address, name, self.layouts);
+        let open = || Connection::open(self.node.address(PLAINTEXT), name, self.layouts);
         self.connections.entry(name.to_owned()).or_insert_with(open)
     }
 
@@ -182,16 +179,17 @@ impl<'a> Player<'a> {
                 .compare(name, expected)
                 .unwrap_or_else(|difference| panic!("{difference}"));
         };
-        let deadline = Instant::now() + REPEAT_TIMEOUT;
-        loop {
-            self.send(name, &request);
-            match self.compare(name, expected) {
-                Ok(()) => return,
-                Err(difference) if Instant::now() > deadline => panic!("{difference}"),
-                Err(Difference { actual, .. }) => request.follow_epoch(&actual),
-            }
-            std::thread::sleep(REPEAT_INTERVAL);
-        }
+        Wait::new("the recorded answer comes")
+            .every(REPEAT_INTERVAL)
+            .until(|| {
+                self.send(name, &request);
+                let compared = self.compare(name, expected);
+                if let Err(difference) = &compared {
+                    request.follow_epoch(&difference.actual);
+                }
+                Ok(compared)
+            })
+            .unwrap_or_else(|error: TimedOut| panic!("{error}"));
     }
 
     /// Reads the next answer and learns from it if it is the expected one.

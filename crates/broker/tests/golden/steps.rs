@@ -1,15 +1,12 @@
 //! What a flow asks of the test itself: topics, settings, waiting.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use klamm_harness::waiting::until;
 use serde_json::{Map, Value, json};
 
 use crate::golden::connection::Connection;
 use crate::golden::expectation::Bindings;
-
-/// How long the cluster may take for a step.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Panics if any error code of an answer is set.
 pub(crate) fn assert_no_error(answer: &Value) {
@@ -26,18 +23,6 @@ fn has_error(answer: &Value) -> bool {
     }
 }
 
-/// Asks again until the answer is good.
-pub(crate) fn until(what: &str, mut ask: impl FnMut() -> Option<Value>) -> Value {
-    let deadline = Instant::now() + STEP_TIMEOUT;
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "{what}: not in time");
-        std::thread::sleep(RETRY_PAUSE);
-    }
-}
-
 /// Carries out a step; `control` is a connection of the test's own.
 pub(crate) fn carry_out(line: &str, control: &mut Connection<'_>, bindings: &mut Bindings) {
     let words: Vec<&str> = line.splitn(4, ' ').collect();
@@ -49,6 +34,7 @@ pub(crate) fn carry_out(line: &str, control: &mut Connection<'_>, bindings: &mut
         }
         ["grow", name, partitions] => grow_topic(control, name, partitions),
         ["holds", name, count] => wait_for_records(control, name, count.parse().unwrap()),
+        ["rebalances", group, members] => wait_for_joins(control, group, members.parse().unwrap()),
         ["drop", name] => drop_topic(control, name),
         ["config", kind, name, configs] => configure(control, kind, name, configs),
         // The node has published an image before it answers the request that led to it.
@@ -107,7 +93,17 @@ fn wait_for_records(control: &mut Connection<'_>, name: &str, count: i64) {
         json!({"ReplicaId": -1, "Topics": [{"Name": name, "Partitions": [{"Timestamp": LATEST}]}]});
     until(name, || {
         let answer = control.call("ListOffsets", 7, &request);
-        (answer["Topics"][0]["Partitions"][0]["Offset"] == count).then_some(answer)
+        answer["Topics"][0]["Partitions"][0]["Offset"] == count
+    });
+}
+
+/// Waits until a classic group with this many members prepares a rebalance.
+fn wait_for_joins(control: &mut Connection<'_>, group: &str, members: usize) {
+    until(group, || {
+        let answer = control.call("DescribeGroups", 5, &json!({"Groups": [group]}));
+        let group = &answer["Groups"][0];
+        let found = group["Members"].as_array().unwrap().len();
+        group["GroupState"] == "PreparingRebalance" && found == members
     });
 }
 
@@ -131,8 +127,7 @@ fn drop_topic(control: &mut Connection<'_>, name: &str) {
     let request = json!({"TimeoutMs": 10_000, "Topics": [{"Name": name}]});
     assert_no_error(&control.call("DeleteTopics", 6, &request));
     until(name, || {
-        let topic = describe_topic(control, name);
-        (topic["ErrorCode"] == UNKNOWN_TOPIC_OR_PARTITION).then_some(topic)
+        describe_topic(control, name)["ErrorCode"] == UNKNOWN_TOPIC_OR_PARTITION
     });
 }
 

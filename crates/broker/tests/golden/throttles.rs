@@ -1,11 +1,12 @@
 //! Quotas on the wire. Flows do not compare throttle times, so these tests do.
 
+use klamm_harness::in_process::{Node, PLAINTEXT};
 use serde_json::{Value, json};
 
 use crate::golden::connection::Connection;
 use crate::golden::expectation::Bindings;
 use crate::golden::layout::Layouts;
-use crate::golden::node::Node;
+use crate::golden::node;
 use crate::golden::samples::{Sample, served};
 use crate::golden::steps::{self, assert_no_error};
 
@@ -18,8 +19,8 @@ struct Throttling<'a> {
 
 impl<'a> Throttling<'a> {
     fn start(layouts: &'a Layouts, (kind, name): (&str, &str), quota: &str, value: f64) -> Self {
-        let node = Node::start("quotas", layouts);
-        let mut admin = Connection::open(node.address, "admin", layouts);
+        let node = node::start("quotas", layouts);
+        let mut admin = Connection::open(node.address(PLAINTEXT), "admin", layouts);
         steps::carry_out("topic t 1", &mut admin, &mut Bindings::new());
         let entry = json!({"Entity": [{"EntityType": kind, "EntityName": name}], "Ops": [{"Key": quota, "Value": value}]});
         assert_no_error(&admin.call("AlterClientQuotas", 1, &json!({"Entries": [entry]})));
@@ -32,7 +33,8 @@ impl<'a> Throttling<'a> {
 
     /// Calls as the client with the quota. Each call has its own connection, since a throttled one is muted.
     fn call(&self, api: &str, version: i16, body: &Value) -> Value {
-        let mut connection = Connection::open(self.node.address, "limited", self.layouts);
+        let mut connection =
+            Connection::open(self.node.address(PLAINTEXT), "limited", self.layouts);
         connection.send(api, version, body);
         connection
             .receive()
@@ -144,7 +146,7 @@ fn an_address_that_connects_too_often_is_turned_away() {
         1.0,
     );
     let is_closed = |_: &usize| {
-        let mut connection = Connection::open(it.node.address, "eager", &layouts);
+        let mut connection = Connection::open(it.node.address(PLAINTEXT), "eager", &layouts);
         connection.send("ApiVersions", 0, &json!({}));
         connection.receive().is_none()
     };

@@ -3,11 +3,12 @@
 
 use std::net::SocketAddr;
 
+use klamm_harness::in_process::PLAINTEXT;
 use serde_json::{Value, json};
 
 use crate::golden::connection::Connection;
 use crate::golden::layout::Layouts;
-use crate::golden::node::Node;
+use crate::golden::node::{self, QUORUM, SASL};
 use crate::golden::samples::{Sample, served};
 use crate::golden::{Flow, logins, player};
 
@@ -51,7 +52,7 @@ const REFUSALS: [i64; 4] = [29, 30, 31, 53];
 #[test]
 fn every_api_refuses_a_user_without_rights() {
     let layouts = Layouts::load();
-    let node = Node::start("tokens", &layouts);
+    let node = node::start("tokens", &layouts);
     player::play(
         &node,
         &layouts,
@@ -60,14 +61,14 @@ fn every_api_refuses_a_user_without_rights() {
             text: SECRETS.to_owned(),
         },
     );
-    let mut admin = Connection::open(node.address, "admin", &layouts);
+    let mut admin = Connection::open(node.address(PLAINTEXT), "admin", &layouts);
     let topic_id = &admin.call("Metadata", 12, &json!({"Topics": [{"Name": "secret"}]}))["Topics"]
         [0]["TopicId"];
     let before = everything(&mut admin, &layouts, topic_id);
-    let listeners = [node.sasl_address, node.quorum_address];
+    let listeners = [SASL, QUORUM];
     let faults: Vec<_> = listeners
         .iter()
-        .flat_map(|it| call_all(it.unwrap(), &layouts, topic_id))
+        .flat_map(|listener| call_all(node.address(listener), &layouts, topic_id))
         .collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
     assert_eq!(everything(&mut admin, &layouts, topic_id), before);
@@ -161,7 +162,7 @@ fn everything(admin: &mut Connection<'_>, layouts: &Layouts, topic_id: &Value) -
 #[test]
 fn a_user_without_rights_gets_no_token_that_kafka_could_not_read() {
     let layouts = Layouts::load();
-    let node = Node::start("tokens", &layouts);
+    let node = node::start("tokens", &layouts);
     player::play(
         &node,
         &layouts,
@@ -170,7 +171,7 @@ fn a_user_without_rights_gets_no_token_that_kafka_could_not_read() {
             text: SECRETS.to_owned(),
         },
     );
-    let mut nobody = Connection::open(node.sasl_address.unwrap(), "nobody", &layouts);
+    let mut nobody = Connection::open(node.address(SASL), "nobody", &layouts);
     assert_eq!(
         logins::log_in(&mut nobody, "nobody", "pw", "SCRAM-SHA-256")["ErrorCode"],
         0

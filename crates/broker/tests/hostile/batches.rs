@@ -1,10 +1,11 @@
 //! Batches made from real ones by changing them: refused, or readable by whoever consumes them.
 
+use klamm_harness::in_process::Client;
 use klamm_protocol::ErrorCode;
 use klamm_random::Random;
 use klamm_records::{DecompressLimits, batches};
 
-use crate::running::{Client, Running, golden_batches, seal};
+use crate::running::{Running, fetch, golden_batches, seal};
 
 /// The header's fields behind the CRC, and those in front that it does not cover.
 const FIELDS: [(usize, usize); 13] = [
@@ -39,9 +40,9 @@ const REFUSALS: [ErrorCode; 10] = [
 
 /// Sends a batch; how many records it has, if they were taken.
 fn send(client: &mut Client, batch: &[u8], what: &str) -> Option<i64> {
-    match client.produce("t", batch) {
-        (ErrorCode::NONE, offset) => Some(check_readable(client, offset, what)),
-        (error_code, _) => {
+    match client.produce("t", 0, batch) {
+        Ok(offset) => Some(check_readable(client, offset, what)),
+        Err(error_code) => {
             assert!(REFUSALS.contains(&error_code), "{what}: {error_code}");
             None
         }
@@ -50,8 +51,7 @@ fn send(client: &mut Client, batch: &[u8], what: &str) -> Option<i64> {
 
 /// What was acknowledged at `offset` is there, intact, and its records can be read; how many there are.
 fn check_readable(client: &mut Client, offset: i64, what: &str) -> i64 {
-    let (error_code, bytes) = client.fetch("t", offset);
-    assert_eq!(error_code, ErrorCode::NONE, "{what}");
+    let bytes = fetch(client, offset).unwrap_or_else(|error| panic!("{what}: {error}"));
     let batch = batches(&bytes).next().unwrap().unwrap();
     batch.check_crc().unwrap();
     assert_eq!(batch.header().base_offset, offset, "{what}");
@@ -71,7 +71,7 @@ fn check_readable(client: &mut Client, offset: i64, what: &str) -> i64 {
 #[test]
 fn a_changed_header_is_refused_or_harmless() {
     let running = Running::start(&[]);
-    let mut client = running.client();
+    let mut client = running.node.client();
     for (name, batch) in golden_batches() {
         assert!(
             send(&mut client, &batch, &name).is_some(),
@@ -104,7 +104,7 @@ fn a_changed_header_is_refused_or_harmless() {
 #[test]
 fn a_changed_body_is_refused_or_readable() {
     let running = Running::start(&[]);
-    let mut client = running.client();
+    let mut client = running.node.client();
     let mut random = Random::new(7);
     for (name, batch) in golden_batches() {
         for round in 0..300 {
@@ -127,7 +127,7 @@ fn a_changed_body_is_refused_or_readable() {
 #[test]
 fn what_is_not_one_whole_batch_is_refused() {
     let running = Running::start(&[]);
-    let mut client = running.client();
+    let mut client = running.node.client();
     for (name, batch) in golden_batches() {
         for length in 0..batch.len() {
             let what = format!("{name} as {length} bytes");
@@ -152,7 +152,7 @@ fn what_is_not_one_whole_batch_is_refused() {
 #[test]
 fn a_batch_that_would_decompress_without_end_is_bounded() {
     let running = Running::start(&["max.decompressed.message.bytes=1000000"]);
-    let mut client = running.client();
+    let mut client = running.node.client();
     let before = crate::running::resident_bytes();
     for bomb in bombs() {
         assert_eq!(send(&mut client, &bomb, "a bomb"), None);

@@ -2,11 +2,10 @@
 
 use std::io::Write;
 
+use klamm_harness::in_process::{framed, read_frame};
 use klamm_random::Random;
 
-use crate::running::{
-    Reaction, Running, framed, golden_request, reaction, read_frame, resident_bytes,
-};
+use crate::running::{Reaction, Running, golden_request, reaction, resident_bytes};
 
 /// Requests with every kind of field.
 const REQUESTS: [(&str, i16); 7] = [

@@ -5,19 +5,20 @@
 //! data that is kept, so that Apache Kafka can be started on it.
 
 use std::io::{ErrorKind, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
+use klamm_harness::in_process::{CONTROLLER, Client, Node, PLAINTEXT, connect, read_frame};
+use klamm_harness::waiting::until;
 use klamm_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest,
     MetadataRequest,
 };
-use klamm_protocol::{ErrorCode, REQUEST_WEIGHT_MAX, STRING_BYTES_MAX, Uuid};
+use klamm_protocol::{REQUEST_WEIGHT_MAX, STRING_BYTES_MAX, Uuid};
 use klamm_records::{BatchBuilder, Codec, Compression, NewRecord};
 
 use crate::extremes::{self, Extreme, Sample};
-use crate::running::{Running, read_frame, resident_bytes};
+use crate::running::{Running, resident_bytes};
 use crate::schema::Message;
 
 /// Enough to show work that grows faster than the request, and more than a worker takes.
@@ -39,6 +40,8 @@ const SETTINGS: [&str; 7] = [
     "transaction.state.log.num.partitions=1",
     "share.coordinator.state.topic.num.partitions=1",
 ];
+const WITH_RIGHTS: &str = "super.users=User:ANONYMOUS";
+const WITHOUT_RIGHTS: &str = "super.users=User:other";
 
 #[test]
 #[ignore = "takes minutes; `.ci/long slow` runs it"]
@@ -46,10 +49,10 @@ fn every_api_bears_its_arrays_and_strings_at_their_limits() {
     let elements =
         std::env::var("KLAMM_LIMITS_ELEMENTS").map_or(ELEMENTS, |text| text.parse().unwrap());
     let folder = std::env::var_os("KLAMM_LIMITS_FOLDER").map(PathBuf::from);
-    let with_rights = [&SETTINGS[..], &["super.users=User:ANONYMOUS"]].concat();
-    let mut running = Running::start_alone_in(folder, &with_rights);
+    let settings = [&SETTINGS[..], &[WITH_RIGHTS]].concat();
+    let mut running = Running::start_alone_in(folder, &settings);
     let topics = running
-        .client()
+        .node
         .ask(
             &MetadataRequest {
                 topics: None,
@@ -71,20 +74,20 @@ fn every_api_bears_its_arrays_and_strings_at_their_limits() {
             coordinator_keys: vec!["g".into()],
             ..Default::default()
         };
-        running.client().ask(&request, 4);
+        running.node.ask(&request, 4);
     }
     loaded_groups(&running);
     let before = resident_bytes();
 
-    run.call_all(&running, running.address);
-    run.call_all(&running, running.controller_address);
+    run.call_all(running.node.address(PLAINTEXT));
+    run.call_all(running.node.address(CONTROLLER));
     let groups = loaded_groups(&running);
     assert!(
         groups > 20,
         "only {groups} requests were valid enough to store a group"
     );
-    running.restart(&SETTINGS);
-    run.call_all(&running, running.address);
+    restart(&mut running.node, WITHOUT_RIGHTS);
+    run.call_all(running.node.address(PLAINTEXT));
     assert!(run.faults.is_empty(), "{}", run.faults.join("\n"));
     let grown = peak_resident_bytes().saturating_sub(before);
     assert!(
@@ -92,27 +95,30 @@ fn every_api_bears_its_arrays_and_strings_at_their_limits() {
         "the memory grew by {grown} bytes"
     );
 
-    running.restart(&with_rights);
+    restart(&mut running.node, WITH_RIGHTS);
     assert_eq!(loaded_groups(&running), groups);
     running.serves_others();
-    running.stop();
+    running.node.stop();
+}
+
+fn restart(node: &mut Node, rights: &str) {
+    node.stop();
+    node.set(&[rights]);
+    node.start();
 }
 
 /// Waits until the coordinators have replayed their logs, and returns how many groups there are.
 fn loaded_groups(running: &Running) -> usize {
-    let (mut client, began) = (running.client(), Instant::now());
-    loop {
+    let mut client = running.node.client();
+    until("the coordinators have loaded", || {
         let groups = client.ask(&ListGroupsRequest::default(), 4);
         let transactions = client.ask(&ListTransactionsRequest::default(), 0);
-        if (groups.error_code, transactions.error_code) == (ErrorCode::NONE, ErrorCode::NONE) {
-            return groups.groups.len();
-        }
-        assert!(
-            began.elapsed() < Duration::from_secs(120),
-            "a coordinator does not load"
-        );
-        std::thread::yield_now();
-    }
+        groups.error_code.check()?;
+        transactions
+            .error_code
+            .check()
+            .map(|()| groups.groups.len())
+    })
 }
 
 struct Run {
@@ -125,9 +131,9 @@ struct Run {
 
 impl Run {
     /// Calls the latest version of each API that a listener advertises, which is the dispatch table.
-    fn call_all(&mut self, running: &Running, address: SocketAddr) {
-        for served in running
-            .client_of(address)
+    fn call_all(&mut self, address: SocketAddr) {
+        for served in Client::connect(address)
+            .unwrap()
             .ask(&ApiVersionsRequest::default(), 0)
             .api_keys
         {
@@ -187,10 +193,7 @@ impl Run {
         );
         let frame = sample.frame();
         let before = (processor_ms("klamm-worker"), processor_ms("klamm-"));
-        let mut stream = TcpStream::connect(address).unwrap();
-        stream
-            .set_read_timeout(Some(Duration::from_secs(120)))
-            .unwrap();
+        let mut stream = connect(address).unwrap();
         let answer = stream
             .write_all(&frame)
             .and_then(|()| read_frame(&mut stream));
@@ -287,13 +290,10 @@ fn records_that_inflate_to_much_are_checked_off_the_worker_and_appended_once() {
         })
     });
     let batch = batch.build();
-    let mut client = running.client();
+    let mut client = running.node.client();
     let mut offsets = (0..).step_by(200);
     while processor_ms("klamm-heavy") < 200 {
-        assert_eq!(
-            client.produce("t", &batch),
-            (ErrorCode::NONE, offsets.next().unwrap())
-        );
+        assert_eq!(client.produce("t", 0, &batch), Ok(offsets.next().unwrap()));
         assert!(processor_ms("klamm-worker") < WORKER_MS_MAX);
     }
     running.serves_others();

@@ -4,11 +4,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use klamm_protocol::ErrorCode;
+use klamm_harness::in_process::{Client, PLAINTEXT, framed, read_frame, requests};
+use klamm_harness::waiting::until;
 
-use crate::running::{
-    Running, fetch_frame, framed, golden_batches, golden_request, read_frame, resident_bytes,
-};
+use crate::running::{FETCH_VERSION, Running, golden_batches, golden_request, resident_bytes};
 
 /// Writes the same again and again until the other side takes no more, or `bytes_max`; how many bytes it
 /// took.
@@ -37,17 +36,18 @@ fn a_peer_that_never_reads_is_held_back_and_costs_little() {
     const PEERS: usize = 20;
     // The system's own buffers grow to megabytes, which an unoptimised broker takes seconds to fill with answers.
     let running = Running::start_alone(&["socket.send.buffer.bytes=102400"]);
-    let mut client = running.client();
+    let mut client = running.node.client();
     let large = golden_batches()
         .into_iter()
         .find(|(name, _)| name == "codec-none")
         .unwrap()
         .1;
     for _ in 0..200 {
-        assert_eq!(client.produce("t", &large).0, ErrorCode::NONE);
+        client.produce("t", 0, &large).unwrap();
     }
     let metadata = framed(&golden_request("03-Metadata", 12));
-    for request in [metadata, fetch_frame("t", 0)] {
+    let fetch = Client::encode(&requests::fetch("t", 0), FETCH_VERSION);
+    for request in [metadata, fetch] {
         let before = resident_bytes();
         let many = request.repeat(200);
         let peers: Vec<_> = (0..PEERS)
@@ -108,10 +108,9 @@ fn a_connection_without_progress_ends() {
     }
     // One that does not read what it asked for makes no progress either.
     let mut deaf = running.connect();
-    let began = Instant::now();
-    while write_until_stuck(&mut deaf, &whole, 64 << 20).is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(20), "it is kept");
-    }
+    until("it is cut off", || {
+        write_until_stuck(&mut deaf, &whole, 64 << 20).is_err()
+    });
     running.serves_others();
 }
 
@@ -123,7 +122,7 @@ fn thousands_of_connections_are_cheap() {
     let mut peers = Vec::new();
     for _ in 0..3000 {
         // As many as this process may open.
-        let Ok(mut peer) = TcpStream::connect(running.address) else {
+        let Ok(mut peer) = TcpStream::connect(running.node.address(PLAINTEXT)) else {
             break;
         };
         peer.write_all(&request).unwrap();
@@ -155,16 +154,13 @@ fn is_served(running: &Running) -> bool {
 fn connections_beyond_an_addresss_limit_are_refused_and_those_within_are_not_touched() {
     let running = Running::start(&["max.connections.per.ip=5"]);
     let request = framed(&golden_request("18-ApiVersions", 3));
-    let began = Instant::now();
     // What this test had open before may take a moment to be gone.
-    let mut peers = Vec::new();
-    while peers.len() < 5 {
+    let served_peer = || {
         let mut peer = running.connect();
-        if peer.write_all(&request).is_ok() && read_frame(&mut peer).is_ok() {
-            peers.push(peer);
-        }
-        assert!(began.elapsed() < Duration::from_secs(20));
-    }
+        peer.write_all(&request)?;
+        read_frame(&mut peer).map(|_| peer)
+    };
+    let mut peers = [(); 5].map(|()| until("a connection is served", served_peer));
     for _ in 0..20 {
         assert!(!is_served(&running));
     }
@@ -173,7 +169,5 @@ fn connections_beyond_an_addresss_limit_are_refused_and_those_within_are_not_tou
         assert!(read_frame(peer).is_ok());
     }
     drop(peers);
-    while !is_served(&running) {
-        assert!(began.elapsed() < Duration::from_secs(20));
-    }
+    until("there is room again", || is_served(&running));
 }

@@ -4,96 +4,55 @@ mod network;
 
 use std::future::poll_fn;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use klamm_broker::environment::{Environment, SystemClock, SystemRandom};
-use klamm_broker::{Server, WorkerThreads};
-use klamm_config::load::{Options, load};
+use klamm_harness::in_process::{Node, requests};
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
-use klamm_net::{Network, Outbound, Stream};
+use klamm_net::{Outbound, Stream};
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use klamm_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use klamm_protocol::messages::produce_request::{
-    PartitionProduceData, ProduceRequest, TopicProduceData,
-};
 use klamm_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, GetTelemetrySubscriptionsRequest,
     GetTelemetrySubscriptionsResponse, ListOffsetsRequest, ListOffsetsResponse,
     PushTelemetryRequest, PushTelemetryResponse,
 };
-use klamm_protocol::{Decode, ErrorCode, Reader, Records, Request, Writer, frame};
-use klamm_records::{BatchBuilder, NewRecord};
+use klamm_protocol::{Decode, ErrorCode, Reader, Request, Writer, frame};
 
 use network::MemoryNetwork;
 
 const KAFKA_PORT: u16 = 9092;
 const HTTP_PORT: u16 = 9404;
 
-struct Node {
-    network: Arc<MemoryNetwork>,
-    disk: SimulatedDisk,
-    threads: Arc<WorkerThreads>,
-    server: Server,
+/// Starts a node whose sockets are pipes in memory.
+fn start() -> Node {
+    let settings = [
+        "log.dirs=/data",
+        &format!("listeners=PLAINTEXT://127.0.0.1:{KAFKA_PORT},CONTROLLER://127.0.0.1:9093"),
+        &format!("klamm.metrics.listener=127.0.0.1:{HTTP_PORT}"),
+    ];
+    let mut node = Node::on_disk(&SimulatedDisk::seeded(1), &settings);
+    node.network = Arc::new(MemoryNetwork::default());
+    node.started()
 }
 
-impl Node {
-    async fn start() -> Self {
-        let (network, disk) = (Arc::<MemoryNetwork>::default(), SimulatedDisk::seeded(1));
-        let threads = Arc::new(WorkerThreads::start(1).unwrap());
-        let environment = Environment {
-            network: network.clone(),
-            disk: Arc::new(disk.clone()),
-            clock: Arc::new(SystemClock),
-            random: Arc::new(SystemRandom),
-            executors: threads.clone(),
-            log_level: Arc::default(),
-        };
-        let options = Options {
-            file: None,
-            set: vec![format!("klamm.metrics.listener=127.0.0.1:{HTTP_PORT}")],
-            data: Some(PathBuf::from("/data")),
-            listen: Some(format!("127.0.0.1:{KAFKA_PORT}")),
-        };
-        let server = klamm_broker::start(load(&options).unwrap(), environment)
-            .await
-            .unwrap();
-        Self {
-            network,
-            disk,
-            threads,
-            server,
-        }
-    }
-
-    async fn get(&self, path: &str) -> Answer {
-        let mut stream = self.network.dial("localhost", HTTP_PORT).await.unwrap();
-        write(
-            &mut stream,
-            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(),
-        )
-        .await;
-        let text = String::from_utf8(read(&mut stream, usize::MAX).await).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        let status = head.lines().next().unwrap().to_owned();
-        assert!(
-            head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())),
-            "{head}"
-        );
-        Answer {
-            status,
-            body: body.to_owned(),
-        }
-    }
-
-    async fn stop(self) {
-        self.server.stop().await.unwrap();
-        // Waiting for threads must not hold up the test's own.
-        tokio::task::spawn_blocking(move || self.threads.stop())
-            .await
-            .unwrap();
+async fn get(node: &Node, path: &str) -> Answer {
+    let mut stream = node.network.dial("localhost", HTTP_PORT).await.unwrap();
+    write(
+        &mut stream,
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(),
+    )
+    .await;
+    let text = String::from_utf8(read(&mut stream, usize::MAX).await).unwrap();
+    let (head, body) = text.split_once("\r\n\r\n").unwrap();
+    let status = head.lines().next().unwrap().to_owned();
+    assert!(
+        head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())),
+        "{head}"
+    );
+    Answer {
+        status,
+        body: body.to_owned(),
     }
 }
 
@@ -137,56 +96,7 @@ async fn call<R: Request>(stream: &mut Stream, request: &R, version: i16) -> Vec
 
 /// A batch of three records.
 fn batch() -> Vec<u8> {
-    let mut builder = BatchBuilder::new(0);
-    for value in [b"one", b"two", b"six"] {
-        let timestamp = 1_700_000_000_000;
-        builder.append(&NewRecord {
-            timestamp,
-            key: None,
-            value: Some(value),
-            headers: &[],
-        });
-    }
-    builder.finish().into_bytes()
-}
-
-fn produce(topic: &'static str, records: &[u8]) -> ProduceRequest<'static> {
-    let data = PartitionProduceData {
-        index: 0,
-        records: Some(Records::Bytes(records.to_vec().into())),
-    };
-    let topic = TopicProduceData {
-        name: topic.into(),
-        partition_data: vec![data],
-        ..Default::default()
-    };
-    ProduceRequest {
-        acks: -1,
-        timeout_ms: 5000,
-        topic_data: vec![topic],
-        ..ProduceRequest::default()
-    }
-}
-
-fn fetch(topic: &'static str) -> FetchRequest<'static> {
-    let partition = FetchPartition {
-        partition: 0,
-        fetch_offset: 0,
-        partition_max_bytes: 1 << 20,
-        ..Default::default()
-    };
-    let topic = FetchTopic {
-        topic: topic.into(),
-        partitions: vec![partition],
-        ..FetchTopic::default()
-    };
-    FetchRequest {
-        max_wait_ms: 0,
-        min_bytes: 0,
-        max_bytes: 1 << 20,
-        topics: vec![topic],
-        ..Default::default()
-    }
+    requests::batch(1_700_000_000_000, &["one", "two", "six"])
 }
 
 async fn make_topic(stream: &mut Stream, name: &'static str) {
@@ -204,15 +114,15 @@ async fn make_topic(stream: &mut Stream, name: &'static str) {
 
 #[tokio::test]
 async fn what_clients_do_is_counted() {
-    let node = Node::start().await;
+    let mut node = start();
     let batch = batch();
     let mut stream = node.network.dial("localhost", KAFKA_PORT).await.unwrap();
     make_topic(&mut stream, "words").await;
-    call(&mut stream, &produce("words", &batch), 9).await;
-    call(&mut stream, &produce("missing", &batch), 9).await;
-    call(&mut stream, &fetch("words"), 11).await;
+    call(&mut stream, &requests::produce("words", 0, &batch), 9).await;
+    call(&mut stream, &requests::produce("missing", 0, &batch), 9).await;
+    call(&mut stream, &requests::fetch("words", 0), 11).await;
 
-    let page = node.get("/metrics").await;
+    let page = get(&node, "/metrics").await;
     assert_eq!(page.status, "HTTP/1.1 200 OK");
     let bytes = batch.len();
     for line in [
@@ -241,12 +151,12 @@ async fn what_clients_do_is_counted() {
         );
     }
     drop(stream);
-    node.stop().await;
+    node.stop();
 }
 
 #[tokio::test]
 async fn wrong_pushes_of_client_metrics_get_kafkas_errors() {
-    let node = Node::start().await;
+    let mut node = start();
     let mut stream = node.network.dial("localhost", KAFKA_PORT).await.unwrap();
     let answer = call(&mut stream, &GetTelemetrySubscriptionsRequest::default(), 0).await;
     let given =
@@ -296,15 +206,15 @@ async fn wrong_pushes_of_client_metrics_get_kafkas_errors() {
         );
     }
     drop(stream);
-    node.stop().await;
+    node.stop();
 }
 
 /// Every family has its head once, and every name in it stands in the documentation.
 #[tokio::test]
 async fn all_families_are_documented() {
     let documentation = include_str!("../../../../docs/metrics.md");
-    let node = Node::start().await;
-    let page = node.get("/metrics").await.body;
+    let mut node = start();
+    let page = get(&node, "/metrics").await.body;
     let names: Vec<&str> = page
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
@@ -330,14 +240,14 @@ async fn all_families_are_documented() {
             "{name} is not on the page"
         );
     }
-    node.stop().await;
+    node.stop();
 }
 
 #[tokio::test]
 async fn a_broken_disk_is_no_health() {
-    let node = Node::start().await;
+    let mut node = start();
     for path in ["/health", "/ready", "/in-sync"] {
-        let answer = node.get(path).await;
+        let answer = get(&node, path).await;
         assert_eq!(
             (answer.status.as_str(), answer.body.as_str()),
             ("HTTP/1.1 200 OK", "ok\n"),
@@ -345,43 +255,45 @@ async fn a_broken_disk_is_no_health() {
         );
     }
     assert_eq!(
-        node.get("/elsewhere").await.status,
+        get(&node, "/elsewhere").await.status,
         "HTTP/1.1 404 Not Found"
     );
 
     let mut stream = node.network.dial("localhost", KAFKA_PORT).await.unwrap();
     make_topic(&mut stream, "words").await;
-    node.disk.inject(Fault::always(
+    node.disk().inject(Fault::always(
         Operation::Write,
         "words-0",
         io::ErrorKind::Other,
     ));
-    call(&mut stream, &produce("words", &batch()), 9).await;
-    let answer = node.get("/health").await;
+    call(&mut stream, &requests::produce("words", 0, &batch()), 9).await;
+    let answer = get(&node, "/health").await;
     assert_eq!(answer.status, "HTTP/1.1 503 Service Unavailable");
     assert!(
         answer.body.starts_with("log directory /data is offline: "),
         "{}",
         answer.body
     );
-    let page = node.get("/metrics").await.body;
+    let page = get(&node, "/metrics").await.body;
     assert!(
         page.contains("\nkafka_log_logmanager_offlinelogdirectorycount 1\n"),
         "{page}"
     );
-    node.disk.heal();
+    let failure = node.expect_failure();
+    assert!(failure.contains("offline"), "{failure}");
+    node.disk().heal();
     drop(stream);
-    node.stop().await;
+    node.stop();
 }
 
 #[tokio::test]
 async fn silent_connections_make_way_for_a_probe() {
-    let node = Node::start().await;
+    let mut node = start();
     let mut silent = Vec::new();
     for _ in 0..klamm_http::limits::CONNECTIONS_MAX {
         silent.push(node.network.dial("localhost", HTTP_PORT).await.unwrap());
     }
-    assert_eq!(node.get("/health").await.status, "HTTP/1.1 200 OK");
+    assert_eq!(get(&node, "/health").await.status, "HTTP/1.1 200 OK");
     assert_eq!(read(&mut silent[0], usize::MAX).await, b"");
     // The youngest is still served, so the probe did not merely wait for the time limit.
     let youngest = silent.last_mut().unwrap();
@@ -391,15 +303,15 @@ async fn silent_connections_make_way_for_a_probe() {
             .await
             .starts_with(b"HTTP/1.1 200 OK")
     );
-    node.stop().await;
+    node.stop();
 }
 
 #[tokio::test]
 async fn facts_are_shown_only_by_name_and_lag_has_its_time() {
-    let node = Node::start().await;
+    let mut node = start();
     let mut stream = node.network.dial("localhost", KAFKA_PORT).await.unwrap();
     make_topic(&mut stream, "words").await;
-    call(&mut stream, &produce("words", &batch()), 9).await;
+    call(&mut stream, &requests::produce("words", 0, &batch()), 9).await;
     let mut facts = async |name: Option<&'static str>| {
         let configuration_keys = name.map(|name| vec![name.into()]);
         let resource = DescribeConfigsResource {
@@ -468,5 +380,5 @@ async fn facts_are_shown_only_by_name_and_lag_has_its_time() {
         );
     }
     drop(stream);
-    node.stop().await;
+    node.stop();
 }

@@ -5,16 +5,11 @@
 
 use std::cell::Cell;
 
-use klamm_protocol::messages::create_topics_request::CreatableTopic;
+use klamm_harness::in_process::{Node, requests};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use klamm_protocol::messages::{CreateTopicsRequest, ProduceRequest};
 use klamm_protocol::{ErrorCode, Records};
-use klamm_records::{BatchBuilder, NewRecord};
 use proptest::collection::vec;
 use proptest::prelude::*;
-
-use crate::storage::node::Node;
 
 /// What a client reads, and within which limits.
 #[derive(Debug)]
@@ -51,7 +46,7 @@ struct Client<'a> {
 #[test]
 fn a_limit_cuts_between_batches_and_is_not_waited_at() {
     let disk = klamm_log::disk::simulated::SimulatedDisk::seeded(1);
-    let node = Node::start(&disk, &["log.dirs=/a"]).unwrap();
+    let mut node = Node::on_disk(&disk, &["log.dirs=/a"]).started();
     let config = ProptestConfig {
         cases: 40,
         failure_persistence: None,
@@ -72,18 +67,8 @@ impl<'a> Client<'a> {
     /// Writes what the case has, for a client that has read nothing of it.
     fn new(node: &'a Node, case: &'a Case, topic: String) -> Self {
         let count = case.values.len();
-        let new = CreatableTopic {
-            name: topic.clone().into(),
-            num_partitions: count as i32,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![new],
-            timeout_ms: 10_000,
-            ..CreateTopicsRequest::default()
-        };
-        assert_eq!(node.ask(&request, 5).topics[0].error_code, ErrorCode::NONE);
+        let new = requests::topic(&topic, count as i32, 1, &[]);
+        assert_eq!(node.client().create(new).error_code, ErrorCode::NONE);
         let mut left = vec![Vec::new(); count];
         for (index, values) in case.values.iter().enumerate() {
             left[index].extend(
@@ -192,32 +177,7 @@ impl<'a> Client<'a> {
 
 /// Writes a batch with one record; its size.
 fn write(node: &Node, topic: &str, index: i32, value_bytes: usize) -> usize {
-    let mut batch = BatchBuilder::new(0);
-    let value = vec![7; value_bytes];
-    batch.append(&NewRecord {
-        timestamp: 0,
-        key: None,
-        value: Some(&value),
-        headers: &[],
-    });
-    let bytes = batch.build();
-    let size = bytes.len();
-    let partition = PartitionProduceData {
-        index,
-        records: Some(Records::Bytes(bytes.into())),
-    };
-    let data = TopicProduceData {
-        name: topic.to_owned().into(),
-        partition_data: vec![partition],
-        ..TopicProduceData::default()
-    };
-    let request = ProduceRequest {
-        acks: -1,
-        timeout_ms: 10_000,
-        topic_data: vec![data],
-        ..ProduceRequest::default()
-    };
-    let response = &node.ask(&request, 9).responses[0].partition_responses[0];
-    assert_eq!(response.error_code, ErrorCode::NONE);
-    size
+    let batch = requests::batch(0, &[vec![7; value_bytes]]);
+    node.client().produce(topic, index, &batch).unwrap();
+    batch.len()
 }

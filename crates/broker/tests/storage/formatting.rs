@@ -1,22 +1,16 @@
 //! What formatting leaves on disk.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use klamm_broker::environment::{Environment, SystemClock, SystemRandom};
 use klamm_broker::{
     FormatError, FormatOptions, FormattedDirectory, InitialController, InitialControllers,
-    WorkerThreads, format,
 };
-use klamm_config::load::{Options, load};
+use klamm_harness::in_process::{Node, format_options};
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::disk::{self, Disk};
 use klamm_metadata::MetadataRecord;
 use klamm_metadata::snapshot::Snapshot;
-use klamm_net::TcpNetwork;
 use klamm_protocol::Uuid;
-
-use crate::storage::node::Node;
 
 const CLUSTER_ID: &str = "vJFxmYduShmm2svOZLeA8Q";
 const DYNAMIC: &str = "controller.quorum.bootstrap.servers=127.0.0.1:0";
@@ -24,13 +18,7 @@ const STATIC: &str = "controller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:1";
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
 
 fn options(controllers: InitialControllers) -> FormatOptions {
-    FormatOptions {
-        cluster_id: CLUSTER_ID.to_owned(),
-        controllers,
-        release_version: None,
-        features: Default::default(),
-        ignore_formatted: false,
-    }
+    format_options(CLUSTER_ID, controllers)
 }
 
 fn run(
@@ -38,28 +26,7 @@ fn run(
     settings: &[&str],
     options: &FormatOptions,
 ) -> Result<Vec<FormattedDirectory>, FormatError> {
-    let listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
-    let set = std::iter::once(&listeners)
-        .chain(settings)
-        .map(ToString::to_string)
-        .collect();
-    let loaded = load(&Options {
-        set,
-        ..Options::default()
-    })
-    .unwrap();
-    let threads = Arc::new(WorkerThreads::start(1).unwrap());
-    let environment = Environment {
-        network: Arc::new(TcpNetwork),
-        disk: Arc::new(disk.clone()),
-        clock: Arc::new(SystemClock),
-        random: Arc::new(SystemRandom),
-        executors: threads.clone(),
-        log_level: Arc::default(),
-    };
-    let formatted = format(&environment, &loaded.node, options);
-    threads.stop();
-    formatted
+    Node::on_disk(disk, settings).format(options)
 }
 
 fn refused(settings: &[&str], options: &FormatOptions) -> String {
@@ -108,7 +75,7 @@ fn a_controller_that_stands_alone_is_the_voter_of_its_snapshot() {
     ] {
         assert!(meta.lines().any(|other| other == line), "{meta}");
     }
-    Node::start(&disk, &settings).unwrap().stop();
+    Node::on_disk(&disk, &settings).started().stop();
 }
 
 #[test]

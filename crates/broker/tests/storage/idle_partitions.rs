@@ -1,12 +1,11 @@
 //! A fetch session skips its idle partitions, and still tells of everything that happens to them.
 
+use klamm_harness::in_process::Node;
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_protocol::messages::CreateAclsRequest;
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use klamm_protocol::{ErrorCode, Records};
-
-use crate::storage::node::Node;
 
 const TOPICS: [&str; 3] = ["a", "b", "c"];
 
@@ -63,9 +62,10 @@ impl Session {
         offsets: &[(&'static str, i64)],
         change: impl FnOnce(),
     ) -> Vec<Told> {
-        let answer = node.send(&self.request(offsets, i32::MAX), 12);
+        let mut client = node.client();
+        client.send(&self.request(offsets, i32::MAX), 12);
         change();
-        let response = answer();
+        let response = client.receive::<FetchRequest<'_>>(12);
         assert_eq!(
             (response.error_code, response.session_id),
             (ErrorCode::NONE, self.id)
@@ -89,7 +89,7 @@ impl Session {
 
 #[test]
 fn a_record_or_a_deletion_ends_the_wait() {
-    let node = Node::start(&SimulatedDisk::seeded(1), &["log.dirs=/a"]).unwrap();
+    let mut node = Node::on_disk(&SimulatedDisk::seeded(1), &["log.dirs=/a"]).started();
     let mut session = Session::begin(&node);
     let mut read = Vec::new();
     for round in 0..12 {
@@ -123,7 +123,7 @@ fn a_right_that_was_lost_meanwhile_lets_no_record_through() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ];
-    let node = Node::start(&SimulatedDisk::seeded(1), &settings).unwrap();
+    let mut node = Node::on_disk(&SimulatedDisk::seeded(1), &settings).started();
     let mut session = Session::begin(&node);
     let only_write = AclCreation {
         resource_type: 2,

@@ -4,7 +4,6 @@
 mod fetches;
 mod formatting;
 mod idle_partitions;
-mod node;
 mod replicas;
 mod starts;
 mod tiered;

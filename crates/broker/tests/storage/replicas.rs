@@ -3,8 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 
+use klamm_harness::in_process::Node;
+use klamm_harness::waiting::until;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::{Loading, LogConfig, LogDirs, TopicPartition};
@@ -14,15 +15,12 @@ use klamm_protocol::messages::alter_replica_log_dirs_request::{
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::storage::node::{Node, PATIENCE};
-
 const ONE: &[&str] = &["log.dirs=/a"];
 const TWO: &[&str] = &["log.dirs=/a,/b", "metadata.log.dir=/m"];
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "t3"];
 
 /// The directories as a broker would open them, between two runs.
 fn loaded(disk: &SimulatedDisk, paths: &[&str]) -> LogDirs {
-    disk.restart(Crash::Process);
     let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
     let dirs = LogDirs::open(Arc::new(disk.clone()), &paths, 100).unwrap();
     let config_of = |_: &TopicPartition| Arc::new(LogConfig::default());
@@ -52,30 +50,32 @@ fn exists(disk: &SimulatedDisk, path: &str) -> bool {
 /// Writes to all topics until their folders are in a directory. A replica that is just swapped may refuse,
 /// and only then.
 fn write_until_moved(node: &Node, disk: &SimulatedDisk, dir: &str) {
-    let began = Instant::now();
-    while !TOPICS
-        .iter()
-        .all(|topic| exists(disk, &format!("{dir}/{topic}-0")))
-    {
-        assert!(
-            began.elapsed() < PATIENCE,
-            "{:?} and {:?}",
-            names(disk, "/a"),
-            names(disk, "/b")
-        );
+    until("all topics have moved", || {
+        if TOPICS
+            .iter()
+            .all(|topic| exists(disk, &format!("{dir}/{topic}-0")))
+        {
+            return Ok(());
+        }
+
         for topic in TOPICS {
             match node.produce(topic, "more") {
                 Ok(_) | Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) => {}
                 Err(error_code) => panic!("{error_code}"),
             }
         }
-    }
+        Err(format!(
+            "{:?} and {:?}",
+            names(disk, "/a"),
+            names(disk, "/b")
+        ))
+    });
 }
 
 #[test]
 fn replicas_move_while_they_are_written_to() {
     let disk = SimulatedDisk::seeded(1);
-    let node = Node::start(&disk, TWO).unwrap();
+    let mut node = Node::on_disk(&disk, TWO).started();
     for topic in TOPICS {
         node.create_topic(topic, &[]);
         assert_eq!(node.produce(topic, "first"), Ok(0));
@@ -103,7 +103,7 @@ fn replicas_move_while_they_are_written_to() {
 #[test]
 fn an_interrupted_move_goes_on_after_the_start() {
     let disk = SimulatedDisk::seeded(1);
-    let node = Node::start(&disk, TWO).unwrap();
+    let mut node = Node::on_disk(&disk, TWO).started();
     for topic in TOPICS {
         node.create_topic(topic, &[]);
         assert_eq!(node.produce(topic, "first"), Ok(0));
@@ -117,7 +117,7 @@ fn an_interrupted_move_goes_on_after_the_start() {
     }
     drop(dirs);
     disk.restart(Crash::Process);
-    let node = Node::start(&disk, TWO).unwrap();
+    let mut node = Node::on_disk(&disk, TWO).started();
     write_until_moved(&node, &disk, "/b");
     node.stop();
 }
@@ -125,7 +125,7 @@ fn an_interrupted_move_goes_on_after_the_start() {
 #[test]
 fn folders_of_no_topic_are_set_aside_and_ids_that_are_missing_written() {
     let disk = SimulatedDisk::seeded(1);
-    let node = Node::start(&disk, ONE).unwrap();
+    let mut node = Node::on_disk(&disk, ONE).started();
     node.create_topic("kept", &[]);
     assert_eq!(node.produce("kept", "value"), Ok(0));
     node.stop();
@@ -138,7 +138,7 @@ fn folders_of_no_topic_are_set_aside_and_ids_that_are_missing_written() {
     disk.remove(Path::new("/a/kept-0/partition.metadata"))
         .unwrap();
     disk.restart(Crash::Process);
-    let node = Node::start(&disk, ONE).unwrap();
+    let mut node = Node::on_disk(&disk, ONE).started();
     assert_eq!(node.produce("kept", "value"), Ok(1));
     assert!(exists(&disk, "/a/kept-0/partition.metadata"));
     let names = names(&disk, "/a");
@@ -159,7 +159,7 @@ fn folders_of_no_topic_are_set_aside_and_ids_that_are_missing_written() {
 #[test]
 fn a_directory_that_comes_back_does_not_replace_a_topic_that_was_made_anew() {
     let disk = SimulatedDisk::seeded(1);
-    let node = Node::start(&disk, TWO).unwrap();
+    let mut node = Node::on_disk(&disk, TWO).started();
     node.create_topic("topic", &[]);
     for offset in 0..3 {
         assert_eq!(node.produce("topic", "old"), Ok(offset));
@@ -174,14 +174,12 @@ fn a_directory_that_comes_back_does_not_replace_a_topic_that_was_made_anew() {
     } else {
         "log.dirs=/a"
     };
-    disk.restart(Crash::Process);
-    let node = Node::start(&disk, &[other, "metadata.log.dir=/m"]).unwrap();
+    let mut node = Node::on_disk(&disk, &[other, "metadata.log.dir=/m"]).started();
     node.delete_topic("topic");
     node.create_topic("topic", &[]);
     assert_eq!(node.produce("topic", "new"), Ok(0));
     node.stop();
-    disk.restart(Crash::Process);
-    let node = Node::start(&disk, TWO).unwrap();
+    let mut node = Node::on_disk(&disk, TWO).started();
     assert_eq!(node.produce("topic", "new"), Ok(1));
     assert!(
         names(&disk, dir)
@@ -196,7 +194,7 @@ fn a_directory_that_comes_back_does_not_replace_a_topic_that_was_made_anew() {
 #[test]
 fn a_folder_that_cannot_be_loaded_is_not_written_to() {
     let disk = SimulatedDisk::seeded(1);
-    let node = Node::start(&disk, ONE).unwrap();
+    let mut node = Node::on_disk(&disk, ONE).started();
     node.create_topic("topic", &[]);
     assert_eq!(node.produce("topic", "value"), Ok(0));
     node.stop();
@@ -204,8 +202,7 @@ fn a_folder_that_cannot_be_loaded_is_not_written_to() {
         .unwrap();
     let log_file = Path::new("/a/topic-0/00000000000000000000.log");
     let size = disk.metadata(log_file).unwrap().size;
-    disk.restart(Crash::Process);
-    let node = Node::start(&disk, ONE).unwrap();
+    let mut node = Node::on_disk(&disk, ONE).started();
     assert!(node.produce("topic", "value").is_err());
     assert_eq!(disk.metadata(log_file).unwrap().size, size);
     // Deleting the topic takes the folder with it.
@@ -218,7 +215,7 @@ fn a_folder_that_cannot_be_loaded_is_not_written_to() {
 #[test]
 fn a_broker_whose_disks_all_broke_ends() {
     let disk = SimulatedDisk::seeded(1);
-    let node = Node::start(&disk, &["log.dirs=/a", "metadata.log.dir=/m"]).unwrap();
+    let mut node = Node::on_disk(&disk, &["log.dirs=/a", "metadata.log.dir=/m"]).started();
     node.create_topic("topic", &[("flush.messages", "1")]);
     assert_eq!(node.produce("topic", "value"), Ok(0));
     disk.inject(Fault::always(
@@ -230,7 +227,7 @@ fn a_broker_whose_disks_all_broke_ends() {
         node.produce("topic", "value"),
         Err(ErrorCode::KAFKA_STORAGE_ERROR)
     );
-    let reason = node.failure();
+    let reason = node.expect_failure();
     assert!(
         reason.starts_with("all log directories are offline: cannot sync /a/topic-0/"),
         "{reason}"

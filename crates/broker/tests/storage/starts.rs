@@ -3,13 +3,11 @@
 use std::io;
 use std::path::Path;
 
+use klamm_harness::in_process::{Node, requests};
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
 use klamm_net::{Network, TcpNetwork};
-use klamm_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use klamm_protocol::messages::{DescribeQuorumRequest, MetadataRequest};
-
-use crate::storage::node::Node;
+use klamm_protocol::messages::MetadataRequest;
 
 const ONE: &[&str] = &["log.dirs=/a"];
 const TWO: &[&str] = &["log.dirs=/a,/b", "metadata.log.dir=/a"];
@@ -23,16 +21,15 @@ const DYNAMIC: &[&str] = &[
 /// A disk with the directories of a broker that ran and was stopped.
 fn used(settings: &[&str]) -> SimulatedDisk {
     let disk = SimulatedDisk::seeded(1);
-    Node::start(&disk, settings).unwrap().stop();
+    Node::on_disk(&disk, settings).started().stop();
     disk
 }
 
 /// Why a start is refused.
 fn refused(disk: &SimulatedDisk, settings: &[&str]) -> String {
-    disk.restart(Crash::Process);
-    Node::start(disk, settings)
-        .err()
-        .expect("the start is refused")
+    let mut node = Node::on_disk(disk, settings);
+    node.begin();
+    node.refusal()
 }
 
 fn replace(disk: &SimulatedDisk, path: &str, content: &str) {
@@ -44,7 +41,7 @@ fn a_broker_starts_again_where_it_stopped() {
     let disk = used(TWO);
     for _ in 0..2 {
         disk.restart(Crash::Power);
-        Node::start(&disk, TWO).unwrap().stop();
+        Node::on_disk(&disk, TWO).started().stop();
     }
 }
 
@@ -100,12 +97,16 @@ fn the_first_start_may_be_interrupted_anywhere() {
         for settings in [TWO, DYNAMIC] {
             let disk = SimulatedDisk::seeded(stop);
             disk.crash_after(stop);
-            drop(Node::start(&disk, settings));
+            let mut node = Node::on_disk(&disk, settings);
+            node.begin();
+            let _ = node.end_of_start();
+            node.kill();
+
             disk.restart(Crash::Power);
-            let again = Node::start(&disk, settings);
-            again
-                .unwrap_or_else(|error| panic!("stop {stop}: {error}"))
-                .stop();
+            node.begin();
+            node.end_of_start()
+                .unwrap_or_else(|error| panic!("stop {stop}: {error}"));
+            node.stop();
         }
     }
 }
@@ -113,18 +114,14 @@ fn the_first_start_may_be_interrupted_anywhere() {
 #[test]
 fn a_directory_that_is_named_twice_counts_once() {
     let disk = used(&["log.dirs=/a"]);
-    disk.restart(Crash::Process);
-    Node::start(&disk, &["log.dirs=/a,/a/"])
-        .expect("the node does not lock itself out")
-        .stop();
+    Node::on_disk(&disk, &["log.dirs=/a,/a/"]).started().stop();
 }
 
 #[test]
 fn directories_of_several_clusters_are_refused() {
     let disk = used(&["log.dirs=/a", "metadata.log.dir=/m"]);
-    disk.restart(Crash::Process);
-    Node::start(&disk, &["log.dirs=/b", "metadata.log.dir=/n"])
-        .unwrap()
+    Node::on_disk(&disk, &["log.dirs=/b", "metadata.log.dir=/n"])
+        .started()
         .stop();
     let error = refused(&disk, &["log.dirs=/a", "metadata.log.dir=/n"]);
     assert!(
@@ -160,8 +157,7 @@ fn snapshots_before_the_metadata_logs_start_are_removed() {
     .map(|id| folder.join(format!("{id}.checkpoint")));
     let snapshot = disk::read_file(&disk, &older, 10_000).unwrap();
     disk::replace_file(&disk, &newer, &snapshot, true).unwrap();
-    disk.restart(Crash::Process);
-    Node::start(&disk, ONE).unwrap().stop();
+    Node::on_disk(&disk, ONE).started().stop();
     assert!(disk.metadata(&newer).is_ok());
     assert!(disk.metadata(&older).is_err());
 }
@@ -205,8 +201,7 @@ fn the_metadata_directory_loses_its_mark_of_a_clean_stop() {
     let disk = used(settings);
     let mark = Path::new("/m/.kafka_cleanshutdown");
     assert!(disk.metadata(mark).is_ok());
-    disk.restart(Crash::Process);
-    let node = Node::start(&disk, settings).unwrap();
+    let mut node = Node::on_disk(&disk, settings).started();
     assert!(disk.metadata(mark).is_err());
     node.stop();
     assert!(disk.metadata(mark).is_ok());
@@ -215,18 +210,13 @@ fn the_metadata_directory_loses_its_mark_of_a_clean_stop() {
 #[test]
 fn listeners_without_a_host_are_found_under_the_machines_name() {
     let everywhere = [DYNAMIC, &["listeners=PLAINTEXT://:0,CONTROLLER://:0"]].concat();
-    let node = Node::start(&SimulatedDisk::seeded(1), &everywhere).unwrap();
+    let mut node = Node::on_disk(&SimulatedDisk::seeded(1), &everywhere).started();
     let name = TcpNetwork
         .host_name()
         .unwrap_or_else(|| "localhost".to_owned());
     let metadata = node.ask(&MetadataRequest::default(), 12);
     assert_eq!(metadata.brokers[0].host, name);
-    let partitions = vec![PartitionData { partition_index: 0 }];
-    let topics = vec![TopicData {
-        topic_name: "__cluster_metadata".into(),
-        partitions,
-    }];
-    let quorum = node.ask(&DescribeQuorumRequest { topics }, 2);
+    let quorum = node.ask(&requests::describe_quorum(), 2);
     assert_eq!(quorum.nodes[0].listeners[0].host, name);
     node.stop();
 }

@@ -6,8 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::{fmt, future, io};
 
+use klamm_harness::in_process::Node;
+use klamm_harness::waiting::until;
 use klamm_log::disk::Disk;
-use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
+use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
 use klamm_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
@@ -16,9 +18,6 @@ use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::{DeleteRecordsRequest, FetchRequest, ListOffsetsRequest};
 use klamm_protocol::{ErrorCode, Records};
-
-use crate::cluster::nodes::eventually;
-use crate::storage::node::Node;
 
 const SETTINGS: &[&str] = &[
     "log.dirs=/a",
@@ -38,14 +37,15 @@ const NOT_STORED: ErrorCode = ErrorCode::KAFKA_STORAGE_ERROR;
 
 #[test]
 fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
-    let (disk, store) = (SimulatedDisk::seeded(1), Arc::new(Store::default()));
-    let start = || Node::start_with_store(&disk, SETTINGS, Some(store.clone())).unwrap();
-    let node = start();
+    let disk = SimulatedDisk::seeded(1);
+    let mut node = Node::on_disk(&disk, SETTINGS);
+    node.store = Some(Arc::new(Store::default()));
+    node.start();
     node.create_topic("plain", &PLAIN);
     node.create_topic("uncopied", &TIERED);
     node.create_topic("partly", &TIERED);
     produce(&node, "partly", 0..3);
-    eventually("both closed segments are copied", || {
+    until("both closed segments are copied", || {
         offset_at(&node, "partly", LATEST_TIERED) == Some(1)
     });
 
@@ -62,14 +62,14 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
     produce(&node, "plain", 0..6);
     assert_eq!(delete_records(&node, "partly", 5), NOT_STORED);
     assert_eq!(delete_records(&node, "uncopied", 5), NOT_STORED);
-    eventually("copied segments go", || local_start(&disk, "partly") >= 2);
-    eventually("segments behind no copy go", || {
+    until("copied segments go", || local_start(&disk, "partly") >= 2);
+    until("segments behind no copy go", || {
         local_start(&disk, "uncopied") == 5
     });
     // Between these deletions a whole round of retention passes over the tiered logs.
     for offset in [1, 2, 3] {
         assert_eq!(delete_records(&node, "plain", offset), NOT_STORED);
-        eventually("retention runs", || local_start(&disk, "plain") == offset);
+        until("retention runs", || local_start(&disk, "plain") == offset);
     }
     assert_eq!(
         local_start(&disk, "partly"),
@@ -77,12 +77,11 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
         "the segments without a copy stay"
     );
 
-    drop(node);
-    disk.restart(Crash::Process);
+    node.kill();
     disk.heal();
-    let node = start();
+    node.start();
     for topic in ["partly", "uncopied"] {
-        eventually("every offset from the log start on can be read", || {
+        until("every offset from the log start on can be read", || {
             let start = offset_at(&node, topic, EARLIEST);
             start.is_some_and(|start| {
                 start <= 5 && (start..6).all(|offset| is_readable(&node, topic, offset))
@@ -90,7 +89,7 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
         });
     }
     assert_eq!(delete_records(&node, "partly", 5), ErrorCode::NONE);
-    eventually("the rest goes once there is room", || {
+    until("the rest goes once there is room", || {
         local_start(&disk, "partly") == 5
     });
 }

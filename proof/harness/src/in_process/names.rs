@@ -1,16 +1,18 @@
 //! Names instead of addresses: every socket is one on loopback with a free port, and a name leads to it.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
 use klamm_net::{BoxFuture, Listener, Network, Stream, TcpNetwork};
 
+use super::client::{framed, read_frame};
+
 /// The network of a cluster. Clones are the same.
 #[derive(Clone, Default)]
-pub(crate) struct Names {
+pub(super) struct Names {
     sockets: Arc<Mutex<BTreeMap<SocketAddr, SocketAddr>>>,
     dialled: Arc<Mutex<Vec<SocketAddr>>>,
     unreachable: Arc<Mutex<Vec<SocketAddr>>>,
@@ -18,7 +20,7 @@ pub(crate) struct Names {
 
 impl Names {
     /// The socket that stands for a node's port.
-    pub(crate) fn real(&self, host: &str, port: u16) -> Option<SocketAddr> {
+    pub(super) fn real(&self, host: &str, port: u16) -> Option<SocketAddr> {
         self.sockets
             .lock()
             .unwrap()
@@ -26,13 +28,20 @@ impl Names {
             .copied()
     }
 
+    /// Refuses connections to a host that has ended. Another test's node may get its real ports.
+    pub(super) fn forget(&self, host: &str) {
+        let ended = named(host, 0).ip();
+        let mut sockets = self.sockets.lock().unwrap();
+        sockets.retain(|name, _| name.ip() != ended);
+    }
+
     /// From now on nodes that dial this port get no sign of whether anybody listens.
-    pub(crate) fn make_unreachable(&self, host: &str, port: u16) {
+    pub(super) fn make_unreachable(&self, host: &str, port: u16) {
         self.unreachable.lock().unwrap().push(named(host, port));
     }
 
     /// Leads the name of a port that listens to a relay, which shows `inspect` each request before it goes on.
-    pub(crate) fn intercept(
+    pub(super) fn intercept(
         &self,
         host: &str,
         port: u16,
@@ -56,7 +65,7 @@ impl Names {
     }
 
     /// How often nodes have connected to a node's port.
-    pub(crate) fn dialled(&self, host: &str, port: u16) -> usize {
+    pub(super) fn dialled(&self, host: &str, port: u16) -> usize {
         let address = named(host, port);
         self.dialled
             .lock()
@@ -76,12 +85,9 @@ fn relay(mut client: &TcpStream, mut server: &TcpStream, inspect: impl Fn(&[u8])
             let _ = client.shutdown(Shutdown::Both);
         });
         let mut pass_request = || {
-            let mut size = [0; 4];
-            client.read_exact(&mut size)?;
-            let mut request = vec![0; u32::from_be_bytes(size) as usize];
-            client.read_exact(&mut request)?;
+            let request = read_frame(client)?;
             inspect(&request);
-            server.write_all(&[&size[..], &request[..]].concat())
+            server.write_all(&framed(&request))
         };
         while pass_request().is_ok() {}
         let _ = server.shutdown(Shutdown::Both);
