@@ -6,8 +6,6 @@ use crate::scenario::Goal;
 use crate::target::Target;
 
 const METHOD: &str = include_str!("method.md");
-/// Causes found by profiles, kept by hand: a run measures them anew and does not know why.
-const CAUSES: &str = include_str!("causes.md");
 const HEAD: [&str; 7] = [
     "",
     "",
@@ -58,7 +56,6 @@ pub(crate) fn page(results: &Results, machine: &Machine) -> String {
         previous = &row.scenario;
     }
     page + &section("Missed", results.rows.iter().flat_map(misses))
-        + &format!("\n{CAUSES}")
         + &section(
             "Not measured",
             results
