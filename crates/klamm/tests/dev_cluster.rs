@@ -1,64 +1,36 @@
 //! `klamm cluster dev`: one command, one cluster, and nothing left of it when it is asked to stop.
 
-use std::io::{BufRead, BufReader, Lines, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{ChildStderr, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use klamm_harness::process::{Process, Signal, free_ports_from};
+use klamm_harness::process::{Process, Server, Signal, free_ports_from};
+use klamm_harness::waiting::until;
 
 use crate::binary::{Run, command};
 
-/// A running cluster; it is killed when dropped, and ends its nodes with it.
-struct DevCluster {
-    process: Process,
-    lines: Lines<BufReader<ChildStderr>>,
+/// Starts a cluster. The console is given the first node's port, so it always finds its port taken.
+fn start(nodes: u16, folder: &Path, base_port: u16) -> Server {
+    let mut dev = command(&["cluster", "dev", "--nodes", &nodes.to_string()]);
+    dev.arg("--data").arg(folder);
+    dev.args(["--base-port", &base_port.to_string()]);
+    dev.arg(format!("--console=127.0.0.1:{base_port}"));
+    Server::launch(dev).unwrap()
 }
 
-impl DevCluster {
-    /// A cluster of one node.
-    fn start(folder: &Path, base_port: u16) -> Self {
-        Self::of(1, folder, base_port)
-    }
+fn interrupt(mut cluster: Server) {
+    cluster.signal(Signal::INT).unwrap();
+    let status = cluster.wait().unwrap().expect("it runs");
+    assert!(status.success(), "{status}");
+}
 
-    /// The console is given the first node's port, so it always finds its port taken.
-    fn of(nodes: u16, folder: &Path, base_port: u16) -> Self {
-        let (folder, port, nodes) = (
-            folder.to_str().unwrap(),
-            base_port.to_string(),
-            nodes.to_string(),
-        );
-        let arguments = [
-            "cluster",
-            "dev",
-            "--nodes",
-            &nodes,
-            "--data",
-            folder,
-            "--base-port",
-            &port,
-        ];
-        let console = format!("--console=127.0.0.1:{port}");
-        let mut process = Process::spawn(command(&arguments).arg(console).stderr(Stdio::piped()))
-            .expect("the binary was built");
-        let lines = BufReader::new(process.stderr.take().expect("it is piped")).lines();
-        Self { process, lines }
-    }
-
-    /// The next line that has this in it.
-    fn line_with(&mut self, part: &str) -> String {
-        let mut lines = self.lines.by_ref().map_while(Result::ok);
-        lines
-            .find(|line| line.contains(part))
-            .unwrap_or_else(|| panic!("there is no line with {part}"))
-    }
-
-    fn stop(mut self) {
-        self.process.signal(Signal::INT).unwrap();
-        let rest: Vec<String> = self.lines.by_ref().map_while(Result::ok).collect();
-        assert!(self.process.wait().unwrap().success(), "{rest:?}");
-    }
+/// Waits for a line with `later`, and returns it. A line with `earlier` must stand before it.
+fn wait_for_in_order(cluster: &Server, earlier: &str, later: &str) -> String {
+    let line = cluster.wait_for(later);
+    let log = cluster.log();
+    assert!(log.split(later).next().unwrap().contains(earlier), "{log}");
+    line
 }
 
 /// A port that is free, with one that is free where the controller will listen.
@@ -78,10 +50,10 @@ fn free_ports(nodes: u16) -> u16 {
 fn a_folder_is_gone_on_with() {
     let folder = tempfile::tempdir().unwrap();
     let port = free_port();
-    let mut cluster = DevCluster::start(folder.path(), port);
+    let cluster = start(1, folder.path(), port);
     assert!(
         cluster
-            .line_with("klamm: cluster of 1 node is ready on ")
+            .wait_for("klamm: cluster of 1 node is ready on ")
             .contains(&format!("127.0.0.1:{port}"))
     );
     let bootstrap = ["-b", &format!("127.0.0.1:{port}")];
@@ -90,23 +62,22 @@ fn a_folder_is_gone_on_with() {
         .unwrap()
         .into();
     assert_eq!((created.code, created.err.as_str()), (0, ""));
-    cluster.stop();
-    let mut cluster = DevCluster::start(folder.path(), port);
-    cluster.line_with("klamm: cluster of 1 node is ready on ");
+    interrupt(cluster);
+    let cluster = start(1, folder.path(), port);
+    cluster.wait_for("klamm: cluster of 1 node is ready on ");
     let listed: Run = command(&[&["topic", "list"][..], &bootstrap].concat())
         .output()
         .unwrap()
         .into();
     assert!(listed.out.contains("kept"), "{}", listed.out);
-    cluster.stop();
+    interrupt(cluster);
 }
 
 #[test]
 fn the_console_moves_away_from_a_taken_port() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = DevCluster::start(folder.path(), free_port());
-    cluster.line_with("is taken");
-    let line = cluster.line_with("the console is at http://");
+    let cluster = start(1, folder.path(), free_port());
+    let line = wait_for_in_order(&cluster, "is taken", "the console is at http://");
     let mut browser = TcpStream::connect(line.rsplit('/').next().unwrap()).unwrap();
     browser
         .write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
@@ -116,21 +87,19 @@ fn the_console_moves_away_from_a_taken_port() {
         page.starts_with("HTTP/1.1 200") && page.contains("Broker 1"),
         "{page}"
     );
-    cluster.stop();
+    interrupt(cluster);
 }
 
 #[test]
 fn nodes_do_not_outlive_it() {
     let folder = tempfile::tempdir().unwrap();
     let port = free_port();
-    let mut cluster = DevCluster::start(folder.path(), port);
-    cluster.line_with("klamm: cluster of 1 node is ready on ");
-    cluster.process.kill().unwrap();
-    cluster.process.wait().unwrap();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while TcpStream::connect(("127.0.0.1", port)).is_ok() {
-        assert!(Instant::now() < deadline, "the node still listens");
-    }
+    let mut cluster = start(1, folder.path(), port);
+    cluster.wait_for("klamm: cluster of 1 node is ready on ");
+    cluster.kill().unwrap();
+    until("the node no longer listens", || {
+        TcpStream::connect(("127.0.0.1", port)).is_err()
+    });
 }
 
 #[test]
@@ -138,10 +107,13 @@ fn a_node_that_ends_is_told() {
     let folder = tempfile::tempdir().unwrap();
     let port = free_port();
     let _taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let mut cluster = DevCluster::start(folder.path(), port);
-    cluster.line_with("node 1 | klamm: ");
-    cluster.line_with("klamm: node 1 ended (exit status: 1); 0 of 1 go on");
-    assert_eq!(cluster.process.wait().unwrap().code(), Some(1));
+    let mut cluster = start(1, folder.path(), port);
+    wait_for_in_order(
+        &cluster,
+        "node 1 | klamm: ",
+        "klamm: node 1 ended (exit status: 1); 0 of 1 go on",
+    );
+    assert_eq!(cluster.wait().unwrap().unwrap().code(), Some(1));
 }
 
 /// What a command of a client prints that has to succeed.
@@ -163,18 +135,12 @@ fn begin_slow_move(port: u16, topic: &str) -> Process {
         port,
         &["topic", "create", topic, "--replica-assignment", "1"],
     );
-    let mut producer = client(port, &["produce", topic])
-        .stdin(Stdio::piped())
-        .spawn()
-        .unwrap();
     let records = format!("{}\n", "x".repeat(1_000)).repeat(4_000);
-    producer
-        .stdin
-        .take()
-        .unwrap()
-        .write_all(records.as_bytes())
-        .unwrap();
-    assert!(producer.wait().unwrap().success());
+    let producer =
+        Process::spawn_with_input(&mut client(port, &["produce", topic]), records.as_bytes());
+    let produced = Run::from(producer.unwrap().output().unwrap());
+    assert_eq!(produced.code, 0, "{}", produced.err);
+
     let arguments = [
         "partition",
         "reassign",
@@ -186,16 +152,10 @@ fn begin_slow_move(port: u16, topic: &str) -> Process {
         "1",
         "--execute",
     ];
-    let moving = Process::spawn(
-        client(port, &arguments)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped()),
-    )
-    .unwrap();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !out(port, &["partition", "reassign", "--status"]).contains(&format!("{topic}-0")) {
-        assert!(Instant::now() < deadline, "it does not move");
-    }
+    let moving = Process::spawn_with_input(&mut client(port, &arguments), b"").unwrap();
+    until("the move begins", || {
+        out(port, &["partition", "reassign", "--status"]).contains(&format!("{topic}-0"))
+    });
     moving
 }
 
@@ -212,8 +172,8 @@ fn is_throttled(port: u16, topic: &str) -> bool {
 fn a_throttle_does_not_outlive_its_move() {
     let folder = tempfile::tempdir().unwrap();
     let port = free_ports(2);
-    let mut cluster = DevCluster::of(2, folder.path(), port);
-    cluster.line_with("klamm: cluster of 2 nodes is ready on ");
+    let cluster = start(2, folder.path(), port);
+    cluster.wait_for("klamm: cluster of 2 nodes is ready on ");
     let mut moving = begin_slow_move(port, "stopped");
     assert!(is_throttled(port, "stopped"));
     // Strimzi's topic operator does this, and the command sets both lists again.
@@ -225,16 +185,10 @@ fn a_throttle_does_not_outlive_its_move() {
         port,
         &["config", "delete", "--topic", "stopped", lists[0], lists[1]],
     );
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !lists
-        .iter()
-        .all(|list| out(port, &["config", "describe", "--topic", "stopped"]).contains(list))
-    {
-        assert!(
-            Instant::now() < deadline,
-            "the topic stays without its throttle"
-        );
-    }
+    until("the topic has its throttle again", || {
+        let settings = out(port, &["config", "describe", "--topic", "stopped"]);
+        lists.iter().all(|list| settings.contains(list))
+    });
     moving.signal(Signal::INT).unwrap();
     let stopped: Run = moving.output().unwrap().into();
     assert_eq!(stopped.code, 1, "{}", stopped.err);
@@ -254,5 +208,5 @@ fn a_throttle_does_not_outlive_its_move() {
     );
     assert_eq!(cancelled, "cancelled the move of killed-0\n");
     assert!(!is_throttled(port, "killed"));
-    cluster.stop();
+    interrupt(cluster);
 }

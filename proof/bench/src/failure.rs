@@ -2,6 +2,8 @@
 
 use std::io;
 
+use klamm_harness::process;
+use klamm_harness::waiting::TimedOut;
 use klamm_protocol::frame::FrameSizeError;
 use klamm_protocol::{DecodeError, EncodeError, ErrorCode};
 
@@ -23,6 +25,10 @@ pub(crate) enum Failure {
         request: &'static str,
         code: ErrorCode,
     },
+    #[error(transparent)]
+    Process(#[from] process::Error),
+    #[error(transparent)]
+    TimedOut(#[from] TimedOut),
     #[error("{0}")]
     Other(String),
 }

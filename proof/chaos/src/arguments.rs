@@ -82,9 +82,9 @@ pub(crate) struct Arguments {
     #[arg(conflicts_with_all = ["cycles", "streams", "secure", "fail_over", "foreign_clients"])]
     pub(crate) minutes: Option<u64>,
 
-    /// The first of the ports, of which each node takes ten
-    #[arg(long, value_name = "PORT", default_value_t = 29_000, value_parser = clap::value_parser!(u16).range(1..=60_000))]
-    pub(crate) base_port: u16,
+    /// The first of the ports, of which each node takes ten; free ones where not given
+    #[arg(long, value_name = "PORT",  value_parser = clap::value_parser!(u16).range(1..=60_000))]
+    pub(crate) base_port: Option<u16>,
 
     /// The folder of the run; a temporary one where not given
     #[arg(long, value_name = "DIR")]

@@ -1,46 +1,36 @@
 //! The cluster: its nodes, the wires between them, and what can be done to both.
 
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, TcpListener};
+use std::ops::RangeInclusive;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use klamm_client::{Admin, AdminConfig, Quorum, Uuid};
-use klamm_harness::process;
-use tokio::time::Instant;
+use klamm_harness::process::{
+    self, Commands, Member, Node, Roles, Voters, free_ports_from, output_of,
+};
+use klamm_harness::waiting::Wait;
 
 use crate::arguments::Arguments;
+use crate::disk;
 use crate::draw::{Draw, Kind};
 use crate::failure::{Failure, Result};
-use crate::node::Node;
 use crate::proxy::{Cut, Wires};
-use crate::settings::{Ports, Settings};
+use crate::settings::{self, PORTS_PER_NODE, Ports};
 
-/// The size of a node's own disk, where it has one.
-const DISK_MEGABYTES: u32 = 512;
 /// How long a node with a new disk may take to get its vote back.
 const REJOIN_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// Its nodes are killed when it is dropped. Their own disks stay, to be looked at.
 pub(crate) struct Cluster {
-    nodes: Vec<Node>,
+    nodes: process::Cluster,
     wires: Wires,
-    klamm: PathBuf,
     cluster_id: String,
     base_port: u16,
-    has_static_voters: bool,
-}
-
-/// Whoever else listens there would be taken for a node of this cluster.
-fn check_ports(arguments: &Arguments) -> Result<()> {
-    for node in 1..=arguments.nodes {
-        for port in Ports::of(arguments.base_port, node).all() {
-            std::net::TcpListener::bind(("127.0.0.1", port)).map_err(|error| {
-                Failure::new(format!(
-                    "port {port} cannot be used: {error}; see --base-port"
-                ))
-            })?;
-        }
-    }
-    Ok(())
+    voters: Voters,
+    has_own_disks: bool,
 }
 
 impl Cluster {
@@ -50,85 +40,82 @@ impl Cluster {
         folder: &Path,
         has_own_disks: bool,
     ) -> Result<Self> {
-        check_ports(arguments)?;
         let klamm = arguments.klamm()?;
-        let command: Vec<String> = match &arguments.node_command {
-            Some(command) => command.split_whitespace().map(str::to_owned).collect(),
-            // With their input a node's end follows ours, however that comes.
-            None => [
-                &*klamm.display().to_string(),
-                "start",
-                "--stop-with-stdin",
-                "--config",
-            ]
-            .map(str::to_owned)
-            .into(),
+        let base_port = base_port(arguments)?;
+        let members = (1..=arguments.nodes).map(|id| {
+            let ports = Ports::of(base_port, id);
+            Member {
+                commands: commands(arguments, &klamm),
+                roles: Roles::Combined,
+                address: (Ipv4Addr::LOCALHOST, ports.clients()).into(),
+                controller: (Ipv4Addr::LOCALHOST, ports.controllers_proxy()).into(),
+            }
+        });
+        let voters = match arguments.static_voters {
+            true => Voters::Static,
+            false => Voters::Dynamic,
         };
-        let nodes = (1..=arguments.nodes)
-            .map(|id| Node::new(id, folder.join(format!("node-{id}")), command.clone()));
         let mut cluster = Self {
-            nodes: nodes.collect::<Result<_>>()?,
+            nodes: process::Cluster::create(folder, members.collect(), voters, settings::USUAL)?,
             wires: Wires::new(),
             cluster_id: random_uuid(&klamm)?,
-            klamm,
-            base_port: arguments.base_port,
-            has_static_voters: arguments.static_voters,
+            base_port,
+            voters,
+            has_own_disks,
         };
-        if has_own_disks {
-            cluster
-                .nodes
-                .iter_mut()
-                .try_for_each(|node| node.mount_disk(DISK_MEGABYTES))?;
+
+        for (id, node) in (1..).zip(cluster.nodes.nodes()) {
+            node.add_settings(&settings::listeners(cluster.ports(id)))?;
+            node.add_settings(&arguments.set.join("\n"))?;
+            if has_own_disks {
+                disk::mount(node.data())?;
+            }
         }
-        cluster.format(arguments)?;
-        for node in 1..=arguments.nodes {
-            let ports = Ports::of(arguments.base_port, node);
-            cluster
-                .wires
-                .lead(node, ports.brokers_proxy(), ports.brokers());
-            cluster
-                .wires
-                .lead(node, ports.controllers_proxy(), ports.controllers());
+        cluster.format(&klamm)?;
+
+        for id in cluster.ids() {
+            let ports = cluster.ports(id);
+            let wires = &mut cluster.wires;
+            wires.lead(id, ports.brokers_proxy(), ports.brokers());
+            wires.lead(id, ports.controllers_proxy(), ports.controllers());
         }
         cluster.start_all()?;
         Ok(cluster)
     }
 
-    fn format(&self, arguments: &Arguments) -> Result<()> {
-        let settings = Settings {
-            nodes: arguments.nodes,
-            base_port: arguments.base_port,
-            has_static_voters: arguments.static_voters,
-            set: &arguments.set,
+    /// All nodes vote from the beginning, also where the voters are kept in the metadata log.
+    fn format(&self, klamm: &Path) -> Result<()> {
+        let mut voters = Vec::new();
+        for (id, node) in (1..).zip(self.nodes.nodes()) {
+            voters.push(format!(
+                "{id}@{}:{}",
+                node.controller(),
+                random_uuid(klamm)?
+            ));
+        }
+        let options: &[&str] = match self.voters {
+            Voters::Static => &[],
+            Voters::Dynamic => &["--initial-controllers", &voters.join(",")],
         };
-        let ids = self
-            .nodes
-            .iter()
-            .map(|_| random_uuid(&self.klamm))
-            .collect::<Result<Vec<_>>>()?;
-        let voters = settings.initial_controllers(&ids);
-        for node in &self.nodes {
-            std::fs::write(node.settings(), settings.properties(node.id, &node.data()))?;
-            let first = ["--initial-controllers", &voters];
-            self.format_node(node, if self.has_static_voters { &[] } else { &first })?;
+
+        for node in self.nodes.nodes() {
+            node.format(&self.cluster_id, options)?;
         }
         Ok(())
     }
 
-    fn format_node(&self, node: &Node, voters: &[&str]) -> Result<()> {
-        let mut command = process::format_command(&self.klamm, &self.cluster_id, &node.settings());
-        output_of(command.args(voters)).map(|_| ())
+    pub(crate) fn ports(&self, id: u16) -> Ports {
+        Ports::of(self.base_port, id)
     }
 
     /// Where clients reach the nodes, each by itself.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        let address =
-            |node: &Node| format!("127.0.0.1:{}", Ports::of(self.base_port, node.id).clients());
-        self.nodes.iter().map(address).collect()
+        let addresses = self.nodes.addresses();
+        addresses.iter().map(ToString::to_string).collect()
     }
 
     pub(crate) fn bootstrap(&self) -> String {
-        self.addresses().join(",")
+        self.nodes.bootstrap()
     }
 
     pub(crate) fn admin(&self) -> Result<Admin> {
@@ -141,67 +128,57 @@ impl Cluster {
     }
 
     /// Nodes whose processes ended by themselves since this was asked last.
-    pub(crate) fn died(&mut self) -> Result<Vec<u16>> {
-        let mut died = Vec::new();
-        for node in &mut self.nodes {
-            if node.has_died()? {
-                died.push(node.id);
-            }
-        }
-        Ok(died)
+    pub(crate) fn died(&mut self) -> Vec<u16> {
+        let ids = self.ids();
+        ids.filter(|id| self.node(*id).check_alive().is_err())
+            .collect()
     }
 
-    /// Stops all nodes before it kills the first, so that none outlives another.
     pub(crate) fn kill_all(&mut self) -> Result<()> {
-        self.nodes.iter().try_for_each(Node::pause)?;
-        self.nodes.iter_mut().try_for_each(Node::kill)
+        Ok(self.nodes.kill_all()?)
     }
 
+    /// Starts the nodes that are down, and tells the proxies their processes.
     pub(crate) fn start_all(&mut self) -> Result<()> {
-        self.nodes.iter_mut().try_for_each(Node::start)?;
-        let pids = self
-            .nodes
-            .iter()
-            .filter_map(|node| Some((node.id, node.pid()?)))
-            .collect();
-        self.wires.set_pids(pids);
+        self.nodes.spawn_all()?;
+        self.wires
+            .set_pids(self.ids().zip(self.nodes.pids()).collect());
         Ok(())
     }
 
     /// Stops a node, and starts it with these lines at the end of its settings.
     pub(crate) async fn restart_with(&mut self, id: u16, lines: &str) -> Result<()> {
         let node = self.node(id);
-        if !node.stop().await? {
-            return Err(Failure::new(format!("node {id} does not stop on SIGTERM")));
-        }
-        std::fs::write(
-            node.settings(),
-            std::fs::read_to_string(node.settings())? + lines,
-        )?;
+        node.stop_async().await?;
+        node.add_settings(lines)?;
         self.start_all()
     }
 
-    /// Takes the nodes' own disks away, with all that is on them.
+    /// Kills the nodes, and takes their own disks away.
     pub(crate) fn release_disks(&mut self) -> Result<()> {
-        self.nodes.iter_mut().try_for_each(Node::release_disk)
+        self.kill_all()?;
+        if std::mem::take(&mut self.has_own_disks) {
+            for node in self.nodes.nodes() {
+                disk::release(node.data())?;
+            }
+        }
+        Ok(())
     }
 
     fn node(&mut self, id: u16) -> &mut Node {
-        &mut self.nodes[usize::from(id) - 1]
+        self.nodes.node_mut(id.into())
     }
 
-    fn others(&self, id: u16) -> Vec<u16> {
-        self.nodes
-            .iter()
-            .map(|node| node.id)
-            .filter(|other| *other != id)
-            .collect()
+    fn ids(&self) -> RangeInclusive<u16> {
+        1..=self.nodes.nodes().len() as u16
     }
 
     /// Lets the fault happen, last, and be over.
     pub(crate) async fn suffer(&mut self, draw: &Draw) -> Result<()> {
         let voter = match draw.kind {
-            Kind::Wipe if !self.has_static_voters => Some(self.directory_of(draw.node).await?),
+            Kind::Wipe if self.voters == Voters::Dynamic => {
+                Some(self.directory_of(draw.node).await?)
+            }
             _ => None,
         };
         self.begin(draw).await?;
@@ -214,33 +191,23 @@ impl Cluster {
     }
 
     async fn begin(&mut self, draw: &Draw) -> Result<()> {
-        let others = self.others(draw.node);
+        let others = Vec::from_iter(self.ids().filter(|id| *id != draw.node));
         let cut_both = |wires: &Wires, other: u16, cut: Cut| {
             wires.cut(draw.node, other, cut);
             wires.cut(other, draw.node, cut);
         };
         match draw.kind {
             Kind::Kill => self.node(draw.node).kill()?,
-            Kind::KillAll => self.nodes.iter_mut().try_for_each(Node::kill)?,
-            Kind::Restart => {
-                if !self.node(draw.node).stop().await? {
-                    return Err(Failure::new(format!(
-                        "node {} does not stop on SIGTERM",
-                        draw.node
-                    )));
-                }
-            }
+            Kind::KillAll => self
+                .nodes
+                .nodes_mut()
+                .iter_mut()
+                .try_for_each(|node| node.kill())?,
+            Kind::Restart => drop(self.node(draw.node).stop_async().await?),
             Kind::Pause => self.node(draw.node).pause()?,
-            Kind::Wipe => {
-                self.node(draw.node).kill()?;
-                self.node(draw.node).wipe()?;
-                let joins = if self.has_static_voters {
-                    &[][..]
-                } else {
-                    &["--no-initial-controllers"]
-                };
-                self.format_node(&self.nodes[usize::from(draw.node) - 1], joins)?;
-            }
+            Kind::Wipe => self
+                .nodes
+                .replace_disk(draw.node.into(), &self.cluster_id)?,
             Kind::Isolate => others
                 .iter()
                 .for_each(|other| cut_both(&self.wires, *other, Cut::Reset)),
@@ -254,7 +221,7 @@ impl Cluster {
                 .iter()
                 .for_each(|other| self.wires.cut(*other, draw.node, Cut::Silent)),
             Kind::Part => cut_both(&self.wires, draw.other, Cut::Reset),
-            Kind::FullDisk => self.node(draw.node).fill_disk()?,
+            Kind::FullDisk => disk::fill(self.node(draw.node).data())?,
         }
         Ok(())
     }
@@ -262,8 +229,8 @@ impl Cluster {
     fn end(&mut self, draw: &Draw) -> Result<()> {
         self.wires.mend();
         match draw.kind {
-            Kind::Pause => self.node(draw.node).go_on()?,
-            Kind::FullDisk => self.node(draw.node).free_disk()?,
+            Kind::Pause => self.node(draw.node).resume()?,
+            Kind::FullDisk => disk::free(self.node(draw.node).data())?,
             _ => {}
         }
         self.start_all()
@@ -272,7 +239,7 @@ impl Cluster {
     /// Starts a node again that has lost its only disk and ended, as somebody would. It may still be about to
     /// when there is room again.
     pub(crate) fn revive_after(&mut self, draw: &Draw) -> Result<()> {
-        if draw.kind == Kind::FullDisk && self.node(draw.node).has_died()? {
+        if draw.kind == Kind::FullDisk && self.node(draw.node).check_alive().is_err() {
             self.start_all()?;
         }
         Ok(())
@@ -298,9 +265,7 @@ impl Cluster {
 
     /// The directory that a node's disk was formatted as.
     fn own_directory_of(&self, node: u16) -> Result<Uuid> {
-        let path = self.nodes[usize::from(node) - 1]
-            .data()
-            .join("meta.properties");
+        let path = self.nodes.node(node.into()).data().join("meta.properties");
         let properties = std::fs::read_to_string(path)?;
         let id = properties
             .lines()
@@ -312,24 +277,17 @@ impl Cluster {
     /// Gives a node that came back with a new disk its vote again, in place of the one that it had before.
     async fn rejoin(&self, node: u16, before: Uuid) -> Result<()> {
         let admin = self.admin()?;
-        let deadline = Instant::now() + REJOIN_TIME_MAX;
-        loop {
-            let step = self.rejoin_step(&admin, node, before).await;
-            match step {
-                Ok(true) => return Ok(()),
-                Err(error) if Instant::now() >= deadline => {
-                    return Err(Failure::new(format!(
-                        "node {node} does not get its vote back: {error}"
-                    )));
-                }
-                Ok(false) if Instant::now() >= deadline => {
-                    return Err(Failure::new(format!(
-                        "node {node} does not follow the metadata log"
-                    )));
-                }
-                Ok(false) | Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
-            }
-        }
+        let what = format!("node {node} to get its vote back");
+        let wait = Wait::new(&what).within(REJOIN_TIME_MAX);
+        let wait = wait.every(Duration::from_millis(200));
+        wait.until_async(async || {
+            Ok(match self.rejoin_step(&admin, node, before).await {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(Failure::new("it does not follow the metadata log")),
+                Err(failure) => Err(failure),
+            })
+        })
+        .await
     }
 
     /// Whether the node votes with its new disk.
@@ -353,7 +311,7 @@ impl Cluster {
         if voters.iter().any(|voter| voter.id == id) {
             admin.remove_raft_voter(id, before).await?;
         }
-        let port = Ports::of(self.base_port, node).controllers_proxy();
+        let port = self.ports(node).controllers_proxy();
         let listener = ("CONTROLLER".to_owned(), "127.0.0.1".to_owned(), port);
         admin
             .add_raft_voter(id, new.directory_id, &[listener])
@@ -362,17 +320,36 @@ impl Cluster {
     }
 }
 
-fn random_uuid(klamm: &Path) -> Result<String> {
-    output_of(Command::new(klamm).arg("random-uuid"))
+/// Returns the first port of the nodes. The default ones are reserved against other test programs.
+fn base_port(arguments: &Arguments) -> Result<u16> {
+    let Some(base_port) = arguments.base_port else {
+        return Ok(free_ports_from(&Vec::from_iter(
+            0..arguments.nodes * PORTS_PER_NODE,
+        ))?);
+    };
+
+    // Another program that listens there would be taken for a node of this cluster.
+    for port in (1..=arguments.nodes).flat_map(|id| Ports::of(base_port, id).all()) {
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
+            Failure::new(format!(
+                "port {port} cannot be used: {error}; see --base-port"
+            ))
+        })?;
+    }
+    Ok(base_port)
 }
 
-pub(crate) fn output_of(command: &mut Command) -> Result<String> {
-    let output = command
-        .output()
-        .map_err(|error| Failure::new(format!("cannot run {command:?}: {error}")))?;
-    if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(Failure::new(format!("{command:?}: {}", said.trim())));
+/// Klamm formats the folders, also for the nodes of `--node-command`.
+fn commands(arguments: &Arguments, klamm: &Path) -> Commands {
+    let mut commands = Commands::klamm(klamm);
+    match &arguments.node_command {
+        Some(command) => commands.start = command.split_whitespace().map(OsString::from).collect(),
+        // With this option after `klamm start`, a node's end follows ours, however that comes.
+        None => commands.start.insert(2, "--stop-with-stdin".into()),
     }
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    commands
+}
+
+fn random_uuid(klamm: &Path) -> Result<String> {
+    Ok(output_of(Command::new(klamm).arg("random-uuid"))?)
 }

@@ -81,7 +81,7 @@ async fn suffer(
 ) -> Result<Row> {
     let draw = draws.draw();
     tokio::time::sleep(draw.after).await;
-    for node in cluster.died()? {
+    for node in cluster.died() {
         complaints.push(format!("node {node} ended by itself before cycle {cycle}"));
     }
     let controller = cluster.controller().await;
@@ -93,7 +93,7 @@ async fn suffer(
         cluster.revive_after(&draw)
     })
     .await?;
-    for node in cluster.died()? {
+    for node in cluster.died() {
         complaints.push(format!("node {node} ended by itself in cycle {cycle}"));
     }
     if let Err(missing) = &in_sync {

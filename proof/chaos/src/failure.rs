@@ -6,9 +6,12 @@ pub(crate) enum Failure {
     /// The system refused something.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// A process signal could not be sent.
-    #[error("cannot signal a node: {0}")]
-    Signal(#[from] rustix::io::Errno),
+    /// A process could not be run, ended by itself, or did not stop.
+    #[error(transparent)]
+    Process(#[from] klamm_harness::process::Error),
+    /// Something was waited for in vain.
+    #[error(transparent)]
+    TimedOut(#[from] klamm_harness::waiting::TimedOut),
     /// The cluster did not answer.
     #[error(transparent)]
     Admin(#[from] klamm_client::AdminError),

@@ -9,9 +9,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use klamm_client::{Admin, AdminConfig};
+use klamm_harness::process::output_of;
 
 use crate::arguments::Arguments;
-use crate::cluster::{Cluster, output_of};
+use crate::cluster::Cluster;
 use crate::cycle::judge;
 use crate::failure::{Failure, Result};
 use crate::load::{Load, TOPIC};
@@ -135,7 +136,7 @@ impl Securing<'_> {
 
     /// Returns the lines that a roll adds to a node's settings.
     fn settings(&self, roll: Roll, node: u16) -> Result<String> {
-        let ports = self.ports(node);
+        let ports = self.cluster.ports(node);
         let secure = format!(
             "SECURE://127.0.0.1:{},QUORUM://127.0.0.1:{}",
             ports.secure_brokers(),
@@ -165,7 +166,10 @@ impl Securing<'_> {
             } else {
                 String::new()
             };
-            format!("{id}127.0.0.1:{}", self.ports(node).secure_controllers())
+            format!(
+                "{id}127.0.0.1:{}",
+                self.cluster.ports(node).secure_controllers()
+            )
         });
         let name = if is_static {
             "voters"
@@ -180,7 +184,7 @@ impl Securing<'_> {
 
     /// Returns a complaint for each way in that should be closed by now.
     async fn ways_in(&self) -> Result<Vec<String>> {
-        let nodes = (1..=self.arguments.nodes).map(|node| self.ports(node));
+        let nodes = (1..=self.arguments.nodes).map(|node| self.cluster.ports(node));
         let plaintext =
             nodes.flat_map(|ports| [ports.clients(), ports.brokers(), ports.controllers()]);
         let open = plaintext.filter(|port| TcpStream::connect(("127.0.0.1", *port)).is_ok());
@@ -200,7 +204,7 @@ impl Securing<'_> {
         command
             .args(words.split(' '))
             .args(["-b", &self.cluster.bootstrap()]);
-        tokio::task::spawn_blocking(move || output_of(&mut command))
+        tokio::task::spawn_blocking(move || Ok(output_of(&mut command)?))
             .await
             .map_err(std::io::Error::from)?
     }
@@ -227,12 +231,8 @@ impl Securing<'_> {
 
     fn secure_addresses(&self) -> Vec<String> {
         (1..=self.arguments.nodes)
-            .map(|node| format!("127.0.0.1:{}", self.ports(node).secure_brokers()))
+            .map(|node| format!("127.0.0.1:{}", self.cluster.ports(node).secure_brokers()))
             .collect()
-    }
-
-    fn ports(&self, node: u16) -> Ports {
-        Ports::of(self.arguments.base_port, node)
     }
 }
 

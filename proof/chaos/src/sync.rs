@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klamm_client::{Admin, AdminConfig, AdminError};
+use klamm_harness::waiting::Wait;
 use tokio::time::Instant;
 
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::settings::Login;
 
 /// Between two looks.
@@ -32,17 +33,19 @@ pub(crate) async fn wait_as(
     mut meanwhile: impl FnMut() -> Result<()>,
 ) -> Result<std::result::Result<Duration, String>> {
     let began = Instant::now();
-    loop {
+    let wait = Wait::new("all to be in sync").within(within).every(LOOK);
+    let waited = wait.until_async(async || {
         meanwhile()?;
-        let missing = match missing(login, addresses).await {
-            Ok(None) => return Ok(Ok(began.elapsed())),
-            Ok(Some(missing)) => missing,
-            Err(error) => error.to_string(),
-        };
-        if began.elapsed() >= within {
-            return Ok(Err(missing));
-        }
-        tokio::time::sleep(LOOK).await;
+        Ok(match missing(login, addresses).await {
+            Ok(missing) => missing.map_or(Ok(()), Err),
+            Err(error) => Err(error.to_string()),
+        })
+    });
+
+    match waited.await {
+        Ok(()) => Ok(Ok(began.elapsed())),
+        Err(Failure::TimedOut(timed_out)) => Ok(Err(timed_out.last.unwrap_or_default())),
+        Err(failure) => Err(failure),
     }
 }
 

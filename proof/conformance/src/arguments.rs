@@ -42,8 +42,9 @@ pub(crate) struct Arguments {
     pub(crate) full: bool,
 
     /// So many checks at a time. Checks that overload a node or depend on time still run alone
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub(crate) jobs: NonZeroUsize,
+    /// [default: 3, and 1 against Apache Kafka]
+    #[arg(long, value_name = "N")]
+    pub(crate) jobs: Option<NonZeroUsize>,
 
     /// What checks there are
     #[arg(long)]

@@ -7,7 +7,8 @@
 //!
 //! - `clients` has a file or folder for each client, with one function for each check.
 //! - `peers` fetches and runs foreign software.
-//! - `nodes` starts, stops and kills brokers.
+//! - `nodes` has the software and the settings of the brokers, which `klamm-harness` runs.
+//! - `schedule` decides which checks run side by side, and in which order.
 
 use std::error::Error;
 use std::fs;
@@ -76,7 +77,7 @@ fn run(arguments: &Arguments) -> Result<bool, Box<dyn Error>> {
     let run = Run {
         peers: &peers,
         is_full: arguments.full,
-        jobs: arguments.jobs.get(),
+        jobs: arguments.jobs,
         transcripts: &transcripts,
     };
     let mut card = Scorecard::new(&checks);

@@ -1,7 +1,7 @@
 //! Running a program to its end: its input, its output, its exit status, within a time limit.
 
-use std::io::{self, Write};
-use std::process::{Child, Command, Stdio};
+use std::io;
+use std::process::{Child, Command};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -45,19 +45,9 @@ pub(crate) enum End {
 
 /// Runs it with this input. A program that is not done within the limit is killed.
 pub(crate) fn run(command: &mut Command, input: &[u8], limit: Duration) -> io::Result<Output> {
-    let mut child = Process::spawn(
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped()),
-    )?;
-    let read = Reading::begin(&mut child);
-    let stdin = child.stdin.take();
-    let input = input.to_vec();
-    // A program may end without reading its input; that is its affair.
-    let writer = thread::spawn(move || stdin.map(|mut stdin| stdin.write_all(&input)));
-    let end = wait(&mut child, limit)?;
-    let _ = writer.join();
+    let mut process = Process::spawn_with_input(command, input)?;
+    let read = Reading::begin(&mut process);
+    let end = wait(&mut process, limit)?;
     Ok(read.output(end))
 }
 
@@ -68,11 +58,7 @@ pub(crate) fn run_beside(
     limit: Duration,
     mut beside: impl FnMut() -> Verdict,
 ) -> Verdict<Output> {
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut program = Process::spawn(command)?;
+    let mut program = Process::spawn_with_input(command, b"")?;
     let read = Reading::begin(&mut program);
     let deadline = Instant::now() + limit;
     while program.try_wait()?.is_none() && Instant::now() < deadline {

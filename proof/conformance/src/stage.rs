@@ -8,11 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use klamm_harness::process::{Cluster, Node, Roles, Voters};
 use tempfile::TempDir;
 
-use crate::nodes::Software;
+use crate::nodes::{self, Software};
 use crate::peers::Peers;
 use crate::program::{self, Output};
+use crate::skips;
 use crate::transcript::Transcript;
 use crate::verdict::{Fault, Verdict};
 
@@ -112,6 +114,36 @@ impl<'a> Stage<'a> {
         format!("{what}-{}", self.name)
     }
 
+    /// Returns the software under test, or skips the check if only an address was given.
+    pub(crate) fn software(&self) -> Verdict<&'a Software> {
+        self.software
+            .ok_or_else(|| Fault::Skipped(skips::NEEDS_OWN_NODES.to_owned()))
+    }
+
+    /// Returns a cluster of one node in the scratch folder. It does not run yet.
+    pub(crate) fn node(&self, software: &Software, settings: &[(&str, &str)]) -> Verdict<Node> {
+        let member = software.member(self.peers, Roles::Combined)?;
+        nodes::alone(self.scratch(), member, settings)
+    }
+
+    /// Returns formatted nodes in the scratch folder. They do not run yet.
+    pub(crate) fn cluster(
+        &self,
+        members: &[(&Software, Roles)],
+        voters: Voters,
+        settings: &[(&str, &str)],
+    ) -> Verdict<Cluster> {
+        let members = members
+            .iter()
+            .map(|(software, roles)| software.member(self.peers, *roles));
+        nodes::cluster(
+            self.scratch(),
+            members.collect::<Verdict<_>>()?,
+            voters,
+            settings,
+        )
+    }
+
     /// Returns the path of Klamm's binary, or skips the check if other software is tested.
     pub(crate) fn klamm(&self) -> Verdict<String> {
         match self.software {
@@ -148,9 +180,27 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// What was reported.
-    pub(crate) fn into_figures(self) -> Vec<String> {
-        self.figures.into_inner()
+    /// Returns the verdict and what was reported. Scorecards are committed, so the paths of this
+    /// machine are replaced in both. The transcript keeps them.
+    pub(crate) fn finish(self, verdict: Verdict) -> (Verdict, Vec<String>) {
+        let verdict = verdict.map_err(|fault| match fault {
+            Fault::Failed { expected, came } => {
+                Fault::failed(self.without_paths(&expected), self.without_paths(&came))
+            }
+            Fault::Skipped(reason) => Fault::Skipped(self.without_paths(&reason)),
+        });
+        let figures = self.figures.take();
+        let figures = figures.iter().map(|figure| self.without_paths(figure));
+        (verdict, figures.collect())
+    }
+
+    fn without_paths(&self, text: &str) -> String {
+        let mut text = text.replace(&*self.scratch().to_string_lossy(), "SCRATCH");
+        text = text.replace(&*klamm_peers::folder().to_string_lossy(), "PEERS");
+        match self.klamm() {
+            Ok(binary) => text.replace(&binary, "klamm"),
+            Err(_) => text,
+        }
     }
 
     /// Runs a program, which must exit with 0.
@@ -227,5 +277,32 @@ pub(crate) fn full_class(class: &str) -> String {
         class.to_owned()
     } else {
         format!("org.apache.kafka.tools.{class}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_score_has_no_path_of_this_machine() {
+        let folder = tempfile::tempdir().unwrap();
+        let transcript = Transcript::create(folder.path().join("transcript")).unwrap();
+        let check = Check::new("kcat", "metadata", Needs::Program, |_| Ok(()));
+        let software = Software::Klamm("/builds/debug/klamm".into());
+        let peers = Peers::new();
+        let stage = Stage::new(&check, "", Some(&software), &peers, false, &transcript).unwrap();
+
+        let script = stage.scratch().join("check.py").display().to_string();
+        let python = klamm_peers::folder().join("python").display().to_string();
+        stage.report(format!("{script} ran")).unwrap();
+        let failure = Fault::failed(format!("{python} {script}"), "/builds/debug/klamm ended");
+        let (verdict, figures) = stage.finish(Err(failure));
+
+        assert_eq!(
+            verdict.unwrap_err().to_string(),
+            "expected PEERS/python SCRATCH/check.py, came klamm ended"
+        );
+        assert_eq!(figures, ["SCRATCH/check.py ran"]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::num::NonZeroUsize;
 use std::panic::resume_unwind;
 use std::path::Path;
 use std::process::Command;
@@ -9,10 +10,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
+use klamm_harness::process::{Node, Roles};
 use klamm_peers::jars::Jars;
 use tempfile::TempDir;
 
-use crate::nodes::{Node, NodeFolder, Software};
+use crate::nodes::{self, Software};
 use crate::peers::Peers;
 use crate::schedule::{Schedule, Series};
 use crate::scorecard::{Origin, Outcome, Score, progress};
@@ -33,8 +35,8 @@ pub(crate) enum Subject {
 pub(crate) struct Run<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) is_full: bool,
-    /// How many checks run at a time.
-    pub(crate) jobs: usize,
+    /// How many checks run at a time, if the command line says so.
+    pub(crate) jobs: Option<NonZeroUsize>,
     /// The folder for transcripts.
     pub(crate) transcripts: &'a Path,
 }
@@ -75,6 +77,15 @@ impl Subject {
         matches!(self, Self::Software(Software::Kafka)) || version.ends_with(')')
     }
 
+    /// Most checks wait for nodes and timeouts, so three keep two cores busy. Kafka's JVMs miss time
+    /// limits when they share the processors, and the compatibility page would blame Kafka for it.
+    fn usual_jobs(&self) -> usize {
+        match self {
+            Self::Software(Software::Kafka) => 1,
+            _ => 3,
+        }
+    }
+
     /// Runs the checks, `say`ing how each went. Returns the scores in the order of the checks.
     pub(crate) fn run(
         &self,
@@ -83,7 +94,9 @@ impl Subject {
         origin: &Origin,
         say: Say,
     ) -> io::Result<Vec<Score>> {
-        let Schedule { together, alone } = Schedule::new(checks, run.jobs);
+        let jobs = run.jobs.map_or(self.usual_jobs(), NonZeroUsize::get);
+        let Schedule { together, alone } = Schedule::new(checks, jobs);
+
         let next = AtomicUsize::new(0);
         let work = || -> io::Result<Vec<(usize, Score)>> {
             let mut scores = Vec::new();
@@ -93,7 +106,7 @@ impl Subject {
             Ok(scores)
         };
         let done: io::Result<Vec<_>> = thread::scope(|scope| {
-            let workers: Vec<_> = (0..run.jobs).map(|_| scope.spawn(work)).collect();
+            let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
             workers
                 .into_iter()
                 .map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)))
@@ -174,7 +187,8 @@ impl Subject {
             transcript,
         )?;
         let verdict = (check.run)(&stage);
-        *figures = stage.into_figures();
+        let (verdict, reported) = stage.finish(verdict);
+        *figures = reported;
         verdict
     }
 
@@ -186,10 +200,11 @@ impl Subject {
             }),
             Self::Software(software) => {
                 let root = tempfile::tempdir()?;
-                let folder = NodeFolder::create(root.path().join("node"), &[])?;
-                let node = software.start(&folder, peers)?;
+                let member = software.member(peers, Roles::Combined)?;
+                let mut node = nodes::alone(root.path(), member, &[])?;
+                node.start()?;
                 Ok(Shared {
-                    address: folder.address().to_owned(),
+                    address: node.address().to_string(),
                     _node: Some((node, root)),
                 })
             }

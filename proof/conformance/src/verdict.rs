@@ -1,7 +1,14 @@
 //! What came of a check, and the expectations that decide it.
 
-use std::fmt::Debug;
+use std::fmt::{self, Debug, Display, Formatter};
 use std::io;
+use std::time::Duration;
+
+use klamm_harness::process::{self, Server};
+use klamm_harness::waiting::{Sighting, TimedOut, Wait};
+
+/// Between two looks, most of which run a tool.
+pub(crate) const LOOK: Duration = Duration::from_millis(200);
 
 /// Why a check did not pass.
 #[derive(Debug)]
@@ -21,6 +28,44 @@ impl Fault {
         Self::Failed {
             expected: expected.into(),
             came: came.into(),
+        }
+    }
+
+    /// Adds the broker's last words to a failure.
+    pub(crate) fn with_log_of(self, broker: &Server) -> Self {
+        match self {
+            Self::Failed { expected, came } => {
+                Self::failed(expected, format!("{came}\nbroker: {}", broker.tail()))
+            }
+            skipped => skipped,
+        }
+    }
+}
+
+impl Display for Fault {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed { expected, came } => write!(out, "expected {expected}, came {came}"),
+            Self::Skipped(reason) => out.write_str(reason),
+        }
+    }
+}
+
+impl From<TimedOut> for Fault {
+    fn from(wait: TimedOut) -> Self {
+        Self::failed(
+            format!("{} within {} s", wait.what, wait.patience.as_secs()),
+            wait.last.unwrap_or_else(|| "the time ran out".to_owned()),
+        )
+    }
+}
+
+impl From<process::Error> for Fault {
+    fn from(error: process::Error) -> Self {
+        match error {
+            process::Error::Io(error) => error.into(),
+            process::Error::TimedOut(wait) => wait.into(),
+            failed => Self::failed("the node to be formatted and to run", failed.to_string()),
         }
     }
 }
@@ -68,6 +113,14 @@ pub(crate) fn expect(holds: bool, expected: &str, came: impl FnOnce() -> String)
     } else {
         Err(Fault::failed(expected, came()))
     }
+}
+
+/// Passes once a look finds something. A fault of the look ends the wait at once.
+pub(crate) fn wait_until<S: Sighting>(
+    what: &str,
+    look: impl FnMut() -> Verdict<S>,
+) -> Verdict<S::Found> {
+    Wait::new(what).every(LOOK).until(look)
 }
 
 /// The lines of a table whose whitespace-separated columns are wanted, not its layout.

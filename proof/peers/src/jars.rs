@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::fetch_step;
+use super::{fetch_step, lock};
 
 /// A set of jars with all that they depend on.
 pub struct Jars {
@@ -72,8 +72,16 @@ pub fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
     let kafka = peers.join("kafka");
     let folder = kafka.join(format!("{}-{}", jars.name, jars.version));
     let said = |error: std::io::Error| format!("{}: {error}", kafka.display());
-    fs::create_dir_all(&kafka).map_err(said)?;
-    fs::write(kafka.join(LOGGING_FILE), LOGGING).map_err(said)?;
+    // Two runs of Maven would also get in each other's way in its local repository.
+    let _alone = lock(peers, "maven").map_err(said)?;
+
+    // A JVM that is starting may be reading this file, so it is written only when it differs.
+    let logging = kafka.join(LOGGING_FILE);
+    if !fs::read_to_string(&logging).is_ok_and(|text| text == LOGGING) {
+        fs::create_dir_all(&kafka).map_err(said)?;
+        fs::write(logging, LOGGING).map_err(said)?;
+    }
+
     if !folder.join(".done").exists() {
         let work = tempfile::tempdir().map_err(said)?;
         let pom = work.path().join("pom.xml");
@@ -104,8 +112,9 @@ pub fn program(class: &str, source: &str, options: &[&str]) -> Result<Command, S
         classes.join(format!("{class}.java")),
         classes.join("compiled"),
     );
+    let said = |error: std::io::Error| format!("{}: {error}", classes.display());
+    let _alone = lock(&peers, class).map_err(said)?;
     if fs::read_to_string(&compiled).ok().as_deref() != Some(source) {
-        let said = |error: std::io::Error| format!("{}: {error}", classes.display());
         fs::create_dir_all(&classes)
             .and_then(|()| fs::write(&file, source))
             .map_err(said)?;

@@ -5,7 +5,9 @@
 //! person who started the run.
 
 use std::env;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 pub mod client_load;
@@ -20,6 +22,15 @@ pub fn folder() -> PathBuf {
     let cache =
         || PathBuf::from(env::var_os("HOME").unwrap_or_default()).join(".cache/klamm-peers");
     env::var_os("KLAMM_PEERS").map_or_else(cache, PathBuf::from)
+}
+
+/// Waits until no other thread or process holds the lock of this name, and holds it until the file
+/// is dropped. Fetching takes it, so that nobody uses or overwrites what is half fetched.
+pub fn lock(peers: &Path, name: &str) -> io::Result<File> {
+    fs::create_dir_all(peers)?;
+    let file = File::create(peers.join(format!("{name}.lock")))?;
+    file.lock()?;
+    Ok(file)
 }
 
 /// Builds `klamm` in the profile of the running program, and returns its path.
@@ -73,4 +84,20 @@ pub fn fetch_step(command: &mut Command, what: &str) -> Result<(), String> {
         .rfind(|line| !line.trim().is_empty())
         .unwrap_or("it said nothing");
     Err(format!("{what}: {last}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_keeps_others_out_until_it_is_dropped() {
+        let peers = tempfile::tempdir().unwrap();
+        let held = lock(peers.path(), "maven").unwrap();
+        let other = File::open(peers.path().join("maven.lock")).unwrap();
+        assert!(other.try_lock().is_err());
+
+        drop(held);
+        other.lock().unwrap();
+    }
 }

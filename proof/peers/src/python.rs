@@ -1,50 +1,48 @@
 //! confluent-kafka, which brings librdkafka with it, in a virtual environment of Python's.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::fetch_step;
+use super::{fetch_step, lock};
 
-const PACKAGE: &str = "confluent-kafka==2.16.1";
+/// All are installed at once: a later run of pip could replace a package that a script is using.
+const PACKAGES: [&str; 2] = [
+    "confluent-kafka[avro,json,protobuf]==2.16.1",
+    "opentelemetry-proto~=1.30",
+];
 
-/// The environment's Python, made first if it is not there.
+/// Returns the environment's Python. The environment is made first unless it has these packages.
 pub fn fetch(peers: &Path) -> Result<PathBuf, String> {
-    let folder = peers.join("python").join(PACKAGE.replace("==", "-"));
+    let folder = peers.join("python/clients");
     let python = folder.join("bin/python");
-    if !imports(&python) {
-        fetch_step(
-            Command::new("python3").args(["-m", "venv"]).arg(&folder),
-            "python3 with venv is needed",
-        )?;
-        install(&python, PACKAGE)?;
+    let mark = folder.join("installed.txt");
+    let packages = PACKAGES.join(" ");
+    let said = |error: std::io::Error| format!("{}: {error}", folder.display());
+
+    let _alone = lock(peers, "python").map_err(said)?;
+    if fs::read_to_string(&mark).is_ok_and(|installed| installed == packages) && imports(&python) {
+        return Ok(python);
     }
-    Ok(python)
-}
 
-/// Adds the libraries that the package's serializers for a schema registry need.
-pub fn add_serializers(python: &Path) -> Result<(), String> {
-    install(python, &PACKAGE.replace("==", "[avro,json,protobuf]=="))
-}
+    let mut venv = Command::new("python3");
+    venv.args(["-m", "venv", "--clear"]).arg(&folder);
+    fetch_step(&mut venv, "python3 with venv is needed")?;
 
-/// Adds OpenTelemetry's own definitions of its protocol.
-pub fn add_opentelemetry(python: &Path) -> Result<(), String> {
-    install(python, "opentelemetry-proto~=1.30")
-}
-
-fn install(python: &Path, package: &str) -> Result<(), String> {
-    let mut pip = Command::new(python);
+    let mut pip = Command::new(&python);
     pip.args([
         "-m",
         "pip",
         "install",
         "--quiet",
         "--disable-pip-version-check",
-        package,
     ]);
     fetch_step(
-        &mut pip,
-        &format!("{package} could not be fetched with pip"),
-    )
+        pip.args(PACKAGES),
+        &format!("{packages} could not be fetched with pip"),
+    )?;
+    fs::write(mark, packages).map_err(said)?;
+    Ok(python)
 }
 
 fn imports(python: &Path) -> bool {

@@ -4,7 +4,8 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
-use crate::bad_input::broker::{Broker, assert_refused, copy, flip};
+use crate::bad_input::folder::{assert_refused, copy, flip};
+use crate::binary::Broker;
 
 const LOG: &str = "__cluster_metadata-0/00000000000000000000.log";
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
@@ -12,8 +13,8 @@ const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.che
 /// A folder with a topic, after a clean stop.
 fn stopped(data: &Path) {
     let broker = Broker::start(data);
-    broker.out(&["topic", "create", "kept"], b"");
-    broker.out(&["produce", "kept"], b"a\nb\n");
+    broker.out(&["topic", "create", "kept"]);
+    broker.out_with_input(&["produce", "kept"], b"a\nb\n");
     broker.stop();
 }
 

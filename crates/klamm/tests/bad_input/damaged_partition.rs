@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::bad_input::broker::{Broker, copy, flip};
-use crate::binary::Run;
+use crate::bad_input::folder::{copy, flip};
+use crate::binary::{Broker, Run};
 
 const RECORDS: usize = 6000;
 
@@ -20,12 +20,18 @@ enum Intact {
 
 /// A folder with several segments and index entries, after a clean stop.
 fn stopped(data: &Path) {
-    let settings = ["log.index.interval.bytes=1000", "log.segment.bytes=1048576"];
-    let broker = Broker::start_at(data, "127.0.0.1:0", &settings);
+    let broker = Broker::start_with(&[
+        "--data",
+        data.to_str().unwrap(),
+        "--set",
+        "log.index.interval.bytes=1000",
+        "--set",
+        "log.segment.bytes=1048576",
+    ]);
     let lines: String = (0..RECORDS)
         .map(|number| format!("{number} {}\n", "x".repeat(500)))
         .collect();
-    broker.out(
+    broker.out_with_input(
         &["produce", "t", "--create", "--property", "batch.size=4000"],
         lines.as_bytes(),
     );
@@ -207,13 +213,13 @@ fn what_is_intact_is_served() {
 fn check(broker: &Broker, count: usize, name: &str) {
     let read = broker.consume("t");
     assert_eq!(numbers(&read), (0..count).collect::<Vec<_>>(), "{name}");
-    let next = broker.out(&["produce", "t", "--print-offsets"], b"after\n");
+    let next = broker.out_with_input(&["produce", "t", "--print-offsets"], b"after\n");
     assert_eq!(next, format!("0 {count}\n"), "{name}");
 }
 
 fn check_around(broker: &Broker) {
     let consume = ["consume", "t", "--until-end", "--format", "%o %s\\n"];
-    let Run { code, out, err } = broker.klamm(&[&consume[..], &["--from-beginning"]].concat(), b"");
+    let Run { code, out, err } = broker.klamm(&[&consume[..], &["--from-beginning"]].concat());
     let before: Vec<String> = out.lines().map(str::to_owned).collect();
     assert_eq!((code, numbers(&before)), (1, (0..before.len()).collect()));
     let damaged = err
@@ -225,7 +231,7 @@ fn check_around(broker: &Broker) {
         .unwrap_or_else(|| panic!("{err}"));
     assert_eq!(before.len(), damaged);
     let behind = (damaged + 20).to_string();
-    let out = broker.out(&[&consume[..], &["--from", &behind]].concat(), b"");
+    let out = broker.out(&[&consume[..], &["--from", &behind]].concat());
     assert_eq!(out.lines().count(), RECORDS - damaged - 20);
 }
 
@@ -257,7 +263,7 @@ fn a_batch_without_bounds_is_told_and_not_asked_for_again_and_again() {
         "--format",
         "%o\\n",
     ];
-    let Run { code, out, err } = broker.klamm(&consume, b"");
+    let Run { code, out, err } = broker.klamm(&consume);
     let base_offset: usize = second
         .file_stem()
         .unwrap()

@@ -1,8 +1,9 @@
 //! More connections than the soft limit of open files that shells and systemd give.
 
 use std::net::TcpStream;
+use std::process::Command;
 
-use crate::bad_input::broker::Broker;
+use crate::binary::{Broker, start_command};
 
 const SOFT_LIMIT: u32 = 128;
 const CONNECTIONS: usize = 300;
@@ -10,12 +11,21 @@ const CONNECTIONS: usize = 300;
 #[test]
 fn idle_connections_beyond_the_soft_limit_of_open_files_take_nothing_offline() {
     let data = tempfile::tempdir().unwrap();
-    let broker = Broker::start_with_open_files(data.path(), SOFT_LIMIT);
+    let start = start_command("127.0.0.1:0", &["--data", data.path().to_str().unwrap()]);
+    let mut shell = Command::new("sh");
+    shell.args([
+        "-c",
+        &format!("ulimit -S -n {SOFT_LIMIT} && exec \"$0\" \"$@\""),
+    ]);
+    shell.arg(start.get_program()).args(start.get_args());
+    shell.env_remove("RUST_LOG");
+    let broker = Broker::run(shell);
+
     let idle: Vec<TcpStream> = (0..CONNECTIONS)
         .map(|_| TcpStream::connect(&broker.address).unwrap())
         .collect();
-    broker.out(&["topic", "create", "t", "--partitions", "200"], b"");
-    broker.out(&["produce", "t"], b"value\n");
+    broker.out(&["topic", "create", "t", "--partitions", "200"]);
+    broker.out_with_input(&["produce", "t"], b"value\n");
     assert_eq!(broker.consume("t"), ["0 value"]);
     drop(idle);
     assert_eq!(broker.stop(), "");

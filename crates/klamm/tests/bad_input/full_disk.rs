@@ -4,9 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::bad_input::broker::Broker;
-use crate::binary::Run;
-use crate::broker::mirror::eventually;
+use klamm_harness::waiting::until;
+
+use crate::binary::{Broker, Run};
 
 /// A volume of a few megabytes, unmounted when dropped.
 struct SmallVolume {
@@ -53,7 +53,7 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
     let ballast = volume.path("ballast");
     fs::write(&ballast, vec![1; 3 << 20]).unwrap();
     let broker = Broker::start(&volume.path("data"));
-    broker.out(&["topic", "create", "t"], b"");
+    broker.out(&["topic", "create", "t"]);
     let lines: String = (0..8000)
         .map(|number| format!("{number} {}\n", "x".repeat(1000)))
         .collect();
@@ -68,7 +68,7 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
         code,
         out: acknowledged,
         err,
-    } = broker.klamm(&produce, lines.as_bytes());
+    } = broker.klamm_with_input(&produce, lines.as_bytes());
     assert_eq!(code, 1, "{err}");
     assert!(err.contains("KAFKA_STORAGE_ERROR"), "{err}");
     let count = acknowledged.lines().count();
@@ -77,7 +77,7 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
 
     fs::remove_file(&ballast).unwrap();
     assert_eq!(
-        broker.out(&produce, format!("{count} after\n").as_bytes()),
+        broker.out_with_input(&produce, format!("{count} after\n").as_bytes()),
         format!("0 {count}\n")
     );
     check(&broker, count + 1);
@@ -106,30 +106,27 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
 fn a_node_starts_on_a_full_disk() {
     let volume = SmallVolume::mount();
     let broker = Broker::start(&volume.path("data"));
-    broker.out(&["topic", "create", "kept"], b"");
-    broker.out(&["produce", "kept"], b"0 kept\n");
-    broker.out(
-        &[
-            "topic",
-            "create",
-            "big",
-            "--config",
-            "segment.bytes=1048576",
-        ],
-        b"",
-    );
+    broker.out(&["topic", "create", "kept"]);
+    broker.out_with_input(&["produce", "kept"], b"0 kept\n");
+    broker.out(&[
+        "topic",
+        "create",
+        "big",
+        "--config",
+        "segment.bytes=1048576",
+    ]);
     let lines = format!("{}\n", "x".repeat(1000)).repeat(4000);
-    broker.out(&["produce", "big"], lines.as_bytes());
+    broker.out_with_input(&["produce", "big"], lines.as_bytes());
     broker.kill();
     let rest = volume.path("rest");
     fs::write(&rest, vec![1; 16 << 20]).unwrap_err();
 
     let broker = Broker::start(&volume.path("data"));
     assert_eq!(broker.consume("kept"), ["0 0 kept"]);
-    broker.out(&["topic", "delete", "big"], b"");
+    broker.out(&["topic", "delete", "big"]);
     fs::remove_file(&rest).unwrap();
     assert_eq!(
-        broker.out(&["produce", "kept", "--print-offsets"], b"1 after\n"),
+        broker.out_with_input(&["produce", "kept", "--print-offsets"], b"1 after\n"),
         "0 1\n"
     );
 }
@@ -141,10 +138,10 @@ fn a_topic_that_is_created_on_a_full_disk_works_once_there_is_room() {
     let broker = Broker::start(&volume.path("data"));
     let ballast = volume.path("ballast");
     fs::write(&ballast, vec![1; 16 << 20]).unwrap_err();
-    broker.out(&["topic", "create", "late"], b"");
+    broker.out(&["topic", "create", "late"]);
     fs::remove_file(&ballast).unwrap();
     assert_eq!(
-        broker.out(&["produce", "late", "--print-offsets"], b"first\n"),
+        broker.out_with_input(&["produce", "late", "--print-offsets"], b"first\n"),
         "0 0\n"
     );
     let said = broker.stop();
@@ -161,21 +158,21 @@ fn a_partition_that_gets_no_inode_makes_the_cluster_unhealthy() {
     (0..)
         .map_while(|number| fs::write(ballast.join(format!("{number}")), b"").ok())
         .for_each(drop);
-    broker.out(&["topic", "create", "late"], b"");
-    let health = || broker.klamm(&["cluster", "health"], b"");
-    eventually("the cluster is unhealthy", || health().code == 1);
+    broker.out(&["topic", "create", "late"]);
+    let health = || broker.klamm(&["cluster", "health"]);
+    until("the cluster is unhealthy", || health().code == 1);
     let Run { out, err, .. } = health();
     assert_eq!(
         out,
         format!("full disk: {} of broker 1\n", volume.path("data").display()),
         "{err}"
     );
-    let Run { out, .. } = broker.klamm(&["doctor"], b"");
+    let Run { out, .. } = broker.klamm(&["doctor"]);
     assert!(out.contains("it refuses new partitions"), "{out}");
     fs::remove_dir_all(&ballast).unwrap();
-    eventually("the cluster is healthy", || health().out == "healthy\n");
+    until("the cluster is healthy", || health().out == "healthy\n");
     assert_eq!(
-        broker.out(&["produce", "late", "--print-offsets"], b"first\n"),
+        broker.out_with_input(&["produce", "late", "--print-offsets"], b"first\n"),
         "0 0\n"
     );
 }

@@ -4,10 +4,10 @@
 //! Always the same is asked: one line that names the thing, nothing lost on disk, and everything that was
 //! acknowledged still there.
 
-mod broker;
 mod damaged_metadata;
 mod damaged_partition;
 mod descriptors;
+mod folder;
 mod full_disk;
 mod sigkill;
 mod start;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
+use klamm_harness::process::free_ports_from;
 
-use crate::bad_input::broker::{Broker, lasting_address};
+use crate::binary::{Broker, start_command};
 
 const KILLS: usize = 6;
 /// Records acknowledged between one kill and the next.
@@ -20,9 +21,11 @@ async fn produce_through_kills(
     settings: &[(&str, &str)],
     data: &std::path::Path,
 ) -> (Acknowledged, Broker) {
-    let address = lasting_address();
-    let mut broker = Broker::start_at(data, &address, &[]);
-    broker.out(&["topic", "create", "t"], b"");
+    // The broker comes back at the same address. The next port is the controller's.
+    let address = format!("127.0.0.1:{}", free_ports_from(&[0, 1]).unwrap());
+    let options = ["--data", data.to_str().unwrap()];
+    let mut broker = Broker::run(start_command(&address, &options));
+    broker.out(&["topic", "create", "t"]);
     let properties = [
         &[
             ("bootstrap.servers", address.as_str()),
@@ -49,7 +52,7 @@ async fn produce_through_kills(
         let rest = deliveries.split_off(RECORDS_PER_LIFE);
         note(&mut acknowledged, deliveries).await;
         broker.kill();
-        broker = Broker::start_at(data, &address, &[]);
+        broker = Broker::run(start_command(&address, &options));
         note(&mut acknowledged, rest).await;
     }
     producer.close().await;

@@ -4,7 +4,8 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use crate::bad_input::broker::{Broker, assert_refused, contents};
+use crate::bad_input::folder::{assert_refused, contents};
+use crate::binary::Broker;
 
 #[test]
 fn a_taken_port_is_named_and_no_folder_is_made() {
@@ -61,7 +62,7 @@ fn a_folder_that_cannot_be_used_is_named() {
 fn a_second_process_on_the_folder_is_refused() {
     let data = tempfile::tempdir().unwrap();
     let broker = Broker::start(data.path());
-    broker.out(&["produce", "t", "--create"], b"kept\n");
+    broker.out_with_input(&["produce", "t", "--create"], b"kept\n");
     assert_refused(
         data.path(),
         &[],

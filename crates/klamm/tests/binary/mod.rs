@@ -1,8 +1,11 @@
 //! Runs the built binary.
-#![allow(dead_code, reason = "each test file uses some of it")]
+
+mod broker;
 
 use std::io;
 use std::process::{Command, Output, Stdio};
+
+pub(crate) use broker::{Broker, start_command};
 
 /// What a run left behind.
 #[derive(Debug)]
@@ -27,6 +30,7 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
     command
         .args(arguments)
+        .env("KLAMM_CHECK_INVARIANTS", "1")
         .env_remove("KLAMM_BOOTSTRAP")
         .env_remove("RUST_LOG")
         .stdin(Stdio::null());

@@ -7,8 +7,7 @@ use std::path::Path;
 use klamm_harness::process::free_ports_in_steps;
 
 use super::manual::{bash, blocks};
-use crate::binary::{Run, klamm};
-use crate::broker::Broker;
+use crate::binary::{Broker, Run, klamm};
 
 /// Returns the first digits of two ranges whose ports that end in 1, 2 and 3 are reserved.
 fn free_port_prefixes() -> [String; 2] {

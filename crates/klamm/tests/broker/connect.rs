@@ -1,17 +1,15 @@
 //! The way through docs/connect.md: a worker, and the commands that manage its connectors.
 
 use std::fs;
-use std::process::Stdio;
-use std::time::{Duration, Instant};
 
-use klamm_harness::process::Process;
+use klamm_harness::process::Server;
+use klamm_harness::waiting::until;
 
-use crate::binary::{Run, command};
-use crate::broker::Broker;
+use crate::binary::{Broker, Run, command};
 
 /// A running worker, killed when dropped.
 struct Worker {
-    _process: Process,
+    _server: Server,
     url: String,
 }
 
@@ -25,12 +23,10 @@ impl Worker {
             "--set",
             "offset.storage.partitions=1",
         ];
-        let mut start = command(&[&["connect"], arguments, &own].concat());
-        let mut process = Process::spawn(start.stderr(Stdio::piped())).unwrap();
-        let ready = process.wait_until_ready().unwrap();
+        let server = Server::launch(command(&[&["connect"], arguments, &own].concat())).unwrap();
         Self {
-            url: format!("http://{}", ready.word_after("http://").unwrap()),
-            _process: process,
+            url: format!("http://{}", server.address_of("http")),
+            _server: server,
         }
     }
 
@@ -43,16 +39,12 @@ impl Worker {
             .into()
     }
 
+    #[track_caller]
     fn wait_for(&self, line: &str, text: &str) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !self.ask(line).out.contains(text) {
-            assert!(
-                Instant::now() < deadline,
-                "{line} never printed {text}: {}",
-                self.ask(line).err
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        until(&format!("{line} prints {text}"), || match self.ask(line) {
+            run if run.out.contains(text) => Ok(()),
+            run => Err(run.out + &run.err),
+        });
     }
 }
 

@@ -7,10 +7,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use klamm_harness::process::{Process, free_ports_from};
+use klamm_harness::process::{Server, free_ports_from};
 
-use super::Broker;
-use crate::binary::{Run, command};
+use crate::binary::{Broker, Run, command};
 
 const ID: &str = "q1Sh-9_ISia_zwGINzRvyQ";
 const ALONE: &str = "KAFKA_NODE_ID=7 KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
@@ -47,28 +46,21 @@ fn health(root: &Path) -> i32 {
 }
 
 /// Returns the node and its log so far.
-fn ready(mut process: Process, listener: &str) -> (Broker, String) {
-    let ready = process.wait_until_ready().unwrap();
-    let address = ready
-        .word_after(&format!("{listener}://"))
-        .unwrap()
-        .to_owned();
-    (Broker { process, address }, ready.said)
-}
-
-fn start(mut command: Command) -> (Broker, String) {
-    ready(Process::spawn(&mut command).unwrap(), "PLAINTEXT")
+fn start(command: Command) -> (Broker, String) {
+    let broker = Broker::run(command);
+    let said = broker.server.log();
+    (broker, said)
 }
 
 #[test]
 fn the_first_start_formats_and_later_ones_keep_to_that_cluster() {
     let root = tempfile::tempdir().unwrap();
     assert_eq!(health(root.path()), 1);
-    let (mut broker, said) = start(entry(root.path(), &format!("{ALONE} CLUSTER_ID={ID}")));
+    let (broker, said) = start(entry(root.path(), &format!("{ALONE} CLUSTER_ID={ID}")));
     assert!(said.contains(&format!("node 7 of cluster {ID}")), "{said}");
     assert_eq!(health(root.path()), 0);
     broker.out(&["topic", "create", "kept"]);
-    broker.process.stop(Duration::from_secs(60)).unwrap();
+    broker.stop();
     assert_eq!(health(root.path()), 1);
 
     let other: Run = entry(root.path(), &format!("{ALONE} CLUSTER_ID=another"))
@@ -133,7 +125,7 @@ fn three_nodes_in_bitnamis_spelling_form_a_quorum_with_logins() {
     let roots = [0, 1, 2].map(|_| tempfile::tempdir().unwrap());
     let passwords = roots[0].path().join("passwords");
     std::fs::write(&passwords, "first,second\n").unwrap();
-    let processes = [0, 1, 2].map(|id| {
+    let launched = [0, 1, 2].map(|id| {
         let variables = format!(
             "KAFKA_CFG_NODE_ID={id} KAFKA_CFG_PROCESS_ROLES=controller,broker KAFKA_KRAFT_CLUSTER_ID={ID}
             KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={} KAFKA_INITIAL_CONTROLLERS={voters}
@@ -146,9 +138,12 @@ fn three_nodes_in_bitnamis_spelling_form_a_quorum_with_logins() {
             servers[id],
             passwords.display()
         );
-        Process::spawn(&mut entry(roots[id].path(), &variables)).unwrap()
+        Server::launch(entry(roots[id].path(), &variables)).unwrap()
     });
-    let nodes = processes.map(|process| ready(process, "INTERNAL").0);
+    let nodes = launched.map(|server| Broker {
+        address: server.address_of("INTERNAL"),
+        server,
+    });
     let as_bo = |mechanism: &str, module: &str, password: &str| {
         let settings = [
             "security.protocol=SASL_PLAINTEXT".to_owned(),
@@ -235,11 +230,11 @@ fn systemd_hears_of_readiness_and_of_the_stop() {
         "--data",
         folder.path().join("data").to_str().unwrap(),
     ]);
-    let (mut broker, _) = start(with(
+    let (broker, _) = start(with(
         node,
         &format!("NOTIFY_SOCKET={}/notify", folder.path().display()),
     ));
     assert_eq!(heard(), "READY=1");
-    broker.process.stop(Duration::from_secs(60)).unwrap();
+    broker.stop();
     assert_eq!(heard(), "STOPPING=1");
 }

@@ -1,15 +1,13 @@
 //! `klamm dev`: all four parts answer at the addresses that it prints, and it goes on with the same data.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{ChildStderr, Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
-use klamm_harness::process::{Process, free_port, read_aside};
+use klamm_harness::process::{Server, free_port};
 
-use super::Broker;
-use crate::binary::{Run, command};
+use crate::binary::{Broker, Run, command};
 
 fn dev(data: &Path, registry_port: u16) -> Command {
     let mut dev = command(&[
@@ -29,27 +27,15 @@ fn dev(data: &Path, registry_port: u16) -> Command {
         format!("http://127.0.0.1:{}", free_port().unwrap()),
     );
     dev.env_remove("NO_PROXY").env_remove("no_proxy");
-    dev.arg("--data").arg(data).stderr(Stdio::piped());
+    dev.arg("--data").arg(data);
     dev
 }
 
 /// Returns the broker, and the URLs of registry, Connect, console and catalog.
 fn start(data: &Path) -> (Broker, [String; 4]) {
-    let (broker, urls, log) = start_with_log(data);
-    drop(read_aside(Some(log)));
-    (broker, urls)
-}
-
-/// Also returns the rest of the log, which the caller has to read.
-fn start_with_log(data: &Path) -> (Broker, [String; 4], BufReader<ChildStderr>) {
-    let mut process = Process::spawn(&mut dev(data, 0)).unwrap();
-    let (mut log, mut said) = (
-        BufReader::new(process.stderr.take().unwrap()),
-        String::new(),
-    );
-    while !said.contains("everything is ready") {
-        assert_ne!(log.read_line(&mut said).unwrap(), 0, "{said}");
-    }
+    let server = Server::launch(dev(data, 0)).unwrap();
+    server.wait_for("everything is ready");
+    let said = server.log();
     assert_eq!(
         said.starts_with("klamm: this build is not optimised"),
         env!("KLAMM_OPT_LEVEL") == "0",
@@ -64,11 +50,10 @@ fn start_with_log(data: &Path) -> (Broker, [String; 4], BufReader<ChildStderr>) 
     };
     (
         Broker {
-            process,
+            server,
             address: of("  broker"),
         },
         ["  registry", "  Connect", "  console", "  catalog"].map(of),
-        log,
     )
 }
 
@@ -90,7 +75,7 @@ pub(super) fn get(url: &str, path: &str) -> String {
 fn the_sample_shows_in_all_parts_and_is_loaded_once() {
     let data = tempfile::tempdir().unwrap();
     for _ in 0..2 {
-        let (mut broker, [registry, connect, console, _]) = start(data.path());
+        let (broker, [registry, connect, console, _]) = start(data.path());
         let live = broker.out(&[
             "consume",
             "sample.orders",
@@ -111,14 +96,7 @@ fn the_sample_shows_in_all_parts_and_is_loaded_once() {
         assert!(get(&connect, "/connectors").contains("sample-products-to-file"));
         assert!(get(&console, "/connectors").contains("sample-products-to-file"));
         assert!(get(&console, "/topics").contains("sample.page-views"));
-        assert!(
-            broker
-                .process
-                .stop(Duration::from_secs(60))
-                .unwrap()
-                .unwrap()
-                .success()
-        );
+        broker.stop();
     }
 }
 
@@ -175,7 +153,7 @@ fn a_taken_port_ends_it_and_names_the_flag() {
 #[test]
 fn a_failure_of_the_sample_leaves_the_other_parts_running() {
     let data = tempfile::tempdir().unwrap();
-    let (mut broker, [_, connect, ..], mut log) = start_with_log(data.path());
+    let (broker, [_, connect, ..]) = start(data.path());
     broker.out(&[
         "config",
         "set",
@@ -183,20 +161,9 @@ fn a_failure_of_the_sample_leaves_the_other_parts_running() {
         "sample.page-views",
         "max.message.bytes=1",
     ]);
-    let mut said = String::new();
-    while !said.contains("its traffic has stopped") {
-        assert_ne!(log.read_line(&mut said).unwrap(), 0, "{said}");
-    }
-    drop(read_aside(Some(log)));
+    broker.server.wait_for("its traffic has stopped");
     assert!(get(&connect, "/connectors").contains("sample-products-to-file"));
-    assert!(
-        broker
-            .process
-            .stop(Duration::from_secs(60))
-            .unwrap()
-            .unwrap()
-            .success()
-    );
+    broker.stop();
 }
 
 #[test]

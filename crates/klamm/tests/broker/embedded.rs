@@ -1,25 +1,18 @@
 //! With its feature `services`, the embedded broker runs the services that the binary runs.
 
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use klamm_embedded::{Broker, Error};
 use klamm_harness::process::free_port;
+use klamm_harness::waiting::until;
 
 use super::dev::get;
 
-const PATIENCE: Duration = Duration::from_secs(120);
-
 /// Services start beside a broker that is ready already.
 fn wait_for_page(address: &str, path: &str, wanted: &str) {
-    let began = Instant::now();
-    while TcpStream::connect(address).is_err() || !get(address, path).contains(wanted) {
-        assert!(
-            began.elapsed() < PATIENCE,
-            "{address}{path} never shows {wanted}"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until(&format!("{address}{path} shows {wanted}"), || {
+        TcpStream::connect(address).is_ok() && get(address, path).contains(wanted)
+    });
 }
 
 #[test]

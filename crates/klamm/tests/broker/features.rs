@@ -1,10 +1,9 @@
 //! `klamm features` on a running broker.
 
-use std::time::{Duration, Instant};
-
+use klamm_harness::waiting::{equal, until};
 use serde_json::Value;
 
-use super::Broker;
+use crate::binary::Broker;
 
 fn level(broker: &Broker) -> i64 {
     let features: Vec<Value> = serde_json::from_str(&broker.out(&["features", "--json"])).unwrap();
@@ -18,13 +17,7 @@ fn level(broker: &Broker) -> i64 {
 
 /// The broker learns of a change a moment after the controller has answered.
 fn wait_for_level(broker: &Broker, wanted: i64) {
-    let began = Instant::now();
-    while level(broker) != wanted {
-        assert!(
-            began.elapsed() < Duration::from_secs(60),
-            "the level has not become {wanted}"
-        );
-    }
+    until("the new level", || equal(level(broker), wanted));
 }
 
 #[test]

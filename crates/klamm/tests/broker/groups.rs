@@ -1,11 +1,11 @@
 //! Consumer groups (KIP-848) and share groups through `klamm-client` and the commands.
 
 use std::path::Path;
-use std::time::Duration;
 
 use klamm_client::{Acknowledgement, ConsumerConfig, ShareConsumer};
+use klamm_harness::waiting::{containing, soon, until_async};
 
-use crate::broker::Broker;
+use crate::binary::Broker;
 
 /// Starts a broker with small internal topics, short intervals and these settings.
 pub(crate) fn start_quick(data: &Path, more: &[&str]) -> Broker {
@@ -34,16 +34,15 @@ pub(crate) fn in_time(work: impl Future<Output = ()>) {
         .enable_all()
         .build()
         .unwrap();
-    runtime
-        .block_on(async { tokio::time::timeout(Duration::from_secs(120), work).await })
-        .unwrap();
+    runtime.block_on(soon(work));
 }
 
 /// Repeats a command until it prints `part`.
 pub(crate) async fn until_printed(broker: &Broker, arguments: &[&str], part: &str) {
-    while !broker.klamm(arguments).out.contains(part) {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until_async("the output", async || {
+        containing(broker.klamm(arguments).out, part)
+    })
+    .await;
 }
 
 fn worker(broker: &Broker, topics: &[&str]) -> ShareConsumer {

@@ -2,12 +2,11 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
 
 use klamm_harness::process::Process;
+use klamm_harness::waiting::until;
 
-use super::Broker;
-use crate::binary::{Run, command, klamm};
+use crate::binary::{Broker, Run, command, klamm};
 
 /// Runs each line as a script, and compares exit code and standard output.
 fn check(broker: &Broker, input: &str, table: &[(&str, i32, &str)]) {
@@ -167,16 +166,15 @@ fn groups_show_their_state_and_members() {
         "--describe",
         "--members",
     ];
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
+    until("the member has its partition", || {
         let members = broker
             .klamm(&[&describe[..], &["--group", "g"]].concat())
             .out;
-        if members.ends_with(" me              1\n") {
-            break;
+        match members.ends_with(" me              1\n") {
+            true => Ok(()),
+            false => Err(members),
         }
-        assert!(Instant::now() < deadline, "{members}");
-    }
+    });
 }
 
 #[test]
@@ -302,6 +300,6 @@ fn health_checks_tell_a_running_broker_from_a_stopped_one() {
             .code,
         1
     );
-    broker.process.kill_and_wait().unwrap();
+    broker.server.kill().unwrap();
     assert_eq!(broker.klamm(&versions).code, 1);
 }

@@ -4,8 +4,9 @@ use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use klamm_harness::process::Process;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
@@ -32,20 +33,16 @@ pub(super) fn bash(script: &str, folder: &Path) -> String {
         "PATH",
         format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()),
     );
-    let mut bash = bash
-        .stdin(Stdio::null())
+    bash.stdin(Stdio::null())
         .stdout(printed.try_clone().unwrap())
-        .stderr(printed)
-        .spawn()
-        .unwrap();
-    let deadline = Instant::now() + Duration::from_secs(180);
-    while bash.try_wait().unwrap().is_none() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        .stderr(printed);
+    let mut bash = Process::spawn(&mut bash).unwrap();
+    let status = bash.wait_at_most(Duration::from_secs(180)).unwrap();
+
     // The group is gone already if the script left nothing running.
     let _ = kill_process_group(Pid::from_child(&bash), Signal::KILL);
     let printed = fs::read_to_string(folder.join("printed")).unwrap();
-    assert!(bash.wait().unwrap().success(), "{printed}");
+    assert!(status.is_some_and(|status| status.success()), "{printed}");
     printed
 }
 

@@ -1,18 +1,17 @@
 //! `klamm mirror` as processes: exactly-once through SIGKILL, its metrics, and a fail-over by its commands.
 
-use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::path::Path;
+use std::fs;
+use std::io::Write;
 use std::process::Stdio;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use klamm_harness::process::Process;
+use klamm_harness::process::Server;
+use klamm_harness::waiting::until;
 
-use crate::binary::{command, klamm};
-use crate::broker::Broker;
+use crate::binary::{Broker, command, klamm};
+use crate::broker::dev::get;
 
 const SETTINGS: &str = "clusters=A,B\nA->B.enabled=true\nemit.heartbeats.enabled=false\ntasks.max=2
     B.exactly.once.source.support=enabled\nA.consumer.isolation.level=read_committed
@@ -20,56 +19,19 @@ const SETTINGS: &str = "clusters=A,B\nA->B.enabled=true\nemit.heartbeats.enabled
     B.session.timeout.ms=1500\nB.heartbeat.interval.ms=100\noffset.storage.partitions=1
     refresh.groups.interval.seconds=0\nemit.checkpoints.interval.seconds=0";
 
-/// A running node, killed with SIGKILL when dropped.
-struct Node {
-    _process: Process,
-    address: String,
-}
-
-impl Node {
-    fn start(file: &str, log: &Path) -> Self {
-        let process = Process::spawn(
-            command(&["mirror", "--config", file]).stderr(File::create(log).unwrap()),
-        )
+/// Whether a task of this node has committed copies.
+fn copies(node: &Server) -> bool {
+    let line = node.wait_for("metrics at http://");
+    let address = line
+        .split("metrics at http://")
+        .nth(1)
+        .unwrap()
+        .split('/')
+        .next()
         .unwrap();
-        let mut node = Self {
-            _process: process,
-            address: String::new(),
-        };
-        let address = || {
-            Some(
-                fs::read_to_string(log)
-                    .ok()?
-                    .split_once("metrics at http://")?
-                    .1
-                    .split_once('/')?
-                    .0
-                    .to_owned(),
-            )
-        };
-        eventually("the node's start", || address().is_some());
-        node.address = address().unwrap();
-        node
-    }
-
-    /// Whether a task of this node has committed copies.
-    fn copies(&self) -> bool {
-        let (mut socket, mut page) = (TcpStream::connect(&self.address).unwrap(), String::new());
-        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-        socket.read_to_string(&mut page).unwrap();
-        page.contains(
-            r#"kafka_connect_mirror_mirrorsourceconnector_record_count{source="A",target="B",topic="A.t","#,
-        )
-    }
-}
-
-#[track_caller]
-pub(crate) fn eventually(subject: &str, is_done: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !is_done() {
-        assert!(Instant::now() < deadline, "{subject} did not come");
-        thread::sleep(Duration::from_millis(100));
-    }
+    get(address, "/metrics").contains(
+        r#"kafka_connect_mirror_mirrorsourceconnector_record_count{source="A",target="B",topic="A.t","#,
+    )
 }
 
 /// Writes to both partitions of topic `t` for as long as `work` lasts.
@@ -120,14 +82,18 @@ fn records_are_copied_exactly_once_although_nodes_are_killed() {
     )
     .unwrap();
     a.out(&["topic", "create", "t", "--partitions", "2"]);
-    let start = |number: u32| Node::start(&file, &folder.path().join(format!("{number}.log")));
+    let start = || {
+        let node = Server::launch(command(&["mirror", "--config", &file])).unwrap();
+        node.wait_for("metrics at http://");
+        node
+    };
     let _survivor = under_load(&a, || {
         (1..=std::env::var("MIRROR_KILLS").map_or(2, |it| it.parse().unwrap())).fold(
-            start(0),
-            |leader, number| {
-                let next = start(number);
-                eventually("copies from both nodes", || {
-                    leader.copies() && next.copies()
+            start(),
+            |leader, _| {
+                let next = start();
+                until("copies from both nodes", || {
+                    copies(&leader) && copies(&next)
                 });
                 next
             },
@@ -147,7 +113,7 @@ fn records_are_copied_exactly_once_although_nodes_are_killed() {
     };
     for partition in ["0", "1"] {
         let original = read(&a, "t", partition);
-        eventually("the whole copy", || {
+        until("the whole copy", || {
             read(&b, "A.t", partition).lines().last() == original.lines().last()
         });
         assert!(
@@ -164,7 +130,7 @@ fn records_are_copied_exactly_once_although_nodes_are_killed() {
         "--from-beginning",
         "--until-end",
     ]);
-    eventually("the checkpoints", || {
+    until("the checkpoints", || {
         klamm(&["mirror", "status", "-c", &file])
             .out
             .contains(" 0  checkpointed")

@@ -10,7 +10,7 @@ mod features;
 mod groups;
 mod kafka_tools;
 mod manual;
-pub(crate) mod mirror;
+mod mirror;
 mod registry;
 mod released;
 mod stopping;
@@ -19,77 +19,10 @@ mod tiered;
 mod transactions;
 mod transport;
 
-use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use klamm_harness::process::{Process, Signal};
-
-use crate::binary::{Run, command};
-
-/// A running broker, killed when dropped.
-struct Broker {
-    process: Process,
-    address: String,
-}
-
-impl Broker {
-    /// Starts a broker on a free port and waits for the line that says that it is ready.
-    fn start(data: &Path) -> Self {
-        Self::start_with(&["--data", data.to_str().unwrap()])
-    }
-
-    fn start_with(options: &[&str]) -> Self {
-        let arguments = [&["start", "--listen", "127.0.0.1:0"], options].concat();
-        let quick = [
-            "--set",
-            "offsets.topic.num.partitions=1",
-            "--set",
-            "group.initial.rebalance.delay.ms=0",
-        ];
-        let mut start = command(&[&arguments[..], &quick].concat());
-        let mut process =
-            Process::spawn(start.stderr(Stdio::piped())).expect("the binary was built");
-        let ready = process.wait_until_ready().unwrap();
-        let address = ready
-            .word_after("PLAINTEXT://")
-            .expect("the line names the listener")
-            .to_owned();
-        Self { process, address }
-    }
-
-    fn klamm(&self, arguments: &[&str]) -> Run {
-        self.klamm_with_input(arguments, b"")
-    }
-
-    fn klamm_with_input(&self, arguments: &[&str], input: &[u8]) -> Run {
-        let mut client = command(arguments)
-            .env("KLAMM_BOOTSTRAP", &self.address)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary was built");
-        client
-            .stdin
-            .take()
-            .expect("it is piped")
-            .write_all(input)
-            .expect("the client reads its input");
-        client.wait_with_output().expect("the client ends").into()
-    }
-
-    /// What a command prints that has to succeed.
-    fn out(&self, arguments: &[&str]) -> String {
-        let Run { code, out, err } = self.klamm(arguments);
-        assert_eq!((code, err.as_str()), (0, ""), "{arguments:?}");
-        out
-    }
-
-    fn signal(&self, signal: Signal) {
-        self.process.signal(signal).expect("the broker runs");
-    }
-}
+use crate::binary::{Broker, Run, command};
 
 #[test]
 fn records_come_back_as_they_were_produced() {
@@ -579,16 +512,13 @@ fn what_was_acknowledged_survives_sigkill_and_sigterm_stops_cleanly() {
     let data = tempfile::tempdir().unwrap();
     let broker = Broker::start(data.path());
     broker.klamm_with_input(&["produce", "kept", "--acks", "1"], b"a\nb\n");
-    broker.signal(Signal::KILL);
-    drop(broker);
-    let mut broker = Broker::start(data.path());
+    broker.kill();
+    let broker = Broker::start(data.path());
     assert_eq!(
         broker.out(&["consume", "kept", "--from-beginning", "-e"]),
         "a\nb\n"
     );
-    broker.signal(Signal::TERM);
-    let status = broker.process.wait().unwrap();
-    assert!(status.success(), "{status}");
+    broker.stop();
     assert!(data.path().join(".kafka_cleanshutdown").exists());
     let sound = command(&["log", "dump", "--verify", data.path().to_str().unwrap()])
         .output()

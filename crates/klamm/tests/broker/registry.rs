@@ -1,15 +1,13 @@
 //! The schema registry with a real broker: the command line, a crash of the broker, and several nodes.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Stdio;
+use std::time::Duration;
 
-use klamm_harness::process::Process;
+use klamm_harness::waiting::soon;
 use klamm_registry::{Client, Config, Error, Schema, SchemaId, SchemaType, Server};
 
-use crate::binary::command;
-use crate::broker::Broker;
+use crate::binary::{Broker, command};
 
 /// Returns a broker with a registry inside, and the registry's URL.
 fn with_registry(data: &Path) -> (Broker, String) {
@@ -23,24 +21,11 @@ fn with_registry(data: &Path) -> (Broker, String) {
         "-sklamm.registry.listener=127.0.0.1:0",
         "-sgroup.initial.rebalance.delay.ms=0",
     ]);
-    let mut process = Process::spawn(start.stderr(Stdio::piped())).unwrap();
-    let mut lines = BufReader::new(process.stderr.as_mut().unwrap())
-        .lines()
-        .map(Result::unwrap);
-    let [address, url] = ["PLAINTEXT://", " serves "].map(|before| {
-        lines
-            .find_map(|line| {
-                Some(
-                    line.split_once(before)?
-                        .1
-                        .split([',', ' '])
-                        .next()?
-                        .to_owned(),
-                )
-            })
-            .unwrap()
-    });
-    (Broker { process, address }, url)
+    let broker = Broker::run(start);
+    let line = broker.server.wait_for(" serves ");
+    let (_, rest) = line.split_once(" serves ").unwrap();
+    let url = rest.split([',', ' ']).next().unwrap().to_owned();
+    (broker, url)
 }
 
 #[test]
@@ -163,16 +148,20 @@ async fn node(broker: &Broker) -> (Server, Client) {
 /// Registers a schema of its own, again and again while there is no leader.
 async fn register(client: Client, number: usize) -> (i32, Schema) {
     let schema = Schema::new(SchemaType::Json, format!(r#"{{"title":"{number}"}}"#));
-    for _ in 0..600 {
-        match client.register("s", &schema).await {
-            Err(Error::Refused {
-                code: 50001..=50004 | 503,
-                ..
-            }) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
-            registered => return (registered.unwrap().id, schema),
+    // This future is spawned, and the compiler cannot prove that of `until_async` to be `Send`.
+    let registering = async {
+        loop {
+            match client.register("s", &schema).await {
+                Err(Error::Refused {
+                    code: 50001..=50004 | 503,
+                    ..
+                }) => tokio::time::sleep(Duration::from_millis(100)).await,
+                registered => return registered.unwrap().id,
+            }
         }
-    }
-    panic!("no leader was elected");
+    };
+    let id = soon(registering).await;
+    (id, schema)
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::broker::Broker;
+use crate::binary::Broker;
 
 const RECORDS: &str = include_str!("released-format-1.jsonl");
 

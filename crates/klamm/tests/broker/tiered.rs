@@ -3,15 +3,13 @@
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
-use klamm_harness::process::Signal;
+use klamm_harness::waiting::until;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::binary::Run;
-use crate::broker::Broker;
+use crate::binary::{Broker, Run};
 use crate::broker::groups::start_quick;
 use crate::broker::released::unpack;
 
@@ -195,14 +193,6 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
         .collect();
     paths.sort();
     paths
-}
-
-fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    while !holds() {
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 #[test]
@@ -708,8 +698,7 @@ fn a_log_start_at_the_first_segment_survives_a_stop() {
         "end",
         "--execute",
     ]);
-    it.broker.signal(Signal::TERM);
-    it.broker.process.wait().unwrap();
+    it.broker.server.stop().unwrap();
     let checkpoint =
         fs::read_to_string(it.folder().with_file_name("log-start-offset-checkpoint")).unwrap();
     assert!(checkpoint.contains("\nt 0 50\n"), "{checkpoint}");

@@ -10,8 +10,7 @@ use klamm_client::{
     TopicPartition, TransactionError,
 };
 
-use crate::binary::command;
-use crate::broker::Broker;
+use crate::binary::{Broker, command};
 use crate::broker::groups::{in_time, start_quick, until_printed};
 
 fn start(data: &Path) -> Broker {

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use klamm_harness::waiting::Wait;
 use klamm_protocol::Records;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::{FetchRequest, InitProducerIdRequest};
@@ -169,22 +170,12 @@ impl<'a> LockStep<'a> {
     }
 
     fn wait_for_rest(&self) -> Result<()> {
-        let deadline = Instant::now() + REST_TIME_MAX;
-        // A thread may wake one that was already looked at, so all are looked at twice.
-        while !self
-            .pids
-            .iter()
-            .chain(&self.pids)
-            .all(|pid| is_asleep(*pid))
-        {
-            if Instant::now() > deadline {
-                return Err(Failure::Other(format!(
-                    "the nodes have not come to rest in {REST_TIME_MAX:?}"
-                )));
-            }
-            thread::sleep(LOOK);
-        }
-        Ok(())
+        let wait = Wait::new("the nodes to come to rest").within(REST_TIME_MAX);
+        wait.every(LOOK).until(|| {
+            // A thread may wake one that was already looked at, so all are looked at twice.
+            let mut twice = self.pids.iter().chain(&self.pids);
+            Ok(twice.all(|pid| is_asleep(*pid)))
+        })
     }
 }
 

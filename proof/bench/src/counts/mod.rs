@@ -78,13 +78,13 @@ impl Counts {
 
 fn count(launcher: &Launcher) -> Result<Value> {
     valgrind::check_installed()?;
-    let mut cluster = Cluster::create(launcher, Target::Klamm, &SETTINGS)?;
-    for index in 0..cluster.nodes().len() {
-        cluster
-            .node_mut(index)
-            .run_under(valgrind::command_line(&launcher.folder));
-    }
-    cluster.start(launcher)?;
+    let mut commands = launcher.commands(Target::Klamm)?;
+    let valgrind = valgrind::command_line(&launcher.folder);
+    commands
+        .start
+        .splice(..0, valgrind.into_iter().map(Into::into));
+    let mut cluster = Cluster::create_with(launcher, &commands, &SETTINGS)?;
+    cluster.start()?;
     let topic = Topic::create_replicated(&cluster.addresses(), "counted", PARTITIONS, &[])?;
     let mut load = LockStep::start(&cluster, &topic)?;
     // The first pass opens files and makes the producers known, which a long run would not notice.

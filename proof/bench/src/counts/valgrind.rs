@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
+use klamm_harness::process::output_of;
+
 use crate::failure::{Failure, Result};
-use crate::target::run_to_end;
 
 /// Without Valgrind, these calls do not enter the kernel.
 const CLOCK_CALLS: [&str; 2] = ["clock_gettime", "gettimeofday"];
@@ -26,10 +27,8 @@ pub(super) struct Tally {
 }
 
 pub(super) fn check_installed() -> Result<()> {
-    run_to_end(
-        Command::new("valgrind").arg("--version"),
-        "valgrind is needed",
-    )
+    output_of(Command::new("valgrind").arg("--version"))?;
+    Ok(())
 }
 
 /// Returns the words that precede a program that is to be counted. Valgrind's files go into the folder.
@@ -110,7 +109,8 @@ fn tell(folder: &Path, pid: u32, order: &str) -> Result<()> {
     let mut vgdb = Command::new("vgdb");
     vgdb.arg(format!("--vgdb-prefix={}", folder.join("vgdb").display()))
         .arg(format!("--pid={pid}"));
-    run_to_end(vgdb.args(order.split(' ')), "vgdb")
+    output_of(vgdb.args(order.split(' ')))?;
+    Ok(())
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {

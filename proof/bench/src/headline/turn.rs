@@ -75,7 +75,7 @@ impl Turn<'_> {
         rustix::fs::sync();
         let start = || {
             let mut cluster = Cluster::create(launcher, self.target, &SETTINGS)?;
-            cluster.start(launcher).map(|()| cluster)
+            cluster.start().map(|()| cluster)
         };
         // Another process may take a free port before the node does.
         let cluster = match start().or_else(|_| start()) {
@@ -97,7 +97,7 @@ impl Turn<'_> {
                 .enumerate()
                 .try_for_each(|(number, step)| self.attempt(&cluster, number, step))
         })?;
-        cluster.into_folders()
+        Ok(vec![cluster.into_folder()])
     }
 
     fn attempt(&mut self, cluster: &Cluster, number: usize, step: Step) -> Result<()> {

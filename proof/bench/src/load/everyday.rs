@@ -76,9 +76,9 @@ impl<'a> Everyday<'a> {
             }
         }
         let servers: Vec<_> = cluster
-            .nodes()
+            .endpoints()
             .iter()
-            .map(|node| node.endpoint().address.to_string())
+            .map(|endpoint| endpoint.address.to_string())
             .collect();
         let load = Load::start(
             clients,

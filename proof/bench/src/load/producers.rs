@@ -44,7 +44,7 @@ impl ProduceLoad {
             &[node.pid()],
             warm_up,
             counted,
-            self.workers(node, topic, &all)?,
+            self.workers(node.endpoint(), topic, &all)?,
         )
     }
 
@@ -58,11 +58,11 @@ impl ProduceLoad {
         counted: Phase,
     ) -> Result<Reading> {
         let mut workers = Vec::new();
-        for (index, node) in cluster.nodes().iter().enumerate() {
+        for (index, endpoint) in cluster.endpoints().iter().enumerate() {
             let led: Vec<i32> = (0..topic.partitions)
                 .filter(|p| leaders[*p as usize] == index)
                 .collect();
-            workers.extend(self.workers(node, topic, &led)?);
+            workers.extend(self.workers(endpoint, topic, &led)?);
         }
         measure(&cluster.pids(), warm_up, counted, workers)
     }
@@ -70,7 +70,7 @@ impl ProduceLoad {
     /// Workers that produce to these partitions until they are told to stop.
     fn workers<'a>(
         &self,
-        node: &Node,
+        endpoint: &Endpoint,
         topic: &Topic,
         partitions: &[i32],
     ) -> Result<Vec<Worker<'a>>> {
@@ -81,7 +81,7 @@ impl ProduceLoad {
         let depth = self.depth;
         let worker = |first| -> Result<Worker<'a>> {
             let ring = FrameRing::new(&self.frames(topic, partitions, first)?, depth);
-            let endpoint = node.endpoint();
+            let endpoint = endpoint.clone();
             Ok(Box::new(move |tally| {
                 produce(endpoint, ring, depth, payload, tally)
             }))

@@ -52,7 +52,7 @@ impl FetchLoad {
             let partitions: Vec<i32> = (index * width..(index + 1) * width)
                 .map(|p| p as i32)
                 .collect();
-            let endpoint = node.endpoint();
+            let endpoint = node.endpoint().clone();
             Box::new(move |tally| read_around(endpoint, topic, range, extent, &partitions, tally))
         };
         measure(

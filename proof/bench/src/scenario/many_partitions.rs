@@ -89,17 +89,17 @@ fn run_single(stage: &Stage<'_>) -> Result<Figures> {
     };
     let (topics, mut figures) = fill(stage, &[node.address()], &[node.pid()], count)?;
     figures.push(seconds(|| node.stop())?);
-    figures.push(partitions::start(&mut node, stage, &topics)?);
+    figures.push(partitions::start(&mut node, &topics)?);
     node.kill()?;
-    figures.push(partitions::start(&mut node, stage, &topics)?);
-    stage.shared.delete_at_the_end([node.into_folder()?]);
+    figures.push(partitions::start(&mut node, &topics)?);
+    stage.shared.delete_at_the_end([node.into_folder()]);
     Ok(Figures::new(figures))
 }
 
 fn run_replicated(stage: &Stage<'_>) -> Result<Figures> {
     stage.shared.drop_all();
     let mut cluster = Cluster::create(stage.launcher, stage.target, &usual_retention_check())?;
-    cluster.start(stage.launcher)?;
+    cluster.start()?;
     let nodes = cluster.addresses();
     let count = if stage.target == Target::Kafka { 6 } else { 60 };
     let (topics, mut figures) = fill(stage, &nodes, &cluster.pids(), count)?;
@@ -109,14 +109,14 @@ fn run_replicated(stage: &Stage<'_>) -> Result<Figures> {
     let victim = (active()? + 1) % nodes.len();
     figures.push(fail_over(&mut cluster, victim, &topics)?);
     figures.push(seconds(|| {
-        cluster.node_mut(victim).start(stage.launcher)?;
+        cluster.nodes_mut()[victim].start()?;
         topics
             .iter()
             .try_for_each(|topic| topic.wait_until_replicated(&nodes))
     })?);
     thread::sleep(IDLE_TIME);
     figures.push(fail_over(&mut cluster, active()?, &topics)?);
-    stage.shared.delete_at_the_end(cluster.into_folders()?);
+    stage.shared.delete_at_the_end([cluster.into_folder()]);
     Ok(Figures::new(figures))
 }
 
@@ -177,7 +177,7 @@ fn fail_over(cluster: &mut Cluster, victim: usize, topics: &[Topic]) -> Result<f
         .map(Connection::open)
         .collect::<Result<Vec<_>>>()?;
     seconds(|| {
-        cluster.node_mut(victim).kill()?;
+        cluster.nodes_mut()[victim].kill()?;
         topics
             .iter()
             .zip(lost)

@@ -45,17 +45,17 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     let created = begin.elapsed().as_secs_f64();
     let resident = resident_mib(node.pid())?;
     node.stop()?;
-    let restarted = start(&mut node, stage, &topics)?;
+    let restarted = start(&mut node, &topics)?;
     node.kill()?;
-    let recovered = start(&mut node, stage, &topics)?;
-    stage.shared.delete_at_the_end([node.into_folder()?]);
+    let recovered = start(&mut node, &topics)?;
+    stage.shared.delete_at_the_end([node.into_folder()]);
     Ok(Figures::new([created, resident, restarted, recovered]))
 }
 
 /// Seconds from the start of the process until all partitions answer.
-pub(super) fn start(node: &mut Node, stage: &Stage<'_>, topics: &[Topic]) -> Result<f64> {
+pub(super) fn start(node: &mut Node, topics: &[Topic]) -> Result<f64> {
     let begin = Instant::now();
-    node.start(stage.launcher)?;
+    node.start()?;
     topics
         .iter()
         .try_for_each(|topic| topic.wait_until_ready(node.address()))?;

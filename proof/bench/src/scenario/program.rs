@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use klamm_harness::process::{Process, Signal};
+use klamm_harness::waiting::Wait;
 use klamm_peers::jars::{self, Jars};
 
 use super::Stage;
@@ -62,14 +62,6 @@ impl Program {
 }
 
 pub(super) fn wait_for(what: &str, look: Duration, is_done: &dyn Fn() -> bool) -> Result<()> {
-    let began = Instant::now();
-    while !is_done() {
-        if began.elapsed() > TIME_MAX {
-            return Err(Failure::Other(format!(
-                "{what} did not finish within {TIME_MAX:?}"
-            )));
-        }
-        thread::sleep(look);
-    }
-    Ok(())
+    let wait = Wait::new(what).within(TIME_MAX).every(look);
+    wait.until(|| Ok(is_done()))
 }

@@ -8,7 +8,7 @@ use klamm_protocol::Uuid;
 
 use crate::failure::Result;
 use crate::load::Phase;
-use crate::target::{Cluster, Launcher, Node, Target};
+use crate::target::{Cluster, Launcher, Node, Target, wait_until_gone};
 use crate::wire::Topic;
 
 use super::warm::Shared;
@@ -120,7 +120,7 @@ impl Stage<'_> {
     ) -> Result<Rc<RefCell<Cluster>>> {
         self.shared.cluster(self.target, kind, || {
             let mut cluster = create()?;
-            cluster.start(self.launcher)?;
+            cluster.start()?;
             Ok(cluster)
         })
     }
@@ -157,7 +157,7 @@ impl Stage<'_> {
         let topic = Topic::create(node.address(), &name, partitions, configs)?;
         let done = run(&topic);
         topic.delete(node.address())?;
-        node.wait_until_gone(&topic);
+        wait_until_gone(node.data(), &topic);
         done
     }
 

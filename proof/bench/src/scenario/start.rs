@@ -45,7 +45,7 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     )?;
 
     let begin = Instant::now();
-    node.spawn(stage.launcher)?;
+    node.spawn()?;
     while let Err(failure) = produce_one(&node, &request) {
         node.check_alive()?;
         if begin.elapsed() > TIME_MAX {

@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
+use klamm_harness::waiting::Wait;
 use klamm_protocol::messages::IncrementalAlterConfigsRequest;
 use klamm_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -183,21 +184,14 @@ fn copy(node: &Node, topic: &Topic) -> Result<()> {
         .responses
         .iter()
         .try_for_each(|it| accepted("IncrementalAlterConfigs", it.error_code))?;
-    let (folder, begin) = (
-        node.data().join(format!("{}-0", topic.name)),
-        Instant::now(),
-    );
+    let folder = node.data().join(format!("{}-0", topic.name));
     let has_records = |file: fs::DirEntry| {
         file.path().extension().is_some_and(|it| it == "log")
             && file.metadata().is_ok_and(|it| it.len() > 0)
     };
-    while fs::read_dir(&folder)?.flatten().any(has_records) {
-        if begin.elapsed() > COPY_TIME_MAX {
-            return Err(Failure::Other("the segments were not copied".to_owned()));
-        }
-        thread::sleep(LOOK);
-    }
-    Ok(())
+    let wait = Wait::new("the segments to be copied").within(COPY_TIME_MAX);
+    wait.every(LOOK)
+        .until(|| Ok(!fs::read_dir(&folder)?.flatten().any(has_records)))
 }
 
 fn read(node: &Node, topic: &Topic, batch: &PreparedBatch) -> Result<()> {

@@ -1,115 +1,112 @@
 //! Three nodes, each broker and controller, that are one cluster.
 
-use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
+use klamm_harness::process::{self, Commands, Member, Roles, Voters};
 use tempfile::TempDir;
 
-use super::node::Places;
-use super::{Launcher, Node, Target};
+use super::{Launcher, Target, settings, wait_until_gone};
 use crate::failure::Result;
-use crate::wire::{Topic, wait_until_alive};
+use crate::wire::{Endpoint, Topic, wait_until_alive};
 
 /// Nodes of a cluster, and replicas of a partition.
 const NODES: usize = 3;
 
-/// A cluster. Its nodes are known by their place in it; a node's id is one more.
+/// A cluster of the harness. Scenarios know a node by its place in `nodes()`; its id is one more.
 pub(crate) struct Cluster {
-    nodes: Vec<Node>,
-    certificates: Option<PathBuf>,
+    /// Stands before the folder, so that the nodes end before their files are deleted.
+    cluster: process::Cluster,
+    folder: TempDir,
+    endpoints: Vec<Endpoint>,
 }
 
 impl Cluster {
-    /// Nodes with folders that are ready to start with.
+    /// Returns nodes with folders that are ready to start with.
     pub(crate) fn create(
         launcher: &Launcher,
         target: Target,
-        settings: &[(&str, &str)],
+        own: &[(&str, &str)],
     ) -> Result<Self> {
-        let places = Places::free(NODES)?;
-        let node = |index| Node::create(launcher, target, (&places, index), settings);
+        Self::create_with(launcher, &launcher.commands(target)?, own)
+    }
+
+    /// The same for nodes that these commands run.
+    pub(crate) fn create_with(
+        launcher: &Launcher,
+        commands: &Commands,
+        own: &[(&str, &str)],
+    ) -> Result<Self> {
+        let folder = launcher.new_folder()?;
+        let members = Member::several(commands, Roles::Combined, NODES)?;
+        let settings = [settings::USUAL, own].concat();
+        let cluster = process::Cluster::create(folder.path(), members, Voters::Static, &settings)?;
+        cluster.format()?;
+
+        let addresses = cluster.addresses().into_iter();
         Ok(Self {
-            nodes: (0..NODES).map(node).collect::<Result<Vec<_>>>()?,
-            certificates: None,
+            endpoints: addresses
+                .map(|address| Endpoint { address, tls: None })
+                .collect(),
+            cluster,
+            folder,
         })
     }
 
     /// Gives each node a TLS listener before it starts. The nodes replicate over these too.
     pub(crate) fn add_tls(&mut self, launcher: &Launcher) -> Result<()> {
-        let folder = self
-            .certificates
-            .insert(self.nodes[0].make_certificates(launcher)?);
-        self.nodes
-            .iter_mut()
-            .try_for_each(|node| node.add_tls_listener(folder, "inter.broker.listener.name=SSL\n"))
+        settings::make_certificates(&launcher.klamm, self.folder.path())?;
+        for (node, endpoint) in self.cluster.nodes().iter().zip(&mut self.endpoints) {
+            *endpoint = settings::add_tls_listener(node, self.folder.path())?;
+            node.add_settings("inter.broker.listener.name=SSL")?;
+        }
+        Ok(())
     }
 
     /// Returns the certificate that clients of the TLS listeners trust.
     pub(crate) fn authority(&self) -> Option<PathBuf> {
-        self.certificates
-            .as_ref()
-            .map(|folder| folder.join("ca.pem"))
+        let has_tls = self.endpoints[0].tls.is_some();
+        has_tls.then(|| self.folder.path().join("ca.pem"))
+    }
+
+    /// Returns each node's listener for loads: the one with TLS, if there is one.
+    pub(crate) fn endpoints(&self) -> &[Endpoint] {
+        &self.endpoints
     }
 
     /// Deletes a topic, and waits until its files are gone.
     pub(crate) fn delete(&self, topic: &Topic) -> Result<()> {
-        topic.delete(self.nodes[0].address())?;
-        self.nodes
-            .iter()
-            .for_each(|node| node.wait_until_gone(topic));
+        topic.delete(self.nodes()[0].address())?;
+        for node in self.nodes() {
+            wait_until_gone(node.data(), topic);
+        }
         Ok(())
-    }
-
-    /// Runs all nodes, without waiting for them.
-    pub(crate) fn spawn(&mut self, launcher: &Launcher) -> Result<()> {
-        self.nodes
-            .iter_mut()
-            .try_for_each(|node| node.spawn(launcher))
     }
 
     /// Runs all nodes until they accept connections, and each takes all of them for alive: replicas of a
     /// topic that is made earlier would all be led by the first.
-    pub(crate) fn start(&mut self, launcher: &Launcher) -> Result<()> {
-        self.spawn(launcher)?;
-        self.nodes
-            .iter_mut()
-            .try_for_each(Node::wait_until_it_accepts)?;
-        self.nodes
-            .iter()
-            .try_for_each(|node| wait_until_alive(NODES, node.address()))
+    pub(crate) fn start(&mut self) -> Result<()> {
+        self.cluster.start_all()?;
+        let mut addresses = self.addresses().into_iter();
+        addresses.try_for_each(|address| wait_until_alive(NODES, address))
     }
 
-    /// Fails if a node's process has ended.
-    pub(crate) fn check_alive(&mut self) -> Result<()> {
-        self.nodes
-            .iter_mut()
-            .filter(|node| node.pid() != 0)
-            .try_for_each(Node::check_alive)
+    /// Kills all nodes and returns their folder.
+    pub(crate) fn into_folder(self) -> TempDir {
+        self.folder
     }
+}
 
-    pub(crate) fn nodes(&self) -> &[Node] {
-        &self.nodes
+impl Deref for Cluster {
+    type Target = process::Cluster;
+
+    fn deref(&self) -> &process::Cluster {
+        &self.cluster
     }
+}
 
-    pub(crate) fn node_mut(&mut self, index: usize) -> &mut Node {
-        &mut self.nodes[index]
-    }
-
-    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(Node::address).collect()
-    }
-
-    /// Ends all nodes and gives their folders away.
-    pub(crate) fn into_folders(self) -> Result<Vec<TempDir>> {
-        self.nodes.into_iter().map(Node::into_folder).collect()
-    }
-
-    /// The processes that run.
-    pub(crate) fn pids(&self) -> Vec<u32> {
-        self.nodes
-            .iter()
-            .map(Node::pid)
-            .filter(|pid| *pid != 0)
-            .collect()
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut process::Cluster {
+        &mut self.cluster
     }
 }

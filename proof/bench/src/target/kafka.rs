@@ -2,13 +2,9 @@
 //! use. Needs Java 17 and `mvn`. It runs with a heap of 1 GB and the collector that its own start script
 //! chooses.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::LazyLock;
-
+use klamm_harness::process::Commands;
 use klamm_peers::jars::{self, Jars};
 
-use super::{CLUSTER_ID, run_to_end};
 use crate::failure::{Failure, Result};
 
 /// The release that is compared with.
@@ -24,30 +20,8 @@ const JVM: [&str; 7] = [
     "-XX:-UseDynamicNumberOfCompilerThreads",
 ];
 
-/// The broker's command line.
-pub(super) fn command(settings: &Path) -> Result<Command> {
-    let mut command = java()?;
-    command.arg("kafka.Kafka").arg(settings);
-    Ok(command)
-}
-
-/// Formats the folder that the settings name.
-pub(super) fn format(settings: &Path) -> Result<()> {
-    let mut command = java()?;
-    command
-        .args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"])
-        .arg(settings);
-    run_to_end(&mut command, "formatting Kafka's folder")
-}
-
-fn java() -> Result<Command> {
-    jvm(&JVM)
-}
-
-/// A JVM that finds Kafka's classes.
-pub(crate) fn jvm(options: &[&str]) -> Result<Command> {
-    // Fetching starts a JVM, which must not count towards the start that is measured.
-    static FOLDER: LazyLock<std::result::Result<PathBuf, String>> =
-        LazyLock::new(|| jars::fetch(&klamm_peers::folder(), &Jars::BROKER));
-    Ok(jars::jvm(&FOLDER.clone().map_err(Failure::Other)?, options))
+/// Returns the commands of a node. Fetching starts a JVM, so it is done before anything is measured.
+pub(super) fn commands() -> Result<Commands> {
+    let folder = jars::fetch(&klamm_peers::folder(), &Jars::BROKER).map_err(Failure::Other)?;
+    Ok(Commands::kafka(&jars::jvm(&folder, &JVM)))
 }

@@ -2,25 +2,28 @@
 
 mod cluster;
 mod kafka;
-mod klamm;
 mod node;
 pub(crate) mod null;
 pub(crate) mod segments;
 pub(crate) mod sendfile;
+mod settings;
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::time::Duration;
+
+use klamm_harness::process::Commands;
+use tempfile::TempDir;
 
 pub(crate) use cluster::Cluster;
 pub(crate) use kafka::VERSION as KAFKA_VERSION;
-pub(crate) use node::Node;
-use node::Places;
+pub(crate) use node::{Node, wait_until_gone};
 
 use crate::failure::{Failure, Result};
 
-const CLUSTER_ID: &str = "a2xhbW0tYmVuY2htYXJrcw";
+/// A node with very many partitions takes minutes to stop.
+pub(crate) const STOP_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Whose process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum)]
@@ -80,11 +83,23 @@ impl Launcher {
         }
     }
 
+    /// Returns the commands of a target's nodes. A floor replaces them with its own.
+    pub(crate) fn commands(&self, target: Target) -> Result<Commands> {
+        match target {
+            Target::Kafka => kafka::commands(),
+            _ => self.binary(target).map(Commands::klamm),
+        }
+    }
+
+    fn new_folder(&self) -> Result<TempDir> {
+        TempDir::with_prefix_in("klamm-bench-", &self.folder).map_err(Failure::doing("a folder"))
+    }
+
     /// A new node on a free port, with these settings besides the usual ones; runs once it accepts
     /// connections.
     pub(crate) fn launch(&self, target: Target, settings: &[(&str, &str)]) -> Result<Node> {
-        let mut node = Node::create(self, target, (&Places::free(1)?, 0), settings)?;
-        node.start(self)?;
+        let mut node = Node::create(self, target, settings)?;
+        node.start()?;
         Ok(node)
     }
 
@@ -94,20 +109,20 @@ impl Launcher {
         expired: &str,
         reader: Option<SocketAddr>,
     ) -> Result<Node> {
-        let mut node = Node::create(self, Target::Null, (&Places::free(1)?, 0), &[])?;
-        node.arguments.push(expired.to_owned());
-        node.arguments
-            .extend(reader.map(|address| address.to_string()));
-        node.start(self)?;
+        let mut node = Node::create(self, Target::Null, &[])?;
+        let mut command = null::command(node.address(), node.data())?;
+        command.arg(expired);
+        command.args(reader.map(|address| address.to_string()));
+        node.set_command(command);
+        node.start()?;
         Ok(node)
     }
 
     /// Starts a new node whose loads go through a TLS listener.
     pub(crate) fn launch_with_tls(&self, target: Target) -> Result<Node> {
-        let mut node = Node::create(self, target, (&Places::free(1)?, 0), &[])?;
-        let certificates = node.make_certificates(self)?;
-        node.add_tls_listener(&certificates, "")?;
-        node.start(self)?;
+        let mut node = Node::create(self, target, &[])?;
+        node.add_tls(self)?;
+        node.start()?;
         Ok(node)
     }
 }
@@ -124,17 +139,4 @@ pub(crate) fn named_or_built(named: Option<&Path>) -> Result<PathBuf> {
 pub(crate) fn existing(path: &Path) -> Result<PathBuf> {
     path.canonicalize()
         .map_err(Failure::doing(path.display().to_string()))
-}
-
-/// Runs a program that prepares something, to its end. What it said becomes the failure.
-pub(crate) fn run_to_end(command: &mut Command, what: &str) -> Result<()> {
-    let output = command.output().map_err(Failure::doing(what))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let said = [output.stdout, output.stderr].concat();
-    Err(Failure::Other(format!(
-        "{what}: {}",
-        String::from_utf8_lossy(&said)
-    )))
 }

@@ -1,7 +1,7 @@
 //! The producer and the foreign consumers of a fail-over, and what they saw.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use klamm_client::{
     Consumer, ConsumerConfig, Event, Producer, ProducerConfig, ProducerRecord, StartAt,
     TopicPartition,
 };
+use klamm_harness::process::Process;
 use klamm_peers::{jars, python};
 
 use crate::failure::{Failure, Result};
@@ -25,17 +26,6 @@ pub(super) struct Record {
     pub(super) partition: usize,
     pub(super) offset: i64,
     pub(super) value: u64,
-}
-
-/// A process that is killed when it is dropped.
-pub(super) struct Process(pub(super) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,13 +63,13 @@ impl Reader {
                 .filter(|_| kind == Kind::OwnOffsets)
                 .map(i64::to_string),
         );
-        let mut child = command
+        command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()?;
+            .stderr(Stdio::null());
+        let mut process = Process::spawn(&mut command)?;
         let mut output = BufReader::new(
-            child
+            process
                 .stdout
                 .take()
                 .ok_or_else(|| Failure::new("a consumer has no output"))?,
@@ -93,10 +83,7 @@ impl Reader {
                 line.clear();
             }
         });
-        Ok(Self {
-            process: Process(child),
-            records,
-        })
+        Ok(Self { process, records })
     }
 
     /// Returns the records since the last call.

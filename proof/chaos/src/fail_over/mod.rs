@@ -6,20 +6,18 @@
 mod check;
 mod clients;
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use klamm_client::{NewTopic, TopicPartition};
+use klamm_harness::process::Server;
+use klamm_harness::waiting::Wait;
 use klamm_peers::jars;
-use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
 
 use self::check::{History, Reading};
-use self::clients::{
-    Kind, Offsets, PARTITIONS, Process, Reader, Record, Writer, ends, failure, read_log,
-};
+use self::clients::{Kind, Offsets, PARTITIONS, Reader, Record, Writer, ends, failure, read_log};
 use crate::arguments::Arguments;
 use crate::arguments::Mode;
 use crate::cluster::Cluster;
@@ -136,7 +134,8 @@ impl<'a> Drill<'a> {
         own.set
             .push("group.initial.rebalance.delay.ms=0".to_owned());
         let source = Cluster::start(&own, &folder.join(ALIASES[0]), false).await?;
-        (own.base_port, own.node_command) = (own.base_port + 100, None);
+        own.base_port = own.base_port.map(|port| port + 100);
+        own.node_command = None;
         let target = Cluster::start(&own, &folder.join(ALIASES[1]), false).await?;
         let (is_exact, file) = (mode == Mode::Exact, folder.join("mm2.properties"));
         let (a, b, more) = (
@@ -176,7 +175,7 @@ impl<'a> Drill<'a> {
             [..if self.is_exact { 3 } else { 2 }]
     }
 
-    fn start_mirror(&self, log: &Path) -> Result<Process> {
+    fn start_mirror(&self, log: &Path) -> Result<Server> {
         let mut command = Command::new(&self.klamm);
         if self.is_exact {
             command.args(["mirror", "--exact", "--config"]);
@@ -189,15 +188,10 @@ impl<'a> Drill<'a> {
             );
             command.arg("org.apache.kafka.connect.mirror.MirrorMaker");
         }
-        let log = File::create(log)?;
-        Ok(Process(
-            command
-                .arg(&self.file)
-                .stdin(Stdio::null())
-                .stdout(log.try_clone()?)
-                .stderr(log)
-                .spawn()?,
-        ))
+        command.arg(&self.file).stdin(Stdio::null());
+        let mut mirror = Server::new(command, log.to_owned());
+        mirror.spawn()?;
+        Ok(mirror)
     }
 
     async fn wait_in_sync(&self) -> Result<()> {
@@ -237,7 +231,7 @@ impl<'a> Drill<'a> {
         &mut self,
         writer: &mut Writer,
         lasts: Duration,
-        stalled: Option<&Process>,
+        stalled: Option<&Server>,
     ) -> Result<(History, Duration)> {
         let (topic, rate, old) = (self.topic.clone(), self.arguments.rate, self.source);
         let (source, target) = (
@@ -279,33 +273,28 @@ impl<'a> Drill<'a> {
     }
 
     /// Waits until the mirror keeps every group's offsets moving, lets the load go on, and kills all nodes.
-    async fn kill_source_after(
-        &mut self,
-        lasts: Duration,
-        stalled: Option<&Process>,
-    ) -> Result<()> {
-        let began = Instant::now();
+    async fn kill_source_after(&mut self, lasts: Duration, stalled: Option<&Server>) -> Result<()> {
+        let wait = Wait::new("the mirror to copy the groups' offsets");
+        let wait = wait.within(PATIENCE).every(POLL);
         for kind in [Kind::JavaGroup, Kind::LibrdkafkaGroup] {
             let mut last = self.starts;
             for _ in 0..2 {
-                last = loop {
-                    match self.offsets_on_target(kind).await? {
-                        offsets if offsets.iter().zip(last).all(|(now, last)| *now > last) => {
-                            break offsets;
-                        }
-                        _ => pause(began, "the mirror does not copy the groups' offsets").await?,
-                    }
-                };
+                let moving = wait.until_async(async || -> Result<_> {
+                    let offsets = self.offsets_on_target(kind).await?;
+                    let have_moved = offsets.iter().zip(last).all(|(now, last)| *now > last);
+                    Ok(have_moved.then_some(offsets))
+                });
+                last = moving.await?;
             }
         }
         sleep(lasts).await;
         let Some(mirror) = stalled else {
             return self.clusters[self.source].kill_all();
         };
-        kill_process(Pid::from_child(&mirror.0), Signal::STOP)?;
+        mirror.pause()?;
         sleep(STALL).await;
         self.clusters[self.source].kill_all()?;
-        Ok(kill_process(Pid::from_child(&mirror.0), Signal::CONT)?)
+        Ok(mirror.resume()?)
     }
 
     async fn offsets_on_target(&self, kind: Kind) -> Result<Offsets> {
@@ -356,7 +345,7 @@ impl<'a> Drill<'a> {
         copied: Offsets,
         log_ends: Offsets,
     ) -> Result<Vec<Reading>> {
-        let (target, began) = (self.clusters[1 - self.source].bootstrap(), Instant::now());
+        let target = self.clusters[1 - self.source].bootstrap();
         let mut readings = Vec::new();
         for (&kind, before) in self.kinds().iter().zip(before) {
             let positions = ends(&before, self.starts);
@@ -373,19 +362,16 @@ impl<'a> Drill<'a> {
                 after: Vec::new(),
             });
         }
+
+        let wait = Wait::new("a consumer to reach the target's end");
+        let wait = wait.within(PATIENCE).every(POLL);
         for (reading, reader) in readings.iter_mut().zip(&self.readers) {
-            while ends(&reading.after, log_ends) != ends(&reading.after, Offsets::default()) {
-                pause(began, "a consumer does not reach the target's end").await?;
+            wait.until_async(async || -> Result<bool> {
                 reading.after.extend(reader.take());
-            }
+                Ok(ends(&reading.after, log_ends) == ends(&reading.after, Offsets::default()))
+            })
+            .await?;
         }
         Ok(readings)
     }
-}
-
-async fn pause(began: Instant, complaint: &str) -> Result<()> {
-    sleep(POLL).await;
-    (began.elapsed() < PATIENCE)
-        .then_some(())
-        .ok_or_else(|| Failure::new(complaint))
 }

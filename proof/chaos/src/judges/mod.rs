@@ -14,6 +14,7 @@ use klamm_client::{
     Event, IsolationLevel, NewTopic, OffsetSpec, StartAt, TopicPartition,
 };
 use klamm_harness::process::Process;
+use klamm_harness::waiting::Wait;
 use klamm_peers::{jars, python};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -156,20 +157,20 @@ impl Judge {
     }
 
     async fn wait_for(&mut self, event: &str) -> Result<()> {
-        let deadline = Instant::now() + CATCH_UP_TIME_MAX;
-        while !fs::read_to_string(&self.lines)?
-            .lines()
-            .any(|line| line.starts_with(event))
-        {
-            self.check_alive()?;
-            if Instant::now() >= deadline {
-                return Err(self.failure(&format!(
-                    "never gets to \"{event}\" on a cluster without faults"
-                )));
+        let what = format!(
+            "{} to get to \"{event}\" on a cluster without faults; see {}",
+            self.name,
+            self.lines.with_extension("log").display()
+        );
+        let wait = Wait::new(&what).within(CATCH_UP_TIME_MAX).every(LOOK);
+        wait.until_async(async || {
+            let lines = fs::read_to_string(&self.lines)?;
+            if lines.lines().any(|line| line.starts_with(event)) {
+                return Ok(true);
             }
-            sleep(LOOK).await;
-        }
-        Ok(())
+            self.check_alive().map(|()| false)
+        })
+        .await
     }
 
     fn failure(&self, what: &str) -> Failure {

@@ -6,9 +6,12 @@
 mod words;
 
 use std::cell::Cell;
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use klamm_harness::process::{self, Server};
 use tokio::time::{Instant, sleep};
 
 use self::words::Words;
@@ -16,7 +19,6 @@ use crate::arguments::Arguments;
 use crate::cluster::Cluster;
 use crate::draw::{Draw, Draws, Kind};
 use crate::failure::{Failure, Result};
-use crate::node::Node;
 use crate::sync;
 
 const INSTANCES: u16 = 3;
@@ -100,8 +102,8 @@ pub(crate) async fn count_under_fire(
     };
     let ((), mut counts) = tokio::try_join!(load, words.follow(&counted, total))?;
     for instance in &mut instances {
-        check_alive(instance)?;
-        instance.stop().await?;
+        instance.server.check_alive()?;
+        stop(&mut instance.server).await?;
     }
     counts.finish().await?;
     println!(
@@ -111,31 +113,45 @@ pub(crate) async fn count_under_fire(
     Ok(())
 }
 
-fn start_instance(program: &Path, id: u16, folder: &Path, bootstrap: &str) -> Result<Node> {
-    let command = vec![program.display().to_string(), "word-count".to_owned()];
-    let mut instance = Node::new(id, folder.join(format!("instance-{id}")), command)?;
+struct Instance {
+    server: Server,
+    /// Its `state.dir`.
+    state: PathBuf,
+}
+
+/// Starts an instance. It closes when its standard input ends.
+fn start_instance(program: &Path, id: u16, folder: &Path, bootstrap: &str) -> Result<Instance> {
+    let folder = folder.join(format!("instance-{id}"));
+    let state = folder.join("data");
+    let settings = folder.join("application.properties");
     let own = format!(
         "application.id={APPLICATION}\nbootstrap.servers={bootstrap}\nstate.dir={}\n",
-        instance.data().display()
+        state.display()
     );
-    std::fs::write(instance.settings(), own + INSTANCE_SETTINGS)?;
-    instance.start()?;
-    Ok(instance)
+    fs::create_dir_all(&state)?;
+    fs::write(&settings, own + INSTANCE_SETTINGS)?;
+
+    let mut command = Command::new(program);
+    command
+        .arg("word-count")
+        .arg(settings)
+        .stdin(Stdio::piped());
+    let mut server = Server::new(command, folder.join("log.txt"));
+    server.spawn()?;
+    Ok(Instance { server, state })
+}
+
+/// An instance that is still closing after a minute is killed. That is one more fault, and no finding.
+async fn stop(instance: &mut Server) -> Result<()> {
+    match instance.stop_async().await {
+        Ok(_) | Err(process::Error::TimedOut(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(crate) async fn in_sync(cluster: &Cluster, arguments: &Arguments) -> Result<Duration> {
     let waited = sync::wait(&cluster.addresses(), arguments.sync_within(), || Ok(())).await?;
     waited.map_err(|missing| Failure::new(format!("the cluster is not in sync: {missing}")))
-}
-
-fn check_alive(instance: &mut Node) -> Result<()> {
-    match instance.has_died()? {
-        true => Err(Failure::new(format!(
-            "instance {} ended by itself",
-            instance.id
-        ))),
-        false => Ok(()),
-    }
 }
 
 /// Returns the number of faults.
@@ -176,7 +192,7 @@ async fn harm_nodes(
         sleep(6 * draw.after).await;
         println!("node {}: {} for {:.1?}", draw.node, draw.kind, draw.lasts);
         cluster.suffer(&draw).await?;
-        if let Some(node) = cluster.died()?.first() {
+        if let Some(node) = cluster.died().first() {
             return Err(Failure::new(format!("node {node} ended by itself")));
         }
         in_sync(cluster, arguments).await?;
@@ -187,7 +203,7 @@ async fn harm_nodes(
 
 /// Returns the number of faults.
 async fn harm_instances(
-    instances: &mut [Node],
+    instances: &mut [Instance],
     seed: u64,
     until: Instant,
     counted: &Cell<u64>,
@@ -203,7 +219,9 @@ async fn harm_instances(
     while Instant::now() < until {
         let draw = draws.draw();
         sleep(3 * draw.after).await;
-        instances.iter_mut().try_for_each(check_alive)?;
+        for instance in &mut *instances {
+            instance.server.check_alive()?;
+        }
         println!(
             "instance {}: {} for {:.1?}; {} counted so far",
             draw.node,
@@ -211,16 +229,20 @@ async fn harm_instances(
             draw.lasts,
             counted.get()
         );
-        let instance = &mut instances[usize::from(draw.node) - 1];
+        let Instance { server, state } = &mut instances[usize::from(draw.node) - 1];
         match draw.kind {
-            Kind::Pause => instance.pause()?,
-            Kind::Restart => drop(instance.stop().await?),
-            Kind::Wipe => instance.kill().and_then(|()| instance.wipe())?,
-            _ => instance.kill()?,
+            Kind::Pause => server.pause()?,
+            Kind::Restart => stop(server).await?,
+            _ => server.kill()?,
         }
+        if draw.kind == Kind::Wipe {
+            fs::remove_dir_all(&state)?;
+            fs::create_dir(&state)?;
+        }
+
         sleep(draw.lasts).await;
-        instance.go_on()?;
-        instance.start()?;
+        server.resume()?;
+        server.spawn()?;
         faults += 1;
     }
     Ok(faults)

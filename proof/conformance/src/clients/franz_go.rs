@@ -3,7 +3,9 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::nodes::{Cluster, Software, Voters};
+use klamm_harness::process::{Cluster, Roles, Voters};
+
+use crate::nodes::Software;
 use crate::program::Output;
 use crate::stage::{Check, Needs, Stage};
 use crate::verdict::{Fault, Verdict, expect};
@@ -43,7 +45,7 @@ fn kgo_tests_on_three(stage: &Stage<'_>) -> Verdict {
     let (mut cluster, mut command) = three(stage)?;
     let output = stage.run_to_any_end(&mut command, "")?;
     judge(stage, &output)?;
-    cluster.stop_all()
+    Ok(cluster.stop_all()?)
 }
 
 /// One node after the other is killed and started again while the tests run.
@@ -59,14 +61,14 @@ fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
     let (mut kills, mut last, mut down) = (0, Instant::now(), None);
     let output = stage.run_beside(&mut command, || {
         if let Some(node) = down.take_if(|_| last.elapsed() >= DOWN_TIME) {
-            return cluster.start(node);
+            return Ok(cluster.node_mut(node).start()?);
         }
         if last.elapsed() < KILL_INTERVAL {
             return Ok(());
         }
         let node = kills % NODES + 1;
         (kills, last, down) = (kills + 1, Instant::now(), Some(node));
-        cluster.kill(node)
+        Ok(cluster.node_mut(node).kill()?)
     })?;
     judge(stage, &output)?;
     stage.report(format!(
@@ -76,18 +78,15 @@ fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
 }
 
 /// Three nodes that are broker and controller each, and the tests for them.
-fn three<'a>(stage: &'a Stage<'_>) -> Verdict<(Cluster<'a>, Command)> {
-    let software = stage
-        .software
-        .ok_or_else(|| Fault::Skipped("it needs nodes of its own".to_owned()))?;
+fn three(stage: &Stage<'_>) -> Verdict<(Cluster, Command)> {
+    let software = stage.software()?;
     only_in_full(stage)?;
-    let members = [(software, "broker,controller"); NODES];
+    let members = [(software, Roles::Combined); NODES];
     let settings = [
         ("default.replication.factor", "3"),
         ("min.insync.replicas", "2"),
     ];
-    let root = stage.scratch().join("cluster");
-    let mut cluster = Cluster::format(&root, stage.peers, &members, &settings, Voters::Static)?;
+    let mut cluster = stage.cluster(&members, Voters::Static, &settings)?;
     cluster.start_all()?;
     let command = tests(stage, &cluster.bootstrap(), NODES)?;
     Ok((cluster, command))

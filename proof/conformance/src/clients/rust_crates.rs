@@ -4,7 +4,9 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
-use crate::nodes::{NodeFolder, Plan, free_ports};
+use klamm_harness::process::Roles;
+
+use crate::nodes;
 use crate::peers::{Crate, EXECUTABLES};
 use crate::stage::{Check, Needs, Stage};
 use crate::verdict::{Fault, Verdict, expect};
@@ -29,50 +31,54 @@ const SLOW_CREATION: (&str, &str) = (
 );
 
 fn rdkafka(stage: &Stage<'_>) -> Verdict {
-    let software = stage
-        .software
-        .ok_or_else(|| Fault::Skipped("it needs a node of its own".to_owned()))?;
+    let software = stage.software()?;
     let executables = executables(stage, &Crate::RDKAFKA)?;
     let in_use = |error| Fault::Skipped(format!("its tests need port {RDKAFKA_PORT}: {error}"));
     TcpListener::bind(("127.0.0.1", RDKAFKA_PORT))
         .map(drop)
         .map_err(in_use)?;
-    let ports = [RDKAFKA_PORT, free_ports()?[1]];
-    let plan = Plan {
-        node_id: 0,
-        roles: "broker,controller",
-        ports,
-        quorum: &format!("controller.quorum.voters=0@127.0.0.1:{}", ports[1]),
-        replication_factor: 1,
-        settings: &[("num.partitions", "3"), KEPT],
-    };
-    let folder = NodeFolder::planned(stage.scratch().join("node"), &plan)?;
-    let node = software.start(&folder, stage.peers)?;
+
+    let mut member = software.member(stage.peers, Roles::Combined)?;
+    member.address.set_port(RDKAFKA_PORT);
+    let voters = format!("0@{}", member.controller);
+    let settings = [
+        ("node.id", "0"),
+        ("controller.quorum.voters", &voters),
+        ("num.partitions", "3"),
+        KEPT,
+    ];
+    let mut node = nodes::alone(stage.scratch(), member, &settings)?;
+    node.start()?;
+
     run_all(
         stage,
         &executables,
         &[SLOW_CREATION],
-        &[("KAFKA_HOST", folder.address()), ("RUST_LOG", "off")],
+        &[
+            ("KAFKA_HOST", &node.address().to_string()),
+            ("RUST_LOG", "off"),
+        ],
     )?;
-    node.stop()
+    node.stop()?;
+    Ok(())
 }
 
 /// One of its tests is about a topic that nobody creates.
 fn rskafka(stage: &Stage<'_>) -> Verdict {
-    let software = stage
-        .software
-        .ok_or_else(|| Fault::Skipped("it needs a node of its own".to_owned()))?;
+    let software = stage.software()?;
     let executables = executables(stage, &Crate::RSKAFKA)?;
     let settings = [("auto.create.topics.enable", "false"), KEPT];
-    let folder = NodeFolder::create(stage.scratch().join("node"), &settings)?;
-    let node = software.start(&folder, stage.peers)?;
+    let mut node = stage.node(software, &settings)?;
+    node.start()?;
+
     let environment = [
         ("TEST_INTEGRATION", "1"),
         ("TEST_BROKER_IMPL", "kafka"),
-        ("KAFKA_CONNECT", folder.address()),
+        ("KAFKA_CONNECT", &node.address().to_string()),
     ];
     run_all(stage, &executables, &[], &environment)?;
-    node.stop()
+    node.stop()?;
+    Ok(())
 }
 
 fn executables(stage: &Stage<'_>, of: &Crate) -> Verdict<Vec<String>> {

@@ -2,9 +2,9 @@
 //! it.
 
 use super::numbered::{Numbered, Producer};
-use crate::nodes::{self, NodeFolder, Software};
+use crate::nodes::Software;
 use crate::stage::{Check, Needs, Stage};
-use crate::verdict::{Fault, Verdict};
+use crate::verdict::Verdict;
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("sigkill", "acks-1", Needs::Program, |stage| {
@@ -24,14 +24,13 @@ fn kill_count(stage: &Stage<'_>, software: &Software) -> usize {
 }
 
 fn kills(stage: &Stage<'_>, is_idempotent: bool) -> Verdict {
-    let software = stage
-        .software
-        .ok_or_else(|| Fault::Skipped("it kills nodes of its own".to_owned()))?;
-    let folder = NodeFolder::create(stage.scratch().join("node"), &[])?;
-    let mut node = software.start(&folder, stage.peers)?;
+    let software = stage.software()?;
+    let mut node = stage.node(software, &[])?;
+    node.start()?;
+
     let topic = stage.own("numbered");
     let what = Numbered {
-        bootstrap: folder.address(),
+        bootstrap: &node.address().to_string(),
         topic,
         is_idempotent,
         replication_factor: 1,
@@ -43,27 +42,17 @@ fn kills(stage: &Stage<'_>, is_idempotent: bool) -> Verdict {
         // Never at the same point of a batch, a segment or a checkpoint.
         producer
             .wait_for(2_000 + kill * 12_370 % 20_000)
-            .map_err(|fault| explain(fault, &folder))?;
+            .map_err(|fault| fault.with_log_of(&node))?;
         node.kill()?;
-        node = software.start(&folder, stage.peers)?;
+        node.start()?;
     }
     producer
         .wait_for(1)
-        .map_err(|fault| explain(fault, &folder))?;
+        .map_err(|fault| fault.with_log_of(&node))?;
     let records = producer.finish()?;
     stage.report(format!(
         "{count} times, {records} records acknowledged, none lost"
     ))?;
-    node.stop()
-}
-
-/// Adds the broker's words.
-fn explain(fault: Fault, folder: &NodeFolder) -> Fault {
-    let Fault::Failed { expected, came } = fault else {
-        return fault;
-    };
-    Fault::failed(
-        expected,
-        format!("{came}\nbroker: {}", nodes::tail(&folder.log())),
-    )
+    node.stop()?;
+    Ok(())
 }

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use klamm_harness::process::Process;
+use klamm_harness::process::{Process, tail};
+use klamm_harness::waiting::Wait;
 use klamm_peers::streams;
 
-use crate::nodes::tail;
 use crate::peers::QUICK_JVM;
 use crate::program::{self, End};
 use crate::stage::{Check, Needs, Stage};
@@ -234,12 +234,9 @@ impl<'w> WordCount<'w> {
 
 impl Instance {
     fn wait_until(&self, expected: &str, holds: impl Fn() -> Verdict<bool>) -> Verdict {
-        let began = Instant::now();
-        while !holds()? {
-            expect(began.elapsed() < PATIENCE, expected, || tail(&self.log))?;
-            std::thread::sleep(Duration::from_millis(500));
-        }
-        Ok(())
+        let wait = Wait::new(expected).within(PATIENCE);
+        wait.every(Duration::from_millis(500))
+            .until(|| Ok(holds()?.then_some(()).ok_or_else(|| tail(&self.log))))
     }
 
     fn stop(mut self) -> Verdict {

@@ -43,6 +43,8 @@ pub(super) fn fetch(peers: &Path, of: &Crate) -> Result<PathBuf, String> {
     let folder = peers
         .join("crates")
         .join(format!("{}-{}", of.name, of.version));
+    let said = |error: io::Error| format!("{}: {error}", folder.display());
+    let _alone = klamm_peers::lock(peers, of.name).map_err(said)?;
     if !folder.join(EXECUTABLES).exists() {
         copy(&source(of)?, &folder)?;
         for (name, version) in of.newer {
@@ -52,7 +54,6 @@ pub(super) fn fetch(peers: &Path, of: &Crate) -> Result<PathBuf, String> {
                 &what,
             )?;
         }
-        let said = |error: io::Error| format!("{}: {error}", folder.display());
         fs::write(folder.join(EXECUTABLES), build(&folder)?.join("\n")).map_err(said)?;
     }
     Ok(folder)

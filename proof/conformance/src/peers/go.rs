@@ -15,8 +15,9 @@ const VERSION: &str = "v1.22.2";
 pub(super) fn fetch(peers: &Path) -> Result<PathBuf, String> {
     let folder = peers.join("franz-go").join(VERSION);
     let package = folder.join("pkg/kgo");
+    let said = |error: std::io::Error| format!("{}: {error}", folder.display());
+    let _alone = klamm_peers::lock(peers, "go").map_err(said)?;
     if !package.join("kgo.test").exists() {
-        let said = |error: std::io::Error| format!("{}: {error}", folder.display());
         // Modules are read-only, and tests build only from a folder that can be written to.
         fs::create_dir_all(&folder).map_err(said)?;
         let source = download()?;

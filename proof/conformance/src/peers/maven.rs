@@ -59,10 +59,11 @@ pub(super) fn fetch(peers: &Path, engine: &Engine) -> Result<PathBuf, String> {
     fetch_step(Command::new("javac").arg("-version"), "javac is needed")?;
     let (folder, pom) = (peers.join("engines").join(engine.name), engine.pom());
     let (wanted, fetched) = (folder.join("pom.xml"), folder.join("fetched.xml"));
+    let said = |error: std::io::Error| format!("{}: {error}", folder.display());
+    let _alone = klamm_peers::lock(peers, "maven").map_err(said)?;
     if fs::read_to_string(&fetched).is_ok_and(|text| text == pom) {
         return Ok(folder);
     }
-    let said = |error: std::io::Error| format!("{}: {error}", folder.display());
     if folder.exists() {
         fs::remove_dir_all(&folder).map_err(said)?;
     }

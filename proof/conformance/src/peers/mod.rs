@@ -25,7 +25,7 @@ use tool_server::ToolServer;
 /// Most JVMs of a run live for seconds, in which the optimising compiler costs more than it gains.
 pub(crate) const QUICK_JVM: &[&str] = &["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
-/// What has been found or fetched so far, each at most once in a run.
+/// What has been found or fetched so far, each at most once in a run. Checks may ask at the same time.
 pub(crate) struct Peers {
     folder: PathBuf,
     kcat: OnceLock<Found>,
@@ -34,8 +34,6 @@ pub(crate) struct Peers {
     broker_jars: OnceLock<Found>,
     tool_jars: OnceLock<Found>,
     idle_tool_servers: Mutex<Vec<ToolServer>>,
-    /// Two runs of pip in one environment would overwrite each other's files.
-    pip: Mutex<()>,
 }
 
 /// Where it is, or why it is not there.
@@ -52,7 +50,6 @@ impl Peers {
             broker_jars: OnceLock::new(),
             tool_jars: OnceLock::new(),
             idle_tool_servers: Mutex::default(),
-            pip: Mutex::default(),
         }
     }
 
@@ -66,12 +63,6 @@ impl Peers {
     /// A Python that can import `confluent_kafka`.
     pub(crate) fn python(&self) -> Verdict<&Path> {
         found(self.python.get_or_init(|| python::fetch(&self.folder)))
-    }
-
-    /// Adds packages to that Python.
-    pub(crate) fn add_to_python(&self, add: fn(&Path) -> Result<(), String>) -> Verdict {
-        let _alone = lock(&self.pip);
-        add(self.python()?).map_err(Fault::Skipped)
     }
 
     /// The folder of an engine's jars.

@@ -3,11 +3,12 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, Stdio};
+use std::process::{ChildStdin, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use klamm_harness::process::Process;
 use tempfile::TempDir;
 
 use super::{QUICK_JVM, java};
@@ -21,7 +22,7 @@ const TEXT_MAX: u32 = 1 << 30;
 
 /// The JVM, and the two ends of talking to it.
 pub(super) struct ToolServer {
-    child: Child,
+    _process: Process,
     requests: ChildStdin,
     answers: Receiver<io::Result<Output>>,
     folder: TempDir,
@@ -35,13 +36,10 @@ impl ToolServer {
         let mut command = java(jars, QUICK_JVM, &source.to_string_lossy());
         command.current_dir(folder.path());
         command.stderr(fs::File::create(folder.path().join("stderr"))?);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let broken = || io::Error::other("a pipe to the JVM is missing");
-        let requests = child.stdin.take().ok_or_else(broken)?;
-        let mut output = child.stdout.take().ok_or_else(broken)?;
+        let requests = process.stdin.take().ok_or_else(broken)?;
+        let mut output = process.stdout.take().ok_or_else(broken)?;
         let (sender, answers) = mpsc::channel();
         thread::spawn(move || {
             loop {
@@ -53,7 +51,7 @@ impl ToolServer {
             }
         });
         Ok(Self {
-            child,
+            _process: process,
             requests,
             answers,
             folder,
@@ -89,13 +87,6 @@ impl ToolServer {
             "no answer within {} s; the JVM said: {said:?}",
             TOOL_TIME_MAX.as_secs()
         )
-    }
-}
-
-impl Drop for ToolServer {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

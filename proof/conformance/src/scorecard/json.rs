@@ -1,5 +1,6 @@
-//! The scorecard for programs.
+//! The scorecard for programs. It is committed, so it leaves out the transcripts' paths.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json as value};
@@ -28,8 +29,7 @@ fn score(score: &Score) -> Value {
         "outcome": score.outcome.word(),
         "seconds": score.took.as_secs_f64(),
         "figures": score.figures,
-        "transcript": score.transcript,
-        "version": score.origin.version,
+                "version": score.origin.version,
         "was_machine_idle": score.origin.was_machine_idle,
     });
     match &score.outcome {
@@ -76,7 +76,7 @@ fn read_score(score: &Value) -> Option<Score> {
         outcome,
         took: Duration::try_from_secs_f64(score["seconds"].as_f64()?).ok()?,
         figures: figures.collect(),
-        transcript: text("transcript")?.into(),
+        transcript: PathBuf::new(),
         origin: Origin {
             version: text("version")?,
             was_machine_idle: score["was_machine_idle"].as_bool()?,

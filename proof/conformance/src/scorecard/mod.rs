@@ -396,5 +396,6 @@ Apache Kafka: 2 pass, 0 fail, 1 skip
         assert_eq!(json["checks"][2]["scores"][1]["reason"], "no java");
         assert_eq!(json["checks"][0]["scores"][0]["seconds"], 1.25);
         assert_eq!(json["brokers"][1], "Apache Kafka");
+        assert!(!json.to_string().contains("t.txt"), "{json}");
     }
 }

@@ -1,41 +1,21 @@
-//! A process that ends with its owner: started, waited for until it is ready, signalled and stopped.
+//! A child process that ends with its owner.
 
-use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::{self, Read, Write};
 use std::ops::{Deref, DerefMut};
-use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Output};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+
+use super::Error;
 
 /// How often a process is looked at. Benchmarks measure starts and stops with this resolution.
-const LOOK: Duration = Duration::from_millis(1);
-/// So many lines of a log are shown in one piece.
-const LINES_SHOWN: usize = 10;
+pub(super) const LOOK: Duration = Duration::from_millis(1);
 
 /// A child process that is killed when it is dropped.
 #[derive(Debug)]
 pub struct Process(Child);
-
-/// The standard error of a Klamm process that has said that it is ready.
-#[derive(Debug)]
-pub struct Ready {
-    /// The lines up to and including the one that says so.
-    pub said: String,
-    /// Returns the later lines once the process has ended. Reading them keeps the pipe from filling.
-    pub rest: JoinHandle<Vec<u8>>,
-}
-
-impl Ready {
-    /// Returns the word that follows `prefix`, such as the address after `PLAINTEXT://`, in the last line.
-    pub fn word_after(&self, prefix: &str) -> Option<&str> {
-        let (_, rest) = self.said.lines().last()?.split_once(prefix)?;
-        rest.split([',', ' ']).next()
-    }
-}
 
 impl Process {
     /// Starts the command.
@@ -43,50 +23,17 @@ impl Process {
         command.spawn().map(Self)
     }
 
-    /// Starts the command with both of its outputs appended to a file.
-    pub fn spawn_logged(command: &mut Command, log: &Path) -> io::Result<Self> {
-        let log = File::options().create(true).append(true).open(log)?;
-        Self::spawn(command.stdout(log.try_clone()?).stderr(log))
-    }
+    /// Starts the command with this input, and with both of its outputs piped.
+    pub fn spawn_with_input(command: &mut Command, input: &[u8]) -> io::Result<Self> {
+        command.stdin(Stdio::piped());
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = Self::spawn(command)?;
 
-    /// Waits for the line with which Klamm's servers say that they are ready. Standard error must be piped.
-    pub fn wait_until_ready(&mut self) -> io::Result<Ready> {
-        let stderr = self
-            .0
-            .stderr
-            .take()
-            .ok_or_else(|| io::Error::other("standard error is not piped"))?;
-        let (mut stderr, mut said) = (BufReader::new(stderr), String::new());
-        while !said.contains(" is ready on ") {
-            if stderr.read_line(&mut said)? == 0 {
-                return Err(io::Error::other(format!(
-                    "the process ended before it was ready: {said}"
-                )));
-            }
-        }
-        let rest = read_aside(Some(stderr));
-        Ok(Ready { said, rest })
-    }
-
-    /// Waits until the address accepts connections. Fails if the process ends first or the limit passes.
-    pub fn wait_until_it_accepts(
-        &mut self,
-        address: impl ToSocketAddrs,
-        limit: Duration,
-    ) -> io::Result<()> {
-        let deadline = Instant::now() + limit;
-        while TcpStream::connect(&address).is_err() {
-            if let Some(status) = self.0.try_wait()? {
-                return Err(io::Error::other(format!("the process ended with {status}")));
-            }
-            if Instant::now() > deadline {
-                return Err(io::Error::other(format!(
-                    "the process accepted no connection in {limit:?}"
-                )));
-            }
-            thread::sleep(LOOK);
-        }
-        Ok(())
+        // A program may end without reading its input, so a failed write is no error.
+        let stdin = process.stdin.take();
+        let input = input.to_vec();
+        thread::spawn(move || stdin.map(|mut stdin| stdin.write_all(&input)));
+        Ok(process)
     }
 
     /// Sends a signal.
@@ -94,13 +41,13 @@ impl Process {
         Ok(kill_process(Pid::from_child(&self.0), signal)?)
     }
 
-    /// Sends SIGTERM and waits for the end. Returns `None` if the limit passed, and the process was killed.
-    pub fn stop(&mut self, limit: Duration) -> io::Result<Option<ExitStatus>> {
-        // The id of a process that was waited for may be another's by now.
-        if self.0.try_wait()?.is_none() {
-            self.signal(Signal::TERM)?;
-        }
-        self.wait_at_most(limit)
+    /// Returns whether the process has ended. Its exit status can still be waited for.
+    pub fn has_ended(&self) -> bool {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        !matches!(
+            waitid(WaitId::Pid(Pid::from_child(&self.0)), options),
+            Ok(None)
+        )
     }
 
     /// Waits for the end. Returns `None` if the limit passed, and the process was killed.
@@ -119,16 +66,12 @@ impl Process {
 
     /// Waits for the end, and returns the outputs that are piped.
     pub fn output(&mut self) -> io::Result<Output> {
-        let (stdout, stderr) = (
-            read_aside(self.0.stdout.take()),
-            read_aside(self.0.stderr.take()),
-        );
-        let status = self.0.wait()?;
-        let [stdout, stderr] = [stdout, stderr].map(|reader| reader.join().unwrap_or_default());
+        let stdout = read_aside(self.0.stdout.take());
+        let stderr = read_aside(self.0.stderr.take());
         Ok(Output {
-            status,
-            stdout,
-            stderr,
+            status: self.0.wait()?,
+            stdout: stdout.join().unwrap_or_default(),
+            stderr: stderr.join().unwrap_or_default(),
         })
     }
 
@@ -160,6 +103,24 @@ impl Drop for Process {
     }
 }
 
+/// Runs a command that has to succeed, and returns its standard output without outer white space.
+pub fn output_of(command: &mut Command) -> Result<String, Error> {
+    let output = command.output().map_err(|source| Error::Spawn {
+        command: format!("{command:?}"),
+        source,
+    })?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
+    }
+
+    let said = [output.stdout, output.stderr].concat();
+    Err(Error::Ended {
+        command: format!("{command:?}"),
+        status: output.status,
+        said: String::from_utf8_lossy(&said).trim().to_owned(),
+    })
+}
+
 /// Reads a pipe to its end on a thread of its own, so that the process never waits for us.
 pub fn read_aside(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
     thread::spawn(move || {
@@ -170,27 +131,4 @@ pub fn read_aside(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8
         }
         bytes
     })
-}
-
-/// Returns the lines of a log that say most: the first error with the lines after it, and the last lines.
-pub fn tail(log: &Path) -> String {
-    let text = fs::read_to_string(log).unwrap_or_default();
-    let lines: Vec<_> = text.lines().collect();
-    let last = lines.len().saturating_sub(LINES_SHOWN);
-    let is_error = |line: &&str| {
-        ["ERROR", "FATAL", "Exception", "panicked"]
-            .iter()
-            .any(|word| line.contains(word))
-    };
-    match lines[..last].iter().position(is_error) {
-        None => lines[last..].join("\n"),
-        Some(first) => {
-            let shown = [
-                &lines[first..last.min(first + LINES_SHOWN)],
-                &["…"],
-                &lines[last..],
-            ];
-            shown.concat().join("\n")
-        }
-    }
 }

@@ -1,28 +1,24 @@
-//! The one launcher of nodes, for the tests of the binary, conformance, chaos and benchmarks: ports, the
-//! commands that format and start a node, and its process.
-
-use std::path::Path;
-use std::process::Command;
+//! Nodes and clusters as real processes, of Klamm or of Apache Kafka.
+//!
+//! Each type builds on the one before it, and everything is killed when it is dropped:
+//! - [`Process`] is a child process.
+//! - [`Server`] is a command with a log file. It can be stopped, killed, paused and started again.
+//! - [`Node`] is a server with a folder, settings and ports, which can be formatted.
+//! - [`Cluster`] is a list of nodes with one metadata quorum.
 
 mod child;
+mod cluster;
+mod error;
+mod node;
+mod plan;
 mod ports;
+mod server;
 
-pub use child::{Process, Ready, read_aside, tail};
-pub use ports::{free_port, free_ports_from, free_ports_in_steps};
+pub use child::{Process, output_of, read_aside};
+pub use cluster::Cluster;
+pub use error::Error;
+pub use node::{CLUSTER_ID, Node};
+pub use plan::{Commands, Member, Roles, Voters};
+pub use ports::{free_address, free_port, free_ports_from, free_ports_in_steps};
 pub use rustix::process::Signal;
-
-/// Returns the command that runs a node of Klamm on a `server.properties`.
-pub fn start_command(binary: &Path, settings: &Path) -> Command {
-    let mut command = Command::new(binary);
-    command.args(["start", "--config"]).arg(settings);
-    command
-}
-
-/// Returns the command that formats the folders that a `server.properties` names.
-pub fn format_command(binary: &Path, cluster_id: &str, settings: &Path) -> Command {
-    let mut command = Command::new(binary);
-    command
-        .args(["format", "--cluster-id", cluster_id, "--config"])
-        .arg(settings);
-    command
-}
+pub use server::{READY, Server, tail};

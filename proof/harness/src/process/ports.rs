@@ -5,7 +5,7 @@
 //! gets it, and the system frees it when that process ends, however it ends.
 
 use std::io;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
@@ -16,6 +16,11 @@ const PORTS: Range<u16> = 20_000..32_000;
 /// Reserves a port.
 pub fn free_port() -> io::Result<u16> {
     free_ports_from(&[0])
+}
+
+/// Reserves a port, and returns its address on the loopback interface.
+pub fn free_address() -> io::Result<SocketAddr> {
+    Ok((Ipv4Addr::LOCALHOST, free_port()?).into())
 }
 
 /// Returns a port, and reserves the ports at all these distances from it.

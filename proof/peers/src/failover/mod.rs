@@ -6,10 +6,12 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
+
+use klamm_harness::process::Process;
 
 use crate::jars::{self, Jars};
 use crate::{fetch_step, python};
@@ -82,7 +84,7 @@ fn longest_pause(records: &Receiver<Instant>, begin: Instant, end: Instant) -> O
 
 struct Client {
     name: &'static str,
-    process: Child,
+    _process: Process,
     /// The time of each record that got through.
     records: Receiver<Instant>,
 }
@@ -93,9 +95,8 @@ impl Client {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
-        let mut process = command
-            .spawn()
-            .map_err(|error| format!("cannot start {name}: {error}"))?;
+        let mut process =
+            Process::spawn(command).map_err(|error| format!("cannot start {name}: {error}"))?;
         let output = process.stdout.take();
         let (arrived, records) = channel();
         thread::spawn(move || {
@@ -108,17 +109,9 @@ impl Client {
         });
         Ok(Self {
             name,
-            process,
+            _process: process,
             records,
         })
-    }
-}
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -145,6 +138,8 @@ fn franz_go(folder: &Path) -> Result<Command, String> {
 
 /// Builds a Go program that uses franz-go, and returns the command that runs it.
 pub fn go_program(folder: &Path, name: &str, main: &str) -> Result<Command, String> {
+    let _alone =
+        crate::lock(folder, "go").map_err(|error| format!("{}: {error}", folder.display()))?;
     let folder = folder.join(format!("franz-go-{name}"));
     source(&folder, "main.go", main)?;
     source(&folder, "go.mod", include_str!("franz_go/go.mod.txt"))?;

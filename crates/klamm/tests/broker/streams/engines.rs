@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use klamm_harness::waiting::until_async;
 use klamm_streams::{BoxError, Materialized, RowIter, StoreEngine, StoredRows, Streams, Topology};
 
-use super::{EXACTLY_ONCE, Outcome, Stage, counting, eventually, topology};
+use super::{EXACTLY_ONCE, Outcome, Stage, counting, topology};
 
 /// Keeps each table in one file of JSON, and counts the rows that it has read from files.
 #[derive(Default)]
@@ -84,9 +85,11 @@ async fn counts_go_on_from_the_built_in_store_to_an_engine_through_its_files_and
         let sent = stage.send("in", &[("a", "", 1), ("b", "", 1)]).await?;
         let streams = Streams::start(topology, stage.config("one", &[EXACTLY_ONCE])).await?;
         let store = streams.store::<String, i64>("counts").at_least(sent);
-        let mut all = eventually(async || store.range(None, None).await.ok())
-            .await
-            .value;
+        let mut all = until_async("the stored rows", async || {
+            store.range(None, None).await.ok()
+        })
+        .await
+        .value;
         all.sort();
         assert_eq!(all, [("a".to_owned(), round), ("b".to_owned(), round)]);
         assert_eq!(engine.0.load(Ordering::Relaxed), rows_read);

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
-use klamm_harness::process::Signal;
+use klamm_harness::waiting::until_async;
 use klamm_streams::{FailureResponse, LogAndContinue, State, Streams, StreamsError, Topology};
 
-use super::{EXACTLY_ONCE, NO_CACHE, Outcome, Stage, counting, eventually, metric, topology};
+use super::{EXACTLY_ONCE, NO_CACHE, Outcome, Stage, counting, metric, topology};
 
 /// Counts, and calls `trouble` the first time that a count reaches 3.
 fn counting_with(trouble: impl Fn() + Send + Sync + 'static) -> Topology {
@@ -79,7 +79,10 @@ async fn a_stuck_thread_loses_its_tasks_and_commits_nothing_when_it_wakes() -> O
         Streams::start(counting(), stage.config("two", &[EXACTLY_ONCE, NO_CACHE])).await?;
     stage.counts(4).await?;
     drop(wake);
-    eventually(async || (metric(&zombie, "rollbacks-total") > 0.0).then_some(())).await;
+    until_async("a rollback", async || {
+        metric(&zombie, "rollbacks-total") > 0.0
+    })
+    .await;
     successor.close().await?;
     expect_exact_counts(&stage).await?;
     Ok(zombie.close().await?)
@@ -191,7 +194,7 @@ async fn wrong_settings_and_topics_are_named_and_closing_does_not_wait_for_a_fro
     .await?;
     stage.send("in", &[("a", "", 1)]).await?;
     stage.counts(1).await?;
-    stage.broker.signal(Signal::STOP);
+    stage.broker.server.pause()?;
     assert!(matches!(
         streams.close_within(Duration::from_millis(100)).await,
         Err(StreamsError::CloseTimedOut(_))
@@ -229,7 +232,10 @@ async fn a_store_with_a_damaged_block_is_restored_from_its_changelog() -> Outcom
     let streams = Streams::start(counting(), config()).await?;
     expect_exact_counts(&stage).await?;
     // The store opened, so it was a read that found the damage.
-    eventually(async || (metric(&streams, "rollbacks-total") > 0.0).then_some(())).await;
+    until_async("a rollback", async || {
+        metric(&streams, "rollbacks-total") > 0.0
+    })
+    .await;
     assert_eq!(metric(&streams, "failed-stream-threads"), 0.0);
     Ok(streams.close().await?)
 }

@@ -12,17 +12,17 @@ use klamm_client::{
     Consumer, ConsumerConfig, Event, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt,
     TopicPartition,
 };
+use klamm_harness::waiting::PATIENCE;
 use klamm_streams::{
     BoxError, HasSerde, KStream, Position, Streams, StreamsBuilder, StreamsConfig, Topology,
 };
 use tempfile::TempDir;
 
-use crate::broker::Broker;
+use crate::binary::Broker;
 
 type Outcome<T = ()> = Result<T, BoxError>;
 
 const PARTITIONS: i32 = 2;
-const PATIENCE: Duration = Duration::from_secs(120);
 const EXACTLY_ONCE: (&str, &str) = ("processing.guarantee", "exactly_once_v2");
 const NO_CACHE: (&str, &str) = ("statestore.cache.max.bytes", "0");
 
@@ -140,21 +140,6 @@ fn topology(build: impl FnOnce(KStream<String, String>, &StreamsBuilder)) -> Top
 
 fn counting() -> Topology {
     topology(|input, _| input.group_by_key().count("counts").to_stream().to("out"))
-}
-
-/// Asks until there is an answer.
-async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let asking = async {
-        loop {
-            match ask().await {
-                Some(answer) => return answer,
-                None => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
-        }
-    };
-    tokio::time::timeout(PATIENCE, asking)
-        .await
-        .expect("the condition is reached")
 }
 
 fn metric(streams: &Streams, name: &str) -> f64 {

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use klamm_harness::waiting::until_async;
 use klamm_streams::{
     EmitStrategy, Materialized, QueryError, RestoreStage, Streams, StreamsBuilder, StreamsError,
     TaskState, TimeWindows,
 };
 
-use super::{EXACTLY_ONCE, NO_CACHE, Outcome, Stage, counting, eventually, metric, topology};
+use super::{EXACTLY_ONCE, NO_CACHE, Outcome, Stage, counting, metric, topology};
 
 #[tokio::test]
 async fn counts_are_exact_while_instances_and_threads_come_and_go() -> Outcome {
@@ -37,7 +38,10 @@ async fn counts_are_exact_while_instances_and_threads_come_and_go() -> Outcome {
         let second = start("two").await?;
         second.add_thread();
         stage.send("in", &records).await?;
-        eventually(async || second.tasks().pop()).await;
+        until_async("a task of the second instance", async || {
+            second.tasks().pop()
+        })
+        .await;
         first.close().await?;
         stage.send("in", &records).await?;
         second.remove_thread().await;
@@ -111,15 +115,17 @@ async fn a_standby_answers_stale_queries_and_takes_over_without_restoring() -> O
     }
     for streams in instances.values() {
         let has = |state| streams.tasks().iter().any(|task| task.state == state);
-        eventually(async || (has(TaskState::Standby) && has(TaskState::Running)).then_some(()))
-            .await;
+        until_async("an active task and a standby", async || {
+            has(TaskState::Standby) && has(TaskState::Running)
+        })
+        .await;
     }
     stage.send("in", &[("a", "", 1)]).await?;
     let (key, store) = (
         "a".to_owned(),
         instances["one"].store::<String, i64>("counts"),
     );
-    eventually(async || {
+    until_async("both instances in the metadata", async || {
         (store
             .instances()
             .ok()?
@@ -141,7 +147,7 @@ async fn a_standby_answers_stale_queries_and_takes_over_without_restoring() -> O
         Err(QueryError::NotPresent(_))
     ));
     assert_eq!(
-        eventually(async || copy
+        until_async("the standby's value", async || copy
             .clone()
             .allow_stale()
             .get(key.clone())
@@ -185,7 +191,7 @@ async fn the_folder_of_a_task_that_has_moved_is_deleted() -> Outcome {
     .await?;
     assert_eq!(folders(), 2);
     let second = Streams::start(counting(), stage.config("two", &[])).await?;
-    eventually(async || (folders() == 1).then_some(())).await;
+    until_async("one state folder", async || folders() == 1).await;
     first.close().await?;
     Ok(second.close().await?)
 }
@@ -298,9 +304,11 @@ async fn the_command_line_describes_and_resets_an_application() -> Outcome {
     let count_one_more = async |streams: Streams| -> Outcome<Option<i64>> {
         let position = stage.send("in", &[("a", "", 1)]).await?;
         let store = streams.store::<String, i64>("counts").at_least(position);
-        let count = eventually(async || store.get("a".to_owned()).await.ok())
-            .await
-            .value;
+        let count = until_async("the restored count", async || {
+            store.get("a".to_owned()).await.ok()
+        })
+        .await
+        .value;
         streams.close().await?;
         Ok(count)
     };

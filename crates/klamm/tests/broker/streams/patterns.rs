@@ -3,9 +3,10 @@
 use std::sync::{Mutex, mpsc};
 
 use klamm_client::NewTopic;
+use klamm_harness::waiting::until_async;
 use klamm_streams::{Streams, StreamsBuilder, StreamsError, Topics, Topology};
 
-use super::{EXACTLY_ONCE, NO_CACHE, Outcome, PARTITIONS, Stage, eventually, metric};
+use super::{EXACTLY_ONCE, NO_CACHE, Outcome, PARTITIONS, Stage, metric};
 
 const SOON: (&str, &str) = ("metadata.max.age.ms", "200");
 
@@ -113,15 +114,24 @@ async fn results_are_not_committed_without_the_offsets_of_a_topic_that_is_no_lon
     create(&stage, "in-2", PARTITIONS).await?;
     stage.send("in-2", &[("a", "", 1)]).await?;
     let store = streams.store::<String, i64>("counts");
-    eventually(async || store.get("a".to_owned()).await.ok()?.value).await;
+    until_async("the stored count", async || {
+        store.get("a".to_owned()).await.ok()?.value
+    })
+    .await;
 
     stage.producer.admin().delete_topics(["in-2"]).await?;
-    eventually(async || (metric(&streams, "rollbacks-total") > 0.0).then_some(())).await;
+    until_async("a rollback", async || {
+        metric(&streams, "rollbacks-total") > 0.0
+    })
+    .await;
     let store = store.committed();
     assert_eq!(
-        eventually(async || store.get("a".to_owned()).await.ok())
+        until_async("the stored count", async || store
+            .get("a".to_owned())
             .await
-            .value,
+            .ok())
+        .await
+        .value,
         None
     );
     Ok(streams.close().await?)

@@ -4,9 +4,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use klamm_harness::waiting::until_async;
 use klamm_streams::{Consumed, Materialized, QueryError, SessionWindows, Streams, TimeWindows};
 
-use super::{EXACTLY_ONCE, Outcome, Stage, counting, eventually, topology};
+use super::{EXACTLY_ONCE, Outcome, Stage, counting, topology};
 
 #[tokio::test]
 async fn every_kind_of_store_is_read_from_memory_and_after_a_restart_from_disk() -> Outcome {
@@ -45,7 +46,10 @@ async fn every_kind_of_store_is_read_from_memory_and_after_a_restart_from_disk()
             |name| streams.store::<String, i64>(name).at_least(sent.clone()),
             || "ab".to_owned(),
         );
-        let all = eventually(async || store("counts").range(None, None).await.ok()).await;
+        let all = until_async("the stored counts", async || {
+            store("counts").range(None, None).await.ok()
+        })
+        .await;
         assert_eq!(all.value.len(), 3);
         assert!(
             sent.iter()
@@ -149,7 +153,7 @@ async fn a_paused_instance_shows_its_lag_and_stays_below_the_bound_until_it_resu
     browser.read_to_string(&mut answer)?;
     assert!(answer.starts_with("HTTP/1.0 403"), "{answer}");
     let thread = r#"thread_id="a\"b-StreamThread-1""#;
-    eventually(async || {
+    until_async("the lag of the paused task", async || {
         shows(&format!(
             r#"klamm_streams_records_lag{{{thread},task_id="0_0",topic="in"}} 3"#
         ))
@@ -160,7 +164,7 @@ async fn a_paused_instance_shows_its_lag_and_stays_below_the_bound_until_it_resu
         Err(QueryError::NotUpToBound(_))
     ));
     streams.resume();
-    eventually(async || {
+    until_async("the processed records", async || {
         shows(&format!(
             "kafka_streams_stream_thread_metrics_process_total{{{thread}}} 3"
         ))
@@ -181,9 +185,12 @@ async fn a_query_for_committed_state_is_answered_once_its_offsets_are_committed(
         .store::<String, i64>("counts")
         .at_least(sent.clone());
     assert_eq!(
-        eventually(async || store.get("a".to_owned()).await.ok())
+        until_async("the stored count", async || store
+            .get("a".to_owned())
             .await
-            .value,
+            .ok())
+        .await
+        .value,
         Some(3)
     );
     let admin = stage.producer.admin();

@@ -5,15 +5,16 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
+use klamm_harness::process::Server;
 use klamm_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use klamm_protocol::{Writer, frame};
 
-use super::site::{ALICE, Node, PATIENCE, PLAIN_USERS, Site};
+use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site};
 
 const GROWTH_KIB_MAX: i64 = 48 * 1024;
 
-fn memory_kib(node: &Node) -> i64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.id())).unwrap();
+fn memory_kib(node: &Server) -> i64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
     status
         .split("RssAnon:")
         .nth(1)
@@ -53,7 +54,7 @@ fn client_hello(size: u32, sent: usize) -> Vec<u8> {
         .concat()
 }
 
-fn start(site: &Site, protocol: &str, more: &str) -> Node {
+fn start(site: &Site, protocol: &str, more: &str) -> Server {
     site.single_node(
         protocol,
         &format!("{PLAIN_USERS}\nklamm.worker.threads=2\nsocket.listen.backlog.size=1024\n{more}"),
@@ -64,7 +65,7 @@ fn start(site: &Site, protocol: &str, more: &str) -> Node {
 fn unfinished_and_oversized_handshakes_are_ended() {
     let site = Site::new();
     let node = start(&site, "SASL_SSL", "connections.max.idle.ms=3000");
-    let (address, before) = (node.address(), memory_kib(&node));
+    let (address, before) = (node.address_of("SECURED"), memory_kib(&node));
     let (half, huge) = (
         client_hello(60_000, 30_000),
         client_hello(0xff_ffff, 0xff_fffe),
@@ -88,7 +89,7 @@ fn ten_thousand_failed_logins_leave_nothing_behind() {
     let site = Site::new();
     let node = start(&site, "SASL_PLAINTEXT", "");
     let client = site.client(&node, &ALICE.replace("SASL_SSL", "SASL_PLAINTEXT"));
-    let (address, before) = (node.address(), memory_kib(&node));
+    let (address, before) = (node.address_of("SECURED"), memory_kib(&node));
     let (mut handshake, mut guess) = (Writer::new(), Writer::new());
     frame::encode_request(
         &mut handshake,

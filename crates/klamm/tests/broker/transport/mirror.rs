@@ -3,9 +3,10 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use klamm_harness::waiting::until;
+
 use super::site::{ALICE, PLAIN_USERS, Site};
 use crate::binary::Run;
-use crate::broker::mirror::eventually;
 
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
@@ -58,15 +59,15 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
         ]
         .concat(),
     );
-    let mirror = west.spawn(west.command("mirror"), "mirror.log");
+    let mirror = west.spawn(west.command("mirror"));
     mirror.wait_for("the mirror is ready");
 
     let read = |topic: &str| {
         bob.run(&format!("consume {topic} --from-beginning --until-end"), "")
             .out
     };
-    eventually("the copy", || read("A.orders") == "1\n2\n");
-    eventually("the ACLs", || {
+    until("the copy", || read("A.orders") == "1\n2\n");
+    until("the ACLs", || {
         bob.out("acl list").matches("A.orders").count() == 2
     });
     let acls = bob.out("acl list").to_lowercase();
@@ -89,7 +90,6 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
     west.write("worker.properties", both);
     let worker = west.spawn(
         west.command("connect -l 127.0.0.1:0 -c worker.properties --command-config bob.properties"),
-        "worker.log",
     );
     let connector = "connector.class=MirrorSource\nsource.cluster.alias=east\ntopics=orders\nvalue.converter=ByteArrayConverter\n";
     west.write(
@@ -106,7 +106,7 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
         "connect create m.properties --url {}",
         ready.split(' ').find(|it| it.starts_with("http")).unwrap()
     ));
-    eventually("the worker's copy", || read("east.orders") == "1\n2\n");
+    until("the worker's copy", || read("east.orders") == "1\n2\n");
 
     west.write("secrets", "password=wrong");
     let refused = Run::from(west.command("mirror status").output().unwrap());
@@ -146,12 +146,9 @@ fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
         "is no setting",
     );
     source.run("produce orders", "1\n2\n");
-    let mirror = west.spawn(
-        west.command("mirror --exact --listen 127.0.0.1:0"),
-        "mirror.log",
-    );
+    let mirror = west.spawn(west.command("mirror --exact --listen 127.0.0.1:0"));
     let ready = mirror.wait_for("metrics at http://");
-    eventually("the metrics", || {
+    until("the metrics", || {
         let (mut socket, mut page) = (
             TcpStream::connect(ready.split('/').nth(2).unwrap()).unwrap(),
             String::new(),

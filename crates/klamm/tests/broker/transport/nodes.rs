@@ -1,9 +1,11 @@
 //! A cluster whose controllers demand certificates and whose brokers demand logins.
 
-use super::site::{ALICE, Node, Site};
+use klamm_harness::process::Server;
+
+use super::site::{ALICE, Site};
 
 /// Node 1 is also the controller. Only alice is a super user.
-fn start(site: &Site, id: i32, controller: &str, more: &str) -> Node {
+fn start(site: &Site, id: i32, controller: &str, more: &str) -> Server {
     let (role, listener) = if id == 1 {
         (",controller", format!(",CONTROLLER://{controller}"))
     } else {
@@ -34,10 +36,7 @@ fn start(site: &Site, id: i32, controller: &str, more: &str) -> Node {
     site.run(&format!(
         "format --cluster-id a2xhbW0tdHJhbnNwb3J0cw --config {id}.properties"
     ));
-    site.spawn(
-        site.command(&format!("start --config {id}.properties")),
-        &format!("{id}.log"),
-    )
+    site.spawn(site.command(&format!("start --config {id}.properties")))
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! The schema registry with HTTPS and a login, over a broker that asks for TLS and SASL.
 
-use super::site::{ALICE, Node, PLAIN_USERS, Site};
+use klamm_harness::process::Server;
+
+use super::site::{ALICE, PLAIN_USERS, Site, assert_does_not_start};
 
 /// Each password is `password`.
 const USERS: &str =
@@ -10,19 +12,16 @@ const LOGIN: &str =
     "authentication.method=BASIC\nauthentication.roles=admin\nklamm.authentication.file=users";
 const TRUST: &str = "schema.registry.ssl.truststore.location=certs/ca.pem";
 
-fn start(site: &Site, name: &str, settings: &str) -> Node {
+fn start(site: &Site, name: &str, settings: &str) -> Server {
     site.write(name, &format!("listeners=http://127.0.0.1:0\n{settings}"));
-    site.spawn(
-        site.command(&format!("registry --config {name}")),
-        &format!("{name}.log"),
-    )
+    site.spawn(site.command(&format!("registry --config {name}")))
 }
 
 /// Starts a node with HTTPS, and returns it with its URL.
-fn secured(site: &Site, broker: &Node, name: &str, settings: &str) -> (Node, String) {
+fn secured(site: &Site, broker: &Server, name: &str, settings: &str) -> (Server, String) {
     let store = format!(
         "bootstrap.servers=SASL_SSL://{}\nssl.truststore.location=certs/ca.pem\n{ALICE}",
-        broker.address()
+        broker.address_of("SECURED")
     );
     let store = Vec::from_iter(
         store
@@ -114,6 +113,6 @@ fn half_of_a_secure_setup_stops_the_start() {
         ("listeners=https://127.0.0.1:0", "ssl.keystore"),
         (LOGIN, "users: line 2"),
     ] {
-        start(&site, "registry", settings).assert_does_not_start(reason);
+        assert_does_not_start(start(&site, "registry", settings), reason);
     }
 }

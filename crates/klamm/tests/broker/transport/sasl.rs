@@ -1,12 +1,11 @@
 //! Logins by password, and their renewal.
 
-use std::time::Instant;
-
 use klamm_client::{
     Admin, AdminConfig, ConsumeError, Consumer, ConsumerConfig, StartAt, TopicPartition,
 };
+use klamm_harness::waiting::until_async;
 
-use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site};
+use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site, assert_does_not_start};
 
 #[test]
 fn commands_log_in_or_say_why_they_cannot() {
@@ -58,7 +57,7 @@ async fn a_session_is_renewed_on_its_connection_until_the_user_is_removed() {
         "SASL_SSL",
         &format!("{PLAIN_USERS}\nlistener.name.secured.plain.connections.max.reauth.ms=1500"),
     );
-    let mut config = AdminConfig::new(&node.address()).unwrap();
+    let mut config = AdminConfig::new(&node.address_of("SECURED")).unwrap();
     for (name, value) in (site.read("certs/client.properties") + ALICE)
         .lines()
         .filter_map(|line| line.split_once('='))
@@ -75,16 +74,14 @@ async fn a_session_is_renewed_on_its_connection_until_the_user_is_removed() {
         .assign([(TopicPartition::new("orders", 0), StartAt::Earliest)])
         .unwrap();
     consumer.next().await.unwrap();
-    let (admin, start) = (Admin::new(config), Instant::now());
-    while !node.log().contains("has renewed its session as User:alice") {
+    let admin = Admin::new(config);
+    until_async("a renewed session", async || {
         let (one, other) =
             tokio::join!(admin.describe_cluster(false), admin.describe_cluster(false));
-        assert!(
-            one.is_ok() && other.is_ok() && start.elapsed() < PATIENCE,
-            "{one:?} {other:?}"
-        );
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+        assert!(one.is_ok() && other.is_ok(), "{one:?} {other:?}");
+        node.log().contains("has renewed its session as User:alice")
+    })
+    .await;
     // Whether this command sees its own success depends on when the listener reloads.
     site.client(&node, ALICE).run(
         "config set --broker 1 listener.name.secured.plain.sasl.jaas.config=M\trequired;",
@@ -140,8 +137,7 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
         ),
     ];
     for (settings, reason) in cases {
-        site.single_node("SASL_SSL", settings)
-            .assert_does_not_start(reason);
+        assert_does_not_start(site.single_node("SASL_SSL", settings), reason);
     }
 }
 
@@ -162,14 +158,14 @@ fn a_jaas_file_gives_users_to_a_node_and_a_password_to_a_client() {
         "sasl.enabled.mechanisms=PLAIN\nsasl.jaas.config=M required user_forgotten=x;",
     );
     start.env("KAFKA_OPTS", options);
-    let node = site.spawn(start, "node.log");
+    let node = site.spawn(start);
     site.write(
         "client",
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN",
     );
     let mut list = site.command(&format!(
         "topic list -b {} --command-config client",
-        node.address()
+        node.address_of("SECURED")
     ));
     assert!(
         list.env("KAFKA_OPTS", options)

@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use klamm_harness::process::Process;
+use klamm_harness::process::Server;
 use tempfile::TempDir;
 
 use crate::binary::{Run, command};
@@ -18,12 +18,6 @@ pub(super) const ALICE: &str = "security.protocol=SASL_SSL
     sasl.jaas.config=PlainLoginModule required username=\"alice\" password=\"alice-secret\";";
 
 pub(super) struct Site(TempDir);
-
-/// A node's process, killed when dropped.
-pub(super) struct Node {
-    pub(super) process: Process,
-    log: PathBuf,
-}
 
 /// The commands, with one file of client settings.
 pub(super) struct Client<'s> {
@@ -57,8 +51,8 @@ impl Site {
     }
 
     /// Starts a cluster of one node, whose listener SECURED speaks `protocol`.
-    pub(super) fn single_node(&self, protocol: &str, settings: &str) -> Node {
-        self.spawn(self.single_node_command(protocol, settings), "node.log")
+    pub(super) fn single_node(&self, protocol: &str, settings: &str) -> Server {
+        self.spawn(self.single_node_command(protocol, settings))
     }
 
     pub(super) fn single_node_command(&self, protocol: &str, settings: &str) -> Command {
@@ -75,21 +69,20 @@ impl Site {
         start
     }
 
-    pub(super) fn spawn(&self, mut start: Command, log: &str) -> Node {
-        let log = self.path(log);
+    pub(super) fn spawn(&self, mut start: Command) -> Server {
         start.env(
             "RUST_LOG",
             "info,klamm_broker::security::authentication=debug",
         );
-        Node {
-            process: Process::spawn(start.stderr(File::create(&log).unwrap())).unwrap(),
-            log,
-        }
+        Server::launch(start).unwrap()
     }
 
     /// Returns a client of the listener SECURED that trusts the site's authority.
-    pub(super) fn client(&self, node: &Node, settings: &str) -> Client<'_> {
-        let (trust, address) = (self.read("certs/client.properties"), node.address());
+    pub(super) fn client(&self, node: &Server, settings: &str) -> Client<'_> {
+        let (trust, address) = (
+            self.read("certs/client.properties"),
+            node.address_of("SECURED"),
+        );
         let patience = format!(
             "default.api.timeout.ms={0}\nmax.block.ms={0}",
             PATIENCE.as_millis()
@@ -107,52 +100,11 @@ impl Site {
     }
 }
 
-impl Node {
-    pub(super) fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
-    }
-
-    /// Waits for a line of the log that holds `part`, and returns it.
-    #[track_caller]
-    pub(super) fn wait_for(&self, part: &str) -> String {
-        self.wait_for_nth(part, 0)
-    }
-
-    #[track_caller]
-    pub(super) fn wait_for_nth(&self, part: &str, index: usize) -> String {
-        let start = Instant::now();
-        loop {
-            let log = self.log();
-            if let Some(line) = log
-                .split_inclusive('\n')
-                .filter(|line| line.contains(part) && line.ends_with('\n'))
-                .nth(index)
-            {
-                return line.to_owned();
-            }
-            assert!(start.elapsed() < PATIENCE, "`{part}` is not in:\n{log}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    /// Waits until the node is ready, and returns the address of SECURED.
-    pub(super) fn address(&self) -> String {
-        let ready = self.wait_for(" is ready on ");
-        ready
-            .split("SECURED://")
-            .nth(1)
-            .unwrap()
-            .split([',', ' ', '\n'])
-            .next()
-            .unwrap()
-            .to_owned()
-    }
-
-    #[track_caller]
-    pub(super) fn assert_does_not_start(mut self, reason: &str) {
-        self.wait_for(reason);
-        assert_eq!(self.process.wait().unwrap().code(), Some(1));
-    }
+/// Expects the node to end with status 1, and to give this reason.
+#[track_caller]
+pub(super) fn assert_does_not_start(mut node: Server, reason: &str) {
+    node.wait_for(reason);
+    assert_eq!(node.wait().unwrap().unwrap().code(), Some(1));
 }
 
 impl Client<'_> {

@@ -2,7 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use super::site::Site;
+use klamm_harness::process::Signal;
+
+use super::site::{Site, assert_does_not_start};
 use crate::binary::Run;
 
 #[test]
@@ -118,8 +120,7 @@ fn a_key_from_a_provider_is_renewed_and_a_hangup_only_reloads() {
     node.wait_for("listener SECURED has reloaded");
     client.out("topic list");
 
-    let pid = rustix::process::Pid::from_raw(node.process.id() as i32).unwrap();
-    rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
+    node.signal(Signal::HUP).unwrap();
     node.wait_for_nth("listener SECURED has reloaded", 1);
     client.out("topic list");
 }
@@ -131,8 +132,10 @@ fn a_node_with_peers_does_not_start_with_a_certificate_for_one_use() {
         ssl.keystore.location=certs/alice.pem
         inter.broker.listener.name=SECURED
         controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2";
-    site.single_node("SSL", settings)
-        .assert_does_not_start("as clients, but its extended key usage lacks serverAuth");
+    assert_does_not_start(
+        site.single_node("SSL", settings),
+        "as clients, but its extended key usage lacks serverAuth",
+    );
 }
 
 #[test]

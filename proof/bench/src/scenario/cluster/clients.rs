@@ -8,7 +8,7 @@ use klamm_peers::failover::Clients;
 use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
-use crate::target::{Cluster, Target};
+use crate::target::{Cluster, STOP_TIME_MAX, Target};
 use crate::wire::{Connection, Topic, active_controller};
 
 /// Kafka needs half a minute for each kill.
@@ -69,9 +69,9 @@ fn run(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Figure
     let mut kills = Vec::new();
     for number in 0..count {
         if number % 3 == 2 {
-            make_leader_controller(stage, cluster, topic)?;
+            make_leader_controller(cluster, topic)?;
         }
-        kills.push(kill_leader(stage, cluster, topic, &clients)?);
+        kills.push(kill_leader(cluster, topic, &clients)?);
     }
     let figures = (0..Clients::names().count()).flat_map(|client| {
         let mut pauses: Vec<_> = kills.iter().map(|kill| kill.pauses[client]).collect();
@@ -85,7 +85,7 @@ fn run(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Figure
 }
 
 /// Restarts the active controller and the leader in turn, until both are on one node.
-fn make_leader_controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<()> {
+fn make_leader_controller(cluster: &mut Cluster, topic: &Topic) -> Result<()> {
     let nodes = cluster.addresses();
     for turn in 0..RESTARTS_MAX {
         let leader = topic.leaders(nodes[0])?[0];
@@ -93,26 +93,21 @@ fn make_leader_controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topi
         let Some(controller) = controller.filter(|controller| *controller != leader) else {
             break;
         };
-        let node = cluster.node_mut([controller, leader][turn % 2]);
-        node.stop()?;
-        node.start(stage.launcher)?;
+        let node = &mut cluster.nodes_mut()[[controller, leader][turn % 2]];
+        node.stop_within(STOP_TIME_MAX)?;
+        node.start()?;
         topic.wait_until_replicated(&nodes)?;
     }
     Ok(())
 }
 
-fn kill_leader(
-    stage: &Stage<'_>,
-    cluster: &mut Cluster,
-    topic: &Topic,
-    clients: &Clients,
-) -> Result<Kill> {
+fn kill_leader(cluster: &mut Cluster, topic: &Topic, clients: &Clients) -> Result<Kill> {
     thread::sleep(QUIET);
     let nodes = cluster.addresses();
     let leader = topic.leaders(nodes[0])?[0];
     let was_controller = active_controller(&mut Connection::open(nodes[0])?)? == Some(leader);
     let begin = Instant::now();
-    cluster.node_mut(leader).kill()?;
+    cluster.nodes_mut()[leader].kill()?;
     thread::sleep(DOWN);
     let pauses = clients.pauses_since(begin).map_err(Failure::Other)?;
     eprintln!(
@@ -123,7 +118,7 @@ fn kill_leader(
             ""
         }
     );
-    cluster.node_mut(leader).start(stage.launcher)?;
+    cluster.nodes_mut()[leader].start()?;
     topic.wait_until_replicated(&nodes)?;
     Ok(Kill {
         was_controller,

@@ -8,7 +8,7 @@ use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
 use crate::load::{Probe, Probes};
-use crate::target::Cluster;
+use crate::target::{Cluster, STOP_TIME_MAX};
 use crate::wire::{Connection, Topic, active_controller};
 
 /// Longer than any broker's time-outs together.
@@ -51,7 +51,7 @@ pub(super) fn scenarios() -> Vec<Scenario> {
 }
 
 /// A run's time, on a cluster that is whole before and after it.
-type Measure = fn(&Stage<'_>, &mut Cluster, &Topic) -> Result<Duration>;
+type Measure = fn(&mut Cluster, &Topic) -> Result<Duration>;
 
 fn scenario(name: &str, about: &str, metric: Metric, measure: Measure) -> Scenario {
     Scenario {
@@ -68,22 +68,22 @@ fn scenario(name: &str, about: &str, metric: Metric, measure: Measure) -> Scenar
 fn run(stage: &Stage<'_>, measure: Measure) -> Result<Figures> {
     let cluster = stage.cluster()?;
     stage.with_replicated_topic(&mut cluster.borrow_mut(), 3, &[], |cluster, topic| {
-        let time = measure(stage, cluster, topic)?;
+        let time = measure(cluster, topic)?;
         topic.wait_until_replicated(&cluster.addresses())?;
         Ok(Figures::new([time.as_secs_f64() * 1e3]))
     })
 }
 
-fn kill(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
+fn kill(cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
     let (leader, probe) = probe_first_partition(cluster, topic)?;
     let begin = Instant::now();
-    cluster.node_mut(leader).kill()?;
+    cluster.nodes_mut()[leader].kill()?;
     let acknowledged = probe.first_after(begin, TIME_MAX)?;
-    cluster.node_mut(leader).start(stage.launcher)?;
+    cluster.nodes_mut()[leader].start()?;
     Ok(acknowledged - begin)
 }
 
-fn pause(_stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
+fn pause(cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
     let (leader, probe) = probe_first_partition(cluster, topic)?;
     let begin = Instant::now();
     cluster.nodes()[leader].pause()?;
@@ -107,21 +107,21 @@ fn probe_first_partition(cluster: &Cluster, topic: &Topic) -> Result<(usize, Pro
     Ok((topic.leaders(nodes[0])?[0], probe))
 }
 
-fn restart(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
+fn restart(cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
     let nodes = cluster.addresses();
     let probes = Probes::start(&nodes, topic)?;
     probes.wait_until_all_go(TIME_MAX)?;
     thread::sleep(QUIET);
     let leader = topic.leaders(nodes[0])?[0];
     let begin = Instant::now();
-    cluster.node_mut(leader).stop()?;
-    cluster.node_mut(leader).start(stage.launcher)?;
+    cluster.nodes_mut()[leader].stop_within(STOP_TIME_MAX)?;
+    cluster.nodes_mut()[leader].start()?;
     topic.wait_until_replicated(&nodes)?;
     thread::sleep(QUIET);
     Ok(probes.longest_gap_since(begin))
 }
 
-fn controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
+fn controller(cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
     let nodes = cluster.addresses();
     let active = active_controller(&mut Connection::open(nodes[0])?)?;
     let active =
@@ -132,10 +132,10 @@ fn controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result
         .filter(|node| *node != nodes[active])
         .collect();
     let begin = Instant::now();
-    cluster.node_mut(active).kill()?;
+    cluster.nodes_mut()[active].kill()?;
     let name = format!("{}-after", topic.name);
     let created = create_at_any(&others, &name, begin + TIME_MAX)?;
-    cluster.node_mut(active).start(stage.launcher)?;
+    cluster.nodes_mut()[active].start()?;
     topic.wait_until_replicated(&nodes)?;
     let created_topic = Topic {
         name,

@@ -1,12 +1,13 @@
 //! Thousands of replicated partitions: to hold, and to fail over.
 
 use std::net::SocketAddr;
-use std::thread;
 use std::time::{Duration, Instant};
+
+use klamm_harness::waiting::Wait;
 
 use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
 use crate::process::resident_mib;
 use crate::wire::{Connection, Topic, active_controller, partition_states};
 
@@ -36,7 +37,7 @@ pub(super) fn scenario() -> Scenario {
 
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     let mut cluster = stage.fresh_cluster()?;
-    cluster.start(stage.launcher)?;
+    cluster.start()?;
     let nodes = cluster.addresses();
     let begin = Instant::now();
     let partitions = stage.scale.replicated_partitions / TOPICS;
@@ -65,7 +66,7 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
         .find(|node| Some(*node) != active)
         .unwrap_or(0);
     let begin = Instant::now();
-    cluster.node_mut(victim).kill()?;
+    cluster.nodes_mut()[victim].kill()?;
     let others: Vec<SocketAddr> = nodes
         .iter()
         .copied()
@@ -75,7 +76,7 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
         .iter()
         .try_for_each(|topic| wait_until_led_by_others(&others, topic, victim, begin + TIME_MAX))?;
     let failed_over = begin.elapsed().as_secs_f64();
-    stage.shared.delete_at_the_end(cluster.into_folders()?);
+    stage.shared.delete_at_the_end([cluster.into_folder()]);
     Ok(Figures::new([created, largest, failed_over]))
 }
 
@@ -89,20 +90,13 @@ fn wait_until_led_by_others(
 ) -> Result<()> {
     for node in others {
         let mut connection = Connection::open(*node)?;
-        loop {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let wait = Wait::new("a leader of every partition").within(left);
+        wait.every(LOOK).until(|| -> Result<bool> {
             let states = partition_states(&mut connection, &topic.name)?;
-            let is_led = |leader: Option<usize>| leader.is_some_and(|leader| leader != victim);
-            if states.iter().all(|state| is_led(state.leader)) {
-                break;
-            }
-            if Instant::now() > deadline {
-                return Err(Failure::Other(format!(
-                    "{} has partitions without a leader",
-                    topic.name
-                )));
-            }
-            thread::sleep(LOOK);
-        }
+            let mut leaders = states.iter().map(|state| state.leader);
+            Ok(leaders.all(|leader| leader.is_some_and(|leader| leader != victim)))
+        })?;
     }
     topic.wait_until_led(others)
 }

@@ -32,7 +32,7 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     let mut cluster = stage.fresh_cluster()?;
     let nodes = cluster.addresses();
     let begin = Instant::now();
-    cluster.spawn(stage.launcher)?;
+    cluster.spawn_all()?;
     let topic = create_as_soon_as_possible(&mut cluster, begin + TIME_MAX)?;
     let acknowledged = Probe::start(&nodes, &topic, 0)?.first_after(begin, TIME_MAX)?;
     Ok(Figures::new([(acknowledged - begin).as_secs_f64() * 1e3]))

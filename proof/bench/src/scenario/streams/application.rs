@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Lines};
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
+use klamm_harness::process::{Process, Signal};
+use klamm_harness::waiting::Wait;
 use klamm_peers::streams;
-use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use tempfile::TempDir;
 
@@ -22,7 +23,7 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Killed when dropped.
 pub(super) struct Application {
     pub(super) started: Instant,
-    process: Child,
+    process: Process,
     lines: Lines<BufReader<ChildStdout>>,
     folder: TempDir,
 }
@@ -60,8 +61,8 @@ impl Application {
             .stdout(Stdio::piped())
             .stderr(File::create(folder.path().join("log"))?);
         let started = Instant::now();
-        let mut process =
-            on_one_core(|| command.spawn()).map_err(Failure::doing("starting the application"))?;
+        let mut process = on_one_core(|| Process::spawn(&mut command))
+            .map_err(Failure::doing("starting the application"))?;
         let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         Ok(Self {
             started,
@@ -72,13 +73,16 @@ impl Application {
     }
 
     pub(super) fn wait_until(&mut self, holds: impl Fn() -> Result<bool>) -> Result<()> {
-        while !holds()? {
-            if self.process.try_wait()?.is_some() || self.started.elapsed() > TIME_MAX {
-                return Err(self.failure());
-            }
-            std::thread::sleep(LOOK);
+        let left = TIME_MAX.saturating_sub(self.started.elapsed());
+        let wait = Wait::new("the application's results").within(left);
+        let waited = wait.every(LOOK).until(|| match holds()? {
+            false if self.process.has_ended() => Err(self.failure()),
+            holds => Ok(holds),
+        });
+        match waited {
+            Err(Failure::TimedOut(_)) => Err(self.failure()),
+            waited => waited,
         }
-        Ok(())
     }
 
     /// Waits for a line of output that begins like this, and returns its rest.
@@ -98,11 +102,9 @@ impl Application {
 
     /// Keeps the application from running meanwhile, so that it finds all new input at once.
     pub(super) fn while_stopped(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
-        let signal =
-            |signal| kill_process(Pid::from_child(&self.process), signal).map_err(io::Error::from);
-        signal(Signal::STOP)?;
+        self.process.signal(Signal::STOP)?;
         work()?;
-        Ok(signal(Signal::CONT)?)
+        Ok(self.process.signal(Signal::CONT)?)
     }
 
     /// Returns the CPU time of all threads but the JVM's compilers, which a long run would not notice.
@@ -125,13 +127,6 @@ impl Application {
     }
 }
 
-impl Drop for Application {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill().and_then(|()| self.process.wait());
-    }
-}
-
 fn first_number(text: &str) -> f64 {
     text.split_whitespace()
         .next()
@@ -140,7 +135,7 @@ fn first_number(text: &str) -> f64 {
 }
 
 /// A child inherits the cores of the thread that starts it.
-fn on_one_core(spawn: impl FnOnce() -> io::Result<Child>) -> io::Result<Child> {
+fn on_one_core(spawn: impl FnOnce() -> io::Result<Process>) -> io::Result<Process> {
     let (all, mut one) = (sched_getaffinity(None)?, CpuSet::new());
     one.set(sched_getcpu());
     sched_setaffinity(None, &one)?;

@@ -5,12 +5,10 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use klamm_harness::process::Process;
+use klamm_harness::process::{Process, tail};
 
-use crate::clients::mixed::wait_until;
-use crate::nodes::tail;
 use crate::stage::Stage;
-use crate::verdict::{Fault, Verdict};
+use crate::verdict::{Fault, Verdict, wait_until};
 
 /// The process, and the files that take its output.
 pub(super) struct Application {

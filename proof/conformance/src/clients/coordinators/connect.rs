@@ -5,13 +5,13 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
+use klamm_harness::process::free_port;
 use serde_json::json;
 
 use super::application::Application;
-use super::{create, numbers, only_in_full, start, wait_for_tool, wait_until};
-use crate::nodes::free_ports;
+use super::{create, numbers, only_in_full, start, wait_for_tool};
 use crate::stage::Stage;
-use crate::verdict::Verdict;
+use crate::verdict::{Verdict, wait_until};
 
 const LINES: usize = 5_000;
 const WORKER: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
@@ -34,7 +34,8 @@ scheduled.rebalance.max.delay.ms=0
 pub(super) fn source(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
     let cluster = start(stage, 1)?;
-    let (bootstrap, [port, _]) = (cluster.bootstrap(), free_ports()?);
+    let bootstrap = cluster.bootstrap();
+    let port = free_port()?;
     create(stage, &bootstrap, "lines")?;
     stage.file(
         "worker.properties",

@@ -40,12 +40,12 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
         copiers
             .iter_mut()
             .try_for_each(|copier| copier.wait_for_lines(5))?;
-        cluster.kill(node)?;
+        cluster.node_mut(node).kill()?;
         for mut copier in copiers {
             copier.wait_for_lines(20)?;
             killed += usize::from(!copier.has_ended()?);
         }
-        cluster.start(node)?;
+        cluster.node_mut(node).start()?;
         thread::sleep(ROUND_TIME_MIN.saturating_sub(begin.elapsed()));
         wait_until_in_sync(stage, &bootstrap)?;
         let election = "--election-type preferred --all-topic-partitions";

@@ -1,9 +1,11 @@
 //! Coordinators pass between Apache Kafka and Klamm while transactions are open and groups of every
 //! type have members. `Handover.java` holds the clients and compares what they get.
 
+use klamm_harness::process::{Roles, Voters};
+
 use super::application::Application;
-use super::{QUICK, create, only_in_full, software, wait_for_tool, wait_until_in_sync};
-use crate::nodes::{Cluster, NodeFolder, Software, Voters};
+use super::{QUICK, create, only_in_full, wait_for_tool, wait_until_in_sync};
+use crate::nodes::Software;
 use crate::stage::Stage;
 use crate::verdict::Verdict;
 
@@ -25,14 +27,17 @@ pub(super) fn of_folder(stage: &Stage<'_>) -> Verdict {
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
         "10000",
     );
-    let folder = NodeFolder::create(stage.scratch().join("node"), &[QUICK, &[late]].concat())?;
-    let mut node = Software::Kafka.start(&folder, stage.peers)?;
-    create(stage, folder.address(), "records --partitions 2")?;
-    let mut clients = clients(stage, folder.address())?;
-    for (round, next) in [(1, software(stage)?), (2, &Software::Kafka)] {
+    let mut node = stage.node(&Software::Kafka, &[QUICK, &[late]].concat())?;
+    node.start()?;
+    let bootstrap = node.address().to_string();
+    create(stage, &bootstrap, "records --partitions 2")?;
+
+    let mut clients = clients(stage, &bootstrap)?;
+    for (round, next) in [(1, stage.software()?), (2, &Software::Kafka)] {
         open(&mut clients, round)?;
         node.kill()?;
-        node = next.start(&folder, stage.peers)?;
+        node.switch_to(next.commands(stage.peers)?)?;
+        node.start()?;
         finish(&mut clients, round)?;
     }
     clients.wait_for_end()
@@ -43,20 +48,14 @@ pub(super) fn of_folder(stage: &Stage<'_>) -> Verdict {
 pub(super) fn in_cluster(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
     let members = [
-        (&Software::Kafka, "broker,controller"),
-        (&Software::Kafka, "broker"),
-        (software(stage)?, "broker"),
+        (&Software::Kafka, Roles::Combined),
+        (&Software::Kafka, Roles::Broker),
+        (stage.software()?, Roles::Broker),
     ];
     let settings = [QUICK, &[("auto.leader.rebalance.enable", "false")]].concat();
-    let mut cluster = Cluster::format(
-        &stage.scratch().join("cluster"),
-        stage.peers,
-        &members,
-        &settings,
-        Voters::Static,
-    )?;
+    let mut cluster = stage.cluster(&members, Voters::Static, &settings)?;
     cluster.start_all()?;
-    let bootstrap = cluster.folder(1).address().to_owned();
+    let bootstrap = cluster.node(1).address().to_string();
     let replicas = vec![format!("{OURS}:{KAFKAS}"); 3].join(",");
     for (topic, policy) in INTERNAL_TOPICS {
         create(
@@ -83,10 +82,10 @@ pub(super) fn in_cluster(stage: &Stage<'_>) -> Verdict {
                     == 3 * INTERNAL_TOPICS.len()
             },
         )?;
-        cluster.kill(coordinator)?;
+        cluster.node_mut(coordinator).kill()?;
         finish(&mut clients, round)?;
         if coordinator == OURS {
-            cluster.start(OURS)?;
+            cluster.node_mut(OURS).start()?;
             wait_until_in_sync(stage, &bootstrap)?;
             let election = "--election-type preferred --topic records --partition 0";
             stage.tool(

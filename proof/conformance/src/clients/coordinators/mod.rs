@@ -1,10 +1,11 @@
 //! Transactions and the groups of Kafka 4, as foreign clients use them while processes are killed.
 
-use super::mixed::{look, wait_until};
+use klamm_harness::process::{Cluster, Roles, Voters};
+
+use super::mixed::look;
 use super::python;
-use crate::nodes::{Cluster, Software, Voters};
 use crate::stage::{Check, Needs, Stage};
-use crate::verdict::{Fault, Verdict};
+use crate::verdict::{Fault, Verdict, wait_until};
 
 mod application;
 mod connect;
@@ -130,12 +131,6 @@ fn librdkafka_groups(stage: &Stage<'_>) -> Verdict {
     .map(drop)
 }
 
-fn software<'a>(stage: &Stage<'a>) -> Verdict<&'a Software> {
-    stage
-        .software
-        .ok_or_else(|| Fault::Skipped("it starts nodes of its own".to_owned()))
-}
-
 fn only_in_full(stage: &Stage<'_>) -> Verdict {
     match stage.is_full {
         true => Ok(()),
@@ -146,7 +141,7 @@ fn only_in_full(stage: &Stage<'_>) -> Verdict {
 }
 
 /// Starts nodes that are broker and controller. Every topic has a replica on each.
-fn start<'a>(stage: &Stage<'a>, nodes: usize) -> Verdict<Cluster<'a>> {
+fn start(stage: &Stage<'_>, nodes: usize) -> Verdict<Cluster> {
     let (replicas, majority) = (nodes.to_string(), (nodes / 2 + 1).to_string());
     let replication = [
         ("default.replication.factor", &*replicas),
@@ -154,12 +149,9 @@ fn start<'a>(stage: &Stage<'a>, nodes: usize) -> Verdict<Cluster<'a>> {
         ("transaction.state.log.min.isr", &majority),
         ("share.coordinator.state.topic.min.isr", &majority),
     ];
-    let members = vec![(software(stage)?, "broker,controller"); nodes];
-    let (root, settings) = (
-        stage.scratch().join("cluster"),
-        [QUICK, &replication].concat(),
-    );
-    let mut cluster = Cluster::format(&root, stage.peers, &members, &settings, Voters::Static)?;
+    let members = vec![(stage.software()?, Roles::Combined); nodes];
+    let settings = [QUICK, &replication].concat();
+    let mut cluster = stage.cluster(&members, Voters::Static, &settings)?;
     cluster.start_all()?;
     Ok(cluster)
 }

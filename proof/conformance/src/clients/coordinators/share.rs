@@ -72,13 +72,13 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
         )?;
         let mut victim = consumer(&format!("victim-{node}"))?;
         victim.wait_for_lines(100)?;
-        cluster.kill(node)?;
+        cluster.node_mut(node).kill()?;
         victim.wait_for("records after the kill", |output| {
             output.lines().count() > NUMBERS_PER_ROUND / 4
         })?;
         victim.kill()?;
         consumers.push(victim);
-        cluster.start(node)?;
+        cluster.node_mut(node).start()?;
         wait_until_in_sync(stage, &bootstrap)?;
     }
     consumers.extend([consumer("first")?, consumer("second")?]);

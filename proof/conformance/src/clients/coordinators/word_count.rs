@@ -39,8 +39,8 @@ pub(super) fn run(stage: &Stage<'_>, protocol: &str) -> Verdict {
     };
     (0..KILLS).try_for_each(|number| at_work(number).map(drop))?;
     let _last = at_work(KILLS)?;
-    cluster.kill(1)?;
-    cluster.start(1)?;
+    cluster.node_mut(1).kill()?;
+    cluster.node_mut(1).start()?;
     let lines = (KILLS + 1) * LINES_PER_START;
     numbers::expect_counted(stage, &bootstrap, "counts", lines)?;
     let tool = match protocol {

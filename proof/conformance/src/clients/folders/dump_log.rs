@@ -3,8 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{End, append, own, serve, write};
-use crate::nodes::NodeFolder;
+use super::{End, append, serve, write};
 use crate::stage::Stage;
 use crate::verdict::{Verdict, expect, expect_none};
 
@@ -25,22 +24,18 @@ const COMPLAINTS: &[&str] = &[
 /// Segments with all records, both indexes, producer snapshots, the offsets topic and the metadata log, each
 /// decoded.
 pub(super) fn dump_log_segments(stage: &Stage<'_>) -> Verdict {
-    let folder = NodeFolder::create(stage.scratch().join("node"), &[])?;
+    let software = stage.software()?;
+    let mut node = stage.node(software, &[])?;
+    let data = node.data().to_owned();
     for _ in 0..2 {
-        serve(
-            stage,
-            own(stage)?,
-            &folder,
-            End::Stop,
-            |stage, bootstrap| {
-                if !folder.data().join("codecs-0").exists() {
-                    return write(stage, bootstrap);
-                }
-                append(stage, bootstrap)
-            },
-        )?;
+        serve(stage, software, &mut node, End::Stop, |stage, bootstrap| {
+            if !data.join("codecs-0").exists() {
+                return write(stage, bootstrap);
+            }
+            append(stage, bootstrap)
+        })?;
     }
-    let files = files(&folder.data())?;
+    let files = files(&data)?;
     let logs: Vec<_> = of_kind(&files, ".log").collect();
     expect(logs.len() >= 20, "at least twenty segments", || {
         format!("{logs:?}")

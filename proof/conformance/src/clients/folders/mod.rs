@@ -1,13 +1,14 @@
 //! One data folder, two brokers: what one has written the other serves, goes on with, and hands back.
 
 use std::fs;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use klamm_harness::process::{CLUSTER_ID, Node};
+use klamm_harness::waiting::{Wait, containing};
 use serde_json::Value;
 
 use super::python;
-use crate::nodes::{self, Node, NodeFolder, Software};
+use crate::nodes::Software;
 use crate::stage::{Check, Needs, Stage};
 use crate::verdict::{Fault, Verdict, expect};
 
@@ -18,16 +19,16 @@ use difference::first_difference;
 
 pub(crate) const CHECKS: &[Check] = &[
     check("kafkas-folder-and-back", |stage| {
-        there_and_back(stage, &Software::Kafka, own(stage)?, End::Stop)
+        there_and_back(stage, &Software::Kafka, stage.software()?, End::Stop)
     }),
     check("own-folder-and-back", |stage| {
-        there_and_back(stage, own(stage)?, &Software::Kafka, End::Stop)
+        there_and_back(stage, stage.software()?, &Software::Kafka, End::Stop)
     }),
     check("kafkas-folder-after-sigkill", |stage| {
-        there_and_back(stage, &Software::Kafka, own(stage)?, End::Kill)
+        there_and_back(stage, &Software::Kafka, stage.software()?, End::Kill)
     }),
     check("own-folder-after-sigkill", |stage| {
-        there_and_back(stage, own(stage)?, &Software::Kafka, End::Kill)
+        there_and_back(stage, stage.software()?, &Software::Kafka, End::Kill)
     }),
     check("formatted-by-storage-tool", formatted),
     check("many-partitions", many_partitions),
@@ -40,7 +41,6 @@ const CHECKPOINT_OFTEN: &[(&str, &str)] = &[
     ("log.flush.start.offset.checkpoint.interval.ms", "200"),
 ];
 const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(20);
 
 const fn check(name: &'static str, run: fn(&Stage<'_>) -> Verdict) -> Check {
     Check::new("folders", name, Needs::Program, run)
@@ -53,21 +53,14 @@ enum End {
     Kill,
 }
 
-/// The broker under test; Apache Kafka when the checks themselves are.
-fn own<'a>(stage: &Stage<'a>) -> Verdict<&'a Software> {
-    stage
-        .software
-        .ok_or_else(|| Fault::Skipped("it starts nodes of its own".to_owned()))
-}
-
 /// `first` writes, `second` shows the same and adds to it, `first` shows that again.
 fn there_and_back(stage: &Stage<'_>, first: &Software, second: &Software, end: End) -> Verdict {
-    let folder = NodeFolder::create(stage.scratch().join("node"), CHECKPOINT_OFTEN)?;
-    let written = serve(stage, first, &folder, end, |stage, bootstrap| {
+    let mut node = stage.node(first, CHECKPOINT_OFTEN)?;
+    let written = serve(stage, first, &mut node, end, |stage, bootstrap| {
         write(stage, bootstrap)?;
         dump(stage, bootstrap)
     })?;
-    let (seen, added) = serve(stage, second, &folder, end, |stage, bootstrap| {
+    let (seen, added) = serve(stage, second, &mut node, end, |stage, bootstrap| {
         let seen = dump(stage, bootstrap)?;
         append(stage, bootstrap)?;
         Ok((seen, dump(stage, bootstrap)?))
@@ -77,7 +70,7 @@ fn there_and_back(stage: &Stage<'_>, first: &Software, second: &Software, end: E
         &written,
         &seen,
     )?;
-    let back = serve(stage, first, &folder, End::Stop, dump)?;
+    let back = serve(stage, first, &mut node, End::Stop, dump)?;
     expect_same(
         &format!("{} to show what {} added", first.name(), second.name()),
         &added,
@@ -109,24 +102,22 @@ fn contents(dump: &Value) -> String {
 
 /// A folder that Kafka only formatted is the broker's from its first record on, with Kafka's cluster id.
 fn formatted(stage: &Stage<'_>) -> Verdict {
-    let folder = NodeFolder::create(stage.scratch().join("node"), &[])?;
-    nodes::format(&folder, stage.peers, &[])?;
+    let mut node = stage.node(&Software::Kafka, &[])?;
+    node.format(CLUSTER_ID, &[])?;
     let written = serve(
         stage,
-        own(stage)?,
-        &folder,
+        stage.software()?,
+        &mut node,
         End::Stop,
         |stage, bootstrap| {
             write(stage, bootstrap)?;
             dump(stage, bootstrap)
         },
     )?;
-    expect(
-        written["cluster"] == nodes::CLUSTER_ID,
-        nodes::CLUSTER_ID,
-        || written["cluster"].to_string(),
-    )?;
-    let again = serve(stage, own(stage)?, &folder, End::Stop, dump)?;
+    expect(written["cluster"] == CLUSTER_ID, CLUSTER_ID, || {
+        written["cluster"].to_string()
+    })?;
+    let again = serve(stage, stage.software()?, &mut node, End::Stop, dump)?;
     expect_same("the same after a restart", &written, &again)
 }
 
@@ -135,12 +126,10 @@ fn many_partitions(stage: &Stage<'_>) -> Verdict {
     if !stage.is_full {
         return Err(Fault::Skipped("it runs only with --full".to_owned()));
     }
-    let (folder, own) = (
-        NodeFolder::create(stage.scratch().join("node"), &[])?,
-        own(stage)?,
-    );
+    let own = stage.software()?;
+    let mut node = stage.node(own, &[])?;
     for (round, software) in [own, own, &Software::Kafka, own].into_iter().enumerate() {
-        serve(stage, software, &folder, End::Stop, |stage, bootstrap| {
+        serve(stage, software, &mut node, End::Stop, |stage, bootstrap| {
             python::run(
                 stage,
                 "many.py",
@@ -156,39 +145,35 @@ fn many_partitions(stage: &Stage<'_>) -> Verdict {
 fn serve<T>(
     stage: &Stage<'_>,
     software: &Software,
-    folder: &NodeFolder,
+    node: &mut Node,
     end: End,
     work: impl FnOnce(&Stage<'_>, &str) -> Verdict<T>,
 ) -> Verdict<T> {
     stage.note(format!("{} on the folder", software.name()))?;
-    let node: Node = software.start(folder, stage.peers)?;
-    let result = work(stage, folder.address());
+    node.switch_to(software.commands(stage.peers)?)?;
+    node.start()?;
+    let result = work(stage, &node.address().to_string());
+
     match end {
-        End::Stop => node.stop()?,
+        End::Stop => drop(node.stop()?),
         End::Kill => {
-            wait_for_checkpoint(folder)?;
+            wait_for_checkpoint(node)?;
             node.kill()?;
         }
     }
-    stage.note(format!("its log:\n{}", nodes::tail(&folder.log())))?;
+    stage.note(format!("its log:\n{}", node.tail()))?;
     result
 }
 
 /// Where a log starts after DeleteRecords is written down now and then only; by either broker.
-fn wait_for_checkpoint(folder: &NodeFolder) -> Verdict {
-    let file = folder.data().join("log-start-offset-checkpoint");
-    let deadline = Instant::now() + CHECKPOINT_TIME_MAX;
-    while !fs::read_to_string(&file).is_ok_and(|text| text.contains("shortened 0 40")) {
-        if Instant::now() > deadline {
-            let came = fs::read_to_string(&file).unwrap_or_else(|error| error.to_string());
-            return Err(Fault::failed(
-                "log-start-offset-checkpoint with shortened 0 40",
-                came,
-            ));
-        }
-        thread::sleep(LOOK);
-    }
-    Ok(())
+fn wait_for_checkpoint(node: &Node) -> Verdict {
+    let file = node.data().join("log-start-offset-checkpoint");
+    let wait =
+        Wait::new("the new start in log-start-offset-checkpoint").within(CHECKPOINT_TIME_MAX);
+    wait.until(|| {
+        let text = fs::read_to_string(&file).unwrap_or_else(|error| error.to_string());
+        Ok(containing(text, "shortened 0 40").map(drop))
+    })
 }
 
 fn write(stage: &Stage<'_>, bootstrap: &str) -> Verdict {

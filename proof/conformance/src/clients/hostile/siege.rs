@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use klamm_harness::process::Node;
+
 use super::memory::MemoryWatch;
 use super::messages;
 use super::wire::{Answer, Connection};
 use crate::clients::numbered::{Numbered, Producer};
-use crate::nodes::{self, Node, NodeFolder, Software};
+use crate::nodes::Software;
 use crate::stage::Stage;
 use crate::verdict::{Fault, Verdict, expect};
 
@@ -31,7 +33,7 @@ const KAFKA_KIB_MAX: u64 = 6 << 20;
 
 pub(super) struct Siege<'a> {
     pub(super) stage: &'a Stage<'a>,
-    folder: NodeFolder,
+    address: String,
     node: Node,
     pub(super) memory: MemoryWatch,
     producer: Producer<'a>,
@@ -42,16 +44,18 @@ pub(super) struct Siege<'a> {
 impl<'a> Siege<'a> {
     /// A node with these settings, and its normal clients.
     pub(super) fn start(stage: &'a Stage<'a>, settings: &[(&str, &str)]) -> Verdict<Self> {
-        let software = stage
-            .software
-            .ok_or_else(|| Fault::Skipped("it watches a process of its own".to_owned()))?;
+        let software = stage.software()?;
         let settings = [&[("auto.create.topics.enable", "false")], settings].concat();
-        let folder = NodeFolder::create(stage.scratch().join("node"), &settings)?;
-        let node = software.start_for_overload(&folder, stage.peers)?;
-        let memory = MemoryWatch::start(node.id());
+        let mut node = stage.node(software, &settings)?;
+        // Kafka's JVM keeps its defaults, to do its best under the overload.
+        node.switch_to(software.commands_with(stage.peers, &[])?)?;
+        node.start()?;
+
+        let address = node.address().to_string();
+        let memory = MemoryWatch::start(node.pid().expect("it has just started"));
         let topic = stage.own("numbered");
         let what = Numbered {
-            bootstrap: folder.address(),
+            bootstrap: &address,
             topic,
             is_idempotent: true,
             replication_factor: 1,
@@ -59,7 +63,7 @@ impl<'a> Siege<'a> {
         };
         let producer = Producer::start(stage, what)?;
         producer.wait_for(1)?;
-        let bystander = Bystander::start(folder.address().to_owned());
+        let bystander = Bystander::start(address.clone());
         let kib_max = if *software == Software::Kafka {
             KAFKA_KIB_MAX
         } else {
@@ -67,7 +71,7 @@ impl<'a> Siege<'a> {
         };
         Ok(Self {
             stage,
-            folder,
+            address,
             node,
             memory,
             producer,
@@ -77,23 +81,23 @@ impl<'a> Siege<'a> {
     }
 
     pub(super) fn address(&self) -> &str {
-        self.folder.address()
+        &self.address
     }
 
     /// The node still serves everybody as it should, has not grown beyond bounds, and stops in order.
     pub(super) fn end(self) -> Verdict {
         let Self {
             stage,
-            folder,
-            node,
+            mut node,
             memory,
             producer,
             bystander,
             kib_max,
+            ..
         } = self;
         producer
             .wait_for(100)
-            .map_err(|fault| explain(fault, &folder))?;
+            .map_err(|fault| fault.with_log_of(&node))?;
         let records = producer.finish()?;
         stage.report(format!(
             "{records} records of the producer beside it, none lost, none twice"
@@ -110,22 +114,11 @@ impl<'a> Siege<'a> {
             &format!("at most {} MiB of memory", kib_max / 1024),
             || format!("{mib} MiB"),
         )?;
-        node.stop().map_err(|fault| explain(fault, &folder))?;
-        let log = std::fs::read_to_string(folder.log())?;
+        node.stop()?;
+        let log = node.log();
         let panic = log.lines().find(|line| line.contains("panicked at"));
         panic.map_or(Ok(()), |line| Err(Fault::failed("no panic", line)))
     }
-}
-
-/// Adds the broker's words.
-fn explain(fault: Fault, folder: &NodeFolder) -> Fault {
-    let Fault::Failed { expected, came } = fault else {
-        return fault;
-    };
-    Fault::failed(
-        expected,
-        format!("{came}\nbroker: {}", nodes::tail(&folder.log())),
-    )
 }
 
 /// Runs attackers beside one another; what each came to, in their order.

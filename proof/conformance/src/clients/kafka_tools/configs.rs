@@ -1,6 +1,8 @@
 //! Settings: ConfigCommand.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use klamm_harness::waiting::Wait;
 
 use super::{check, create};
 use crate::program::End;
@@ -88,15 +90,11 @@ fn broker(stage: &Stage<'_>) -> Verdict {
         "log.cleaner.threads=2 ",
         "DYNAMIC_BROKER_CONFIG:log.cleaner.threads=2, DEFAULT_CONFIG:log.cleaner.threads=1",
     ];
-    let deadline = Instant::now() + EFFECT_TIME_MAX;
-    loop {
-        // Kafka's broker may show what is written before it has taken it up.
-        match expect_all(&config(stage, &format!("{entity} --describe"))?, &expected) {
-            Ok(()) => break,
-            Err(fault) if Instant::now() > deadline => return Err(fault),
-            Err(_) => {}
-        }
-    }
+    // Kafka's broker may show what is written before it has taken it up.
+    let wait = Wait::new("the setting to take effect").within(EFFECT_TIME_MAX);
+    wait.until(|| {
+        config(stage, &format!("{entity} --describe")).map(|shown| expect_all(&shown, &expected))
+    })?;
     let all = config(stage, &format!("{entity} --describe --all"))?;
     expect_all(
         &all,

@@ -1,15 +1,15 @@
 //! Groups: ConsumerGroupCommand and GroupsCommand.
 
 use std::process::Stdio;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use klamm_harness::process::Process;
+use klamm_harness::waiting::Wait;
 
 use super::{check, console_consumer, create, produce};
 use crate::program::End;
 use crate::stage::{Check, Stage, full_class};
-use crate::verdict::{Fault, Verdict, expect, expect_all, expect_equal, expect_none, rows};
+use crate::verdict::{Fault, LOOK, Verdict, expect, expect_all, expect_equal, expect_none, rows};
 
 pub(super) const CHECKS: &[Check] = &[
     check("groups-list", list),
@@ -21,7 +21,6 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 const JOIN_TIME_MAX: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(200);
 
 fn groups(stage: &Stage<'_>, args: &str) -> Verdict<String> {
     stage.admin("consumer.group.ConsumerGroupCommand", args)
@@ -136,24 +135,18 @@ fn describe_members(stage: &Stage<'_>) -> Verdict {
 }
 
 fn wait_until_stable(stage: &Stage<'_>, group: &str) -> Verdict<String> {
-    let deadline = Instant::now() + JOIN_TIME_MAX;
-    loop {
-        let args = format!(
-            "--bootstrap-server {} --describe --state --group {group}",
-            stage.bootstrap
-        );
+    let args = format!(
+        "--bootstrap-server {} --describe --state --group {group}",
+        stage.bootstrap
+    );
+    let wait = Wait::new("the group to be Stable").within(JOIN_TIME_MAX);
+    wait.every(LOOK).until(|| {
         let state = stage.tool_ending_somehow("consumer.group.ConsumerGroupCommand", &args, "")?;
-        if state.end == End::Exit(0) && state.stdout.contains("Stable") {
-            return Ok(state.stdout);
-        }
-        if Instant::now() > deadline {
-            return Err(Fault::failed(
-                "the group to be Stable",
-                state.stdout + &state.stderr,
-            ));
-        }
-        thread::sleep(LOOK);
-    }
+        Ok(match state.end {
+            End::Exit(0) if state.stdout.contains("Stable") => Ok(state.stdout),
+            _ => Err(state.stdout + &state.stderr),
+        })
+    })
 }
 
 /// Every way to say where to.

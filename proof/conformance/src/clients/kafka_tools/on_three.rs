@@ -1,12 +1,13 @@
 //! What needs several brokers: moves under a throttle, elections of leaders, folders and features of three
 //! nodes.
 
+use klamm_harness::process::{Cluster, Roles, Voters};
 use serde_json::Value;
 
-use crate::clients::mixed::{look, wait_until};
-use crate::nodes::{Cluster, Software, Voters};
+use crate::clients::mixed::look;
+use crate::nodes::Software;
 use crate::stage::{Check, Needs, Stage};
-use crate::verdict::{Fault, Verdict, expect, expect_all, expect_none};
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_none, wait_until};
 
 pub(super) const CHECKS: &[Check] = &[Check::new(
     "kafka-tools",
@@ -24,7 +25,7 @@ const THROTTLED: &str = "replication.throttled";
 /// A cluster of three, and a topic of three partitions with two replicas each.
 struct Three<'s, 'p> {
     stage: &'s Stage<'p>,
-    cluster: Cluster<'p>,
+    cluster: Cluster,
     bootstrap: String,
     topic: String,
 }
@@ -39,17 +40,14 @@ fn on_three(stage: &Stage<'_>) -> Verdict {
 
 impl<'s, 'p> Three<'s, 'p> {
     fn start(stage: &'s Stage<'p>) -> Verdict<Self> {
-        let software = stage
-            .software
-            .ok_or_else(|| Fault::Skipped("it starts nodes of its own".to_owned()))?;
+        let software = stage.software()?;
         if *software == Software::Kafka && !stage.is_full {
             return Err(Fault::Skipped(
                 "it starts several JVMs; --full does".to_owned(),
             ));
         }
-        let root = stage.scratch().join("cluster");
-        let members = [(software, "broker,controller"); NODES];
-        let mut cluster = Cluster::format(&root, stage.peers, &members, &[], Voters::Static)?;
+        let members = [(software, Roles::Combined); NODES];
+        let mut cluster = stage.cluster(&members, Voters::Static, &[])?;
         cluster.start_all()?;
         let (bootstrap, topic) = (cluster.bootstrap(), stage.own("moved"));
         let three = Self {
@@ -172,8 +170,8 @@ impl<'s, 'p> Three<'s, 'p> {
 
     /// A broker that was away leads again what it is the preferred leader of, when that is asked for.
     fn leaders_come_back(&mut self) -> Verdict {
-        self.cluster.stop(2)?;
-        self.cluster.start(2)?;
+        self.cluster.node_mut(2).stop()?;
+        self.cluster.node_mut(2).start()?;
         let describe = format!("--describe --topic {}", self.topic);
         wait_until("two replicas in sync of each partition", || {
             let said = self.look("TopicCommand", &describe)?;

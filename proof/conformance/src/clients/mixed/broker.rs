@@ -1,11 +1,13 @@
 //! A broker under Kafka's controllers, beside Kafka's brokers.
 
+use klamm_harness::process::{Cluster, Roles, Voters};
+
 use super::health::healthy;
-use super::{logs, look, software, wait_until};
+use super::{logs, look, software};
 use crate::clients::numbered::{Numbered, Producer};
-use crate::nodes::{Cluster, Software, Voters};
+use crate::nodes::Software;
 use crate::stage::Stage;
-use crate::verdict::{Verdict, expect_all, expect_none};
+use crate::verdict::{Verdict, expect_all, expect_none, wait_until};
 
 /// Of Kafka's: 1 is controller and broker, 2 is broker. Ours is a broker.
 const KAFKAS_CONTROLLER: usize = 1;
@@ -18,21 +20,15 @@ const PARTITIONS: usize = 3;
 pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     let ours = software(stage)?;
     let members = [
-        (&Software::Kafka, "broker,controller"),
-        (&Software::Kafka, "broker"),
-        (ours, "broker"),
+        (&Software::Kafka, Roles::Combined),
+        (&Software::Kafka, Roles::Broker),
+        (ours, Roles::Broker),
     ];
     let settings = [
         ("min.insync.replicas", "2"),
         ("unclean.leader.election.enable", "false"),
     ];
-    let mut cluster = Cluster::format(
-        &stage.scratch().join("cluster"),
-        stage.peers,
-        &members,
-        &settings,
-        Voters::Static,
-    )?;
+    let mut cluster = stage.cluster(&members, Voters::Static, &settings)?;
     cluster.start_all()?;
     let bootstrap = cluster.bootstrap();
     let admin = |class: &str, args: &str| {
@@ -73,9 +69,9 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     expect_all(&leaders, &[&format!("Leader: {OURS}\t"), "Leader: 1\t"])?;
     for kill in 0..stage.records(1, 2) {
         for victim in [OURS, KAFKAS] {
-            cluster.kill(victim)?;
+            cluster.node_mut(victim).kill()?;
             producer.wait_for(5_000)?;
-            cluster.start(victim)?;
+            cluster.node_mut(victim).start()?;
             producer.wait_for(5_000)?;
             in_sync()?;
         }
@@ -87,7 +83,9 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     healthy(stage, &cluster, KAFKAS_CONTROLLER, &[OURS])?;
     moved(stage, &bootstrap, &topic)?;
     in_sync()?;
-    let folders: Vec<_> = (1..=OURS).map(|id| cluster.folder(id).data()).collect();
+    let folders: Vec<_> = (1..=OURS)
+        .map(|id| cluster.node(id).data().to_owned())
+        .collect();
     cluster.stop_all()?;
     let folders: Vec<_> = folders.iter().map(|folder| folder.as_path()).collect();
     let mut bytes = 0;
@@ -162,8 +160,8 @@ fn moved(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
 }
 
 /// Kafka's tool reads our replica and our copy of the metadata log.
-fn dumped(stage: &Stage<'_>, cluster: &Cluster<'_>, topic: &str) -> Verdict {
-    let data = cluster.folder(OURS).data();
+fn dumped(stage: &Stage<'_>, cluster: &Cluster, topic: &str) -> Verdict {
+    let data = cluster.node(OURS).data();
     let log = data.join(format!("{topic}-0/00000000000000000000.log"));
     let came = stage.tool(
         "DumpLogSegments",

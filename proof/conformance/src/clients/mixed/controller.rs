@@ -1,10 +1,12 @@
 //! A controller in Kafka's quorum.
 
+use klamm_harness::process::{Cluster, Roles, Voters};
+
 use super::quorum::{elect, follows, wait_for_leader};
-use super::{logs, look, software, wait_until};
-use crate::nodes::{Cluster, Software, Voters};
+use super::{logs, look, software};
+use crate::nodes::Software;
 use crate::stage::Stage;
-use crate::verdict::{Verdict, expect_all};
+use crate::verdict::{Verdict, expect_all, wait_until};
 
 /// Kafka's controllers are 1 and 2, ours is 3, and 4 is Kafka's broker.
 const OURS: usize = 3;
@@ -14,20 +16,14 @@ const BROKER: usize = 4;
 pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     let ours = software(stage)?;
     let members = [
-        (&Software::Kafka, "controller"),
-        (&Software::Kafka, "controller"),
-        (ours, "controller"),
-        (&Software::Kafka, "broker"),
+        (&Software::Kafka, Roles::Controller),
+        (&Software::Kafka, Roles::Controller),
+        (ours, Roles::Controller),
+        (&Software::Kafka, Roles::Broker),
     ];
     // Snapshots come soon, so that they are made and fetched here.
     let settings = [("metadata.log.max.record.bytes.between.snapshots", "4096")];
-    let mut cluster = Cluster::format(
-        &stage.scratch().join("cluster"),
-        stage.peers,
-        &members,
-        &settings,
-        Voters::Static,
-    )?;
+    let mut cluster = stage.cluster(&members, Voters::Static, &settings)?;
     cluster.start_all()?;
     let bootstrap = cluster.bootstrap();
     follows(stage, &cluster)?;
@@ -43,18 +39,18 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
         stage.own("under-ours")
     );
     stage.tool("TopicCommand", &args)?;
-    cluster.stop(BROKER)?;
-    cluster.start(BROKER)?;
+    cluster.node_mut(BROKER).stop()?;
+    cluster.node_mut(BROKER).start()?;
     for follower in [1, 2] {
-        cluster.stop(follower)?;
-        cluster.start(follower)?;
+        cluster.node_mut(follower).stop()?;
+        cluster.node_mut(follower).start()?;
         follows(stage, &cluster)?;
     }
     create(stage, &bootstrap, &stage.own("after-restarts"))?;
-    cluster.kill(OURS)?;
+    cluster.node_mut(OURS).kill()?;
     wait_for_leader(stage, &cluster, |leader| leader != OURS)?;
     create(stage, &bootstrap, &stage.own("after-the-kill"))?;
-    cluster.start(OURS)?;
+    cluster.node_mut(OURS).start()?;
     follows(stage, &cluster)?;
     let topics = stage.tool(
         "TopicCommand",
@@ -69,7 +65,7 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     .map(|name| stage.own(name));
     expect_all(&topics, &all.each_ref().map(String::as_str))?;
     let leader = wait_for_leader(stage, &cluster, |_| true)?;
-    cluster.stop_all_without_election(leader)?;
+    cluster.stop_all_ending_with(leader)?;
     compared(stage, &cluster, &all)
 }
 
@@ -94,8 +90,8 @@ fn create(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
 }
 
 /// The metadata logs are the same, and each software's tool reads what the other wrote.
-fn compared(stage: &Stage<'_>, cluster: &Cluster<'_>, topics: &[String]) -> Verdict {
-    let metadata = |id: usize| cluster.folder(id).data().join("__cluster_metadata-0");
+fn compared(stage: &Stage<'_>, cluster: &Cluster, topics: &[String]) -> Verdict {
+    let metadata = |id: usize| cluster.node(id).data().join("__cluster_metadata-0");
     let (theirs, ours) = (logs::log(&metadata(1))?, logs::log(&metadata(OURS))?);
     let common = logs::expect_common_front(
         "the metadata logs of Kafka's controller and ours",

@@ -3,13 +3,15 @@
 
 use std::process::Command;
 
+use klamm_harness::process::{CLUSTER_ID, Cluster, Roles, Voters};
+
 use super::health::healthy;
 use super::quorum::{directory_of, elect, follows, observes, wait_for_leader};
-use super::{logs, look, software, wait_until};
+use super::{logs, look, software};
 use crate::clients::numbered::{Numbered, Producer};
-use crate::nodes::{Cluster, Software, Voters};
+use crate::nodes::Software;
 use crate::stage::Stage;
-use crate::verdict::{Fault, Verdict, expect, expect_all, expect_none};
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_none, wait_until};
 
 /// Controllers: 1 and 2 are Kafka's, 3 is ours.
 const KAFKAS: usize = 2;
@@ -30,14 +32,13 @@ pub(super) fn voters(stage: &Stage<'_>) -> Verdict {
     let ours = software(stage)?;
     let kafkas = &Software::Kafka;
     let members = [
-        (kafkas, "controller"),
-        (kafkas, "controller"),
-        (ours, "controller"),
-        (kafkas, "broker"),
-        (ours, "broker"),
+        (kafkas, Roles::Controller),
+        (kafkas, Roles::Controller),
+        (ours, Roles::Controller),
+        (kafkas, Roles::Broker),
+        (ours, Roles::Broker),
     ];
-    let root = stage.scratch().join("cluster");
-    let mut cluster = Cluster::format(&root, stage.peers, &members, &SETTINGS, Voters::Dynamic)?;
+    let mut cluster = stage.cluster(&members, Voters::Dynamic, &SETTINGS)?;
     cluster.start_all()?;
     joined(stage, &cluster)?;
     let topics = ["under-kafka", "under-ours"].map(|name| stage.own(name));
@@ -56,19 +57,19 @@ pub(super) fn voters(stage: &Stage<'_>) -> Verdict {
     replaced(stage, &mut cluster, OURS, KAFKAS)?;
     stage.report("a Kafka controller with a new disk began with our controller's snapshot")?;
 
-    cluster.kill(OURS)?;
+    cluster.node_mut(OURS).kill()?;
     let leader = wait_for_leader(stage, &cluster, |leader| leader != OURS)?;
-    cluster.start(OURS)?;
+    cluster.node_mut(OURS).start()?;
     follows(stage, &cluster)?;
     replaced(stage, &mut cluster, leader, OURS)?;
     stage.report("our controller with a new disk began with a Kafka controller's snapshot")?;
     healthy(stage, &cluster, leader, &BROKERS)?;
-    cluster.stop_all_without_election(leader)?;
+    cluster.stop_all_ending_with(leader)?;
     compared(stage, &cluster, leader, &topics)
 }
 
 /// Both controllers that did not begin the quorum vote.
-fn joined(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict {
+fn joined(stage: &Stage<'_>, cluster: &Cluster) -> Verdict {
     for node in [KAFKAS, OURS] {
         added(stage, cluster, node)?;
     }
@@ -85,15 +86,15 @@ fn joined(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict {
         "--bootstrap-controller",
         &cluster.controllers(),
     ]);
-    add.arg("--config").arg(cluster.folder(OURS).settings());
+    add.arg("--config").arg(cluster.node(OURS).settings());
     stage.run(&mut add, "")?;
     follows(stage, cluster)
 }
 
 /// Kafka's tool makes a controller that keeps up a voter.
-fn added(stage: &Stage<'_>, cluster: &Cluster<'_>, node: usize) -> Verdict {
+fn added(stage: &Stage<'_>, cluster: &Cluster, node: usize) -> Verdict {
     observes(stage, cluster, node)?;
-    let settings = cluster.folder(node).settings();
+    let settings = cluster.node(node).settings();
     let args = format!(
         "--command-config {} --bootstrap-controller {} add-controller",
         settings.display(),
@@ -103,7 +104,7 @@ fn added(stage: &Stage<'_>, cluster: &Cluster<'_>, node: usize) -> Verdict {
 }
 
 /// Kafka's tool takes a controller's vote.
-fn removed(stage: &Stage<'_>, cluster: &Cluster<'_>, node: usize) -> Verdict {
+fn removed(stage: &Stage<'_>, cluster: &Cluster, node: usize) -> Verdict {
     let directory = directory_of(cluster, node)?;
     let args = format!(
         "--bootstrap-controller {} remove-controller --controller-id {node} --controller-directory-id {directory}",
@@ -113,7 +114,7 @@ fn removed(stage: &Stage<'_>, cluster: &Cluster<'_>, node: usize) -> Verdict {
 }
 
 /// A topic with a replica on each broker, all of them in sync; both brokers lead.
-fn created(stage: &Stage<'_>, cluster: &Cluster<'_>, topic: &str) -> Verdict {
+fn created(stage: &Stage<'_>, cluster: &Cluster, topic: &str) -> Verdict {
     let server = format!("--bootstrap-server {}", cluster.bootstrap());
     wait_until("a topic to be created", || {
         let args = format!(
@@ -150,7 +151,7 @@ fn in_sync(stage: &Stage<'_>, server: &str, topic: &str) -> Verdict {
 }
 
 /// Each broker is killed once under load and comes back; how many records were acknowledged.
-fn loaded(stage: &Stage<'_>, cluster: &mut Cluster<'_>) -> Verdict<usize> {
+fn loaded(stage: &Stage<'_>, cluster: &mut Cluster) -> Verdict<usize> {
     let (bootstrap, topic) = (cluster.bootstrap(), stage.own("numbered"));
     created(stage, cluster, &topic)?;
     let what = Numbered {
@@ -163,9 +164,9 @@ fn loaded(stage: &Stage<'_>, cluster: &mut Cluster<'_>) -> Verdict<usize> {
     let producer = Producer::start(stage, what)?;
     producer.wait_for(5_000)?;
     for victim in BROKERS {
-        cluster.kill(victim)?;
+        cluster.node_mut(victim).kill()?;
         producer.wait_for(5_000)?;
-        cluster.start(victim)?;
+        cluster.node_mut(victim).start()?;
         producer.wait_for(5_000)?;
         in_sync(stage, &format!("--bootstrap-server {bootstrap}"), &topic)?;
     }
@@ -174,9 +175,9 @@ fn loaded(stage: &Stage<'_>, cluster: &mut Cluster<'_>) -> Verdict<usize> {
 
 /// The leader's log no longer begins at its first record; this controller loses its disk, and takes the
 /// leader's snapshot.
-fn replaced(stage: &Stage<'_>, cluster: &mut Cluster<'_>, leader: usize, node: usize) -> Verdict {
+fn replaced(stage: &Stage<'_>, cluster: &mut Cluster, leader: usize, node: usize) -> Verdict {
     wait_until("a log that begins with a snapshot", || {
-        let first = cluster.folder(leader).data().join(FIRST_SNAPSHOT);
+        let first = cluster.node(leader).data().join(FIRST_SNAPSHOT);
         Ok(if first.exists() {
             Err(format!("{} is still there", first.display()))
         } else {
@@ -184,9 +185,9 @@ fn replaced(stage: &Stage<'_>, cluster: &mut Cluster<'_>, leader: usize, node: u
         })
     })?;
     removed(stage, cluster, node)?;
-    cluster.stop(node)?;
-    cluster.wipe(node)?;
-    cluster.start(node)?;
+    cluster.node_mut(node).stop()?;
+    cluster.replace_disk(node, CLUSTER_ID)?;
+    cluster.node_mut(node).start()?;
     added(stage, cluster, node)?;
     follows(stage, cluster)?;
     let begins_at = logs::first_offset(&logs::log(&metadata(cluster, node))?);
@@ -199,13 +200,13 @@ fn replaced(stage: &Stage<'_>, cluster: &mut Cluster<'_>, leader: usize, node: u
 /// The snapshot that a quorum of its own begins with.
 const FIRST_SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
 
-fn metadata(cluster: &Cluster<'_>, node: usize) -> std::path::PathBuf {
-    cluster.folder(node).data().join("__cluster_metadata-0")
+fn metadata(cluster: &Cluster, node: usize) -> std::path::PathBuf {
+    cluster.node(node).data().join("__cluster_metadata-0")
 }
 
 /// What the leader and our controller both have is the same, and each software's tool reads what the other
 /// wrote.
-fn compared(stage: &Stage<'_>, cluster: &Cluster<'_>, leader: usize, topics: &[String]) -> Verdict {
+fn compared(stage: &Stage<'_>, cluster: &Cluster, leader: usize, topics: &[String]) -> Verdict {
     let (theirs, ours) = (
         logs::log(&metadata(cluster, leader))?,
         logs::log(&metadata(cluster, OURS))?,

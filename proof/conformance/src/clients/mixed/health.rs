@@ -1,9 +1,10 @@
 //! A cluster of both kinds of nodes in the eyes of Kafka's tools.
 
-use super::{field, look, quorum, wait_until};
-use crate::nodes::{CLUSTER_ID, Cluster};
+use klamm_harness::process::{CLUSTER_ID, Cluster};
+
+use super::{field, look, quorum};
 use crate::stage::Stage;
-use crate::verdict::{Verdict, expect, expect_all, expect_none};
+use crate::verdict::{Verdict, expect, expect_all, expect_none, wait_until};
 
 const FILTERS: [&str; 3] = [
     "--under-replicated-partitions",
@@ -15,7 +16,7 @@ const FILTERS: [&str; 3] = [
 /// with the metadata.
 pub(super) fn healthy(
     stage: &Stage<'_>,
-    cluster: &Cluster<'_>,
+    cluster: &Cluster,
     leader: usize,
     brokers: &[usize],
 ) -> Verdict {

@@ -2,10 +2,11 @@
 
 use std::fs;
 
-use super::{field, look, wait_until};
-use crate::nodes::Cluster;
+use klamm_harness::process::Cluster;
+
+use super::{field, look};
 use crate::stage::Stage;
-use crate::verdict::{Fault, Verdict};
+use crate::verdict::{Fault, Verdict, wait_until};
 
 const VOTERS: usize = 3;
 /// Elections until a given controller must have won one.
@@ -50,7 +51,7 @@ impl Replica<'_> {
 }
 
 /// What Kafka's tool says of the quorum.
-pub(super) fn status(stage: &Stage<'_>, cluster: &Cluster<'_>, what: &str) -> Verdict<String> {
+pub(super) fn status(stage: &Stage<'_>, cluster: &Cluster, what: &str) -> Verdict<String> {
     look(
         stage,
         "MetadataQuorumCommand",
@@ -62,7 +63,7 @@ pub(super) fn status(stage: &Stage<'_>, cluster: &Cluster<'_>, what: &str) -> Ve
 }
 
 /// Every voter is in reach of the leader's end.
-pub(super) fn follows(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict {
+pub(super) fn follows(stage: &Stage<'_>, cluster: &Cluster) -> Verdict {
     wait_until("three voters that keep up", || {
         let said = status(stage, cluster, "replication")?;
         let voters =
@@ -73,7 +74,7 @@ pub(super) fn follows(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict {
 }
 
 /// A node that does not vote is in reach of the leader's end, with the directory it has.
-pub(super) fn observes(stage: &Stage<'_>, cluster: &Cluster<'_>, node: usize) -> Verdict {
+pub(super) fn observes(stage: &Stage<'_>, cluster: &Cluster, node: usize) -> Verdict {
     let (id, directory) = (node.to_string(), directory_of(cluster, node)?);
     wait_until(&format!("node {node} to keep up as an observer"), || {
         let said = status(stage, cluster, "replication")?;
@@ -86,8 +87,8 @@ pub(super) fn observes(stage: &Stage<'_>, cluster: &Cluster<'_>, node: usize) ->
 }
 
 /// The id of a node's metadata directory.
-pub(super) fn directory_of(cluster: &Cluster<'_>, node: usize) -> Verdict<String> {
-    let properties = fs::read_to_string(cluster.folder(node).data().join("meta.properties"))?;
+pub(super) fn directory_of(cluster: &Cluster, node: usize) -> Verdict<String> {
+    let properties = fs::read_to_string(cluster.node(node).data().join("meta.properties"))?;
     let id = properties
         .lines()
         .find_map(|line| line.strip_prefix("directory.id="));
@@ -95,7 +96,7 @@ pub(super) fn directory_of(cluster: &Cluster<'_>, node: usize) -> Verdict<String
         .ok_or_else(|| Fault::failed("a directory id", properties.clone()))
 }
 
-fn leader(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict<Result<usize, String>> {
+fn leader(stage: &Stage<'_>, cluster: &Cluster) -> Verdict<Result<usize, String>> {
     let said = status(stage, cluster, "status")?;
     Ok(field(&said, "LeaderId")
         .and_then(|id| id.parse().ok())
@@ -104,7 +105,7 @@ fn leader(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict<Result<usize, Str
 
 pub(super) fn wait_for_leader(
     stage: &Stage<'_>,
-    cluster: &Cluster<'_>,
+    cluster: &Cluster,
     is_right: impl Fn(usize) -> bool,
 ) -> Verdict<usize> {
     let mut found = 0;
@@ -122,15 +123,15 @@ pub(super) fn wait_for_leader(
 }
 
 /// Kills whichever controller leads until this one does; how often that was.
-pub(super) fn elect(stage: &Stage<'_>, cluster: &mut Cluster<'_>, node: usize) -> Verdict<usize> {
+pub(super) fn elect(stage: &Stage<'_>, cluster: &mut Cluster, node: usize) -> Verdict<usize> {
     for kills in 0..ELECTIONS_MAX {
         let leader = wait_for_leader(stage, cluster, |_| true)?;
         if leader == node {
             return Ok(kills);
         }
-        cluster.kill(leader)?;
+        cluster.node_mut(leader).kill()?;
         wait_for_leader(stage, cluster, |other| other != leader)?;
-        cluster.start(leader)?;
+        cluster.node_mut(leader).start()?;
         follows(stage, cluster)?;
     }
     Err(Fault::failed(

@@ -2,8 +2,10 @@
 
 use std::process::Command;
 
+use klamm_harness::process::{Roles, Voters, free_port};
+
 use super::python;
-use crate::nodes::{Cluster, Software, Voters, free_ports};
+use crate::nodes::Software;
 use crate::stage::{Check, Needs, Stage};
 use crate::verdict::{Fault, Verdict};
 
@@ -46,25 +48,19 @@ fn prometheus(stage: &Stage<'_>) -> Verdict {
 }
 
 fn opentelemetry(stage: &Stage<'_>) -> Verdict {
-    stage
-        .peers
-        .add_to_python(klamm_peers::python::add_opentelemetry)?;
     with_nodes(stage, 1, include_str!("collected.py")).map(drop)
 }
 
 /// Runs a script with the binary, the bootstrap servers, four free ports and the files of formatted nodes.
 fn with_nodes(stage: &Stage<'_>, count: usize, script: &str) -> Verdict<String> {
     let software = Software::Klamm(stage.klamm()?.into());
-    let members = vec![(&software, "broker,controller"); count];
-    let cluster = Cluster::format(stage.scratch(), stage.peers, &members, &[], Voters::Static)?;
+    let members = vec![(&software, Roles::Combined); count];
+    let cluster = stage.cluster(&members, Voters::Static, &[])?;
     let mut args = vec![stage.klamm()?, cluster.bootstrap()];
-    args.extend(
-        [free_ports()?, free_ports()?]
-            .concat()
-            .iter()
-            .map(u16::to_string),
-    );
-    args.extend((1..=count).map(|id| cluster.folder(id).settings().display().to_string()));
+    for _ in 0..4 {
+        args.push(free_port()?.to_string());
+    }
+    args.extend((1..=count).map(|id| cluster.node(id).settings().display().to_string()));
     python::run(
         stage,
         "check.py",

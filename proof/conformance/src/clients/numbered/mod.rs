@@ -4,13 +4,12 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::{ChildStdin, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use klamm_harness::process::Process;
+use klamm_harness::process::{Process, tail};
+use klamm_harness::waiting::{TimedOut, Wait};
 
 use super::python;
-use crate::nodes;
 use crate::program::{self, End};
 use crate::stage::Stage;
 use crate::verdict::{Fault, Verdict};
@@ -86,7 +85,7 @@ impl<'a> Producer<'a> {
 
     /// What it wrote to standard output and standard error last.
     pub(super) fn said(&self) -> String {
-        nodes::tail(&Self::said_to(self.stage, &self.args))
+        tail(&Self::said_to(self.stage, &self.args))
     }
 
     /// How many records are acknowledged by now.
@@ -99,19 +98,17 @@ impl<'a> Producer<'a> {
 
     /// Waits for this many more records to be acknowledged.
     pub(super) fn wait_for(&self, more: usize) -> Verdict {
-        let (start, deadline) = (self.acknowledged(), Instant::now() + PROGRESS_TIME_MAX);
-        while self.acknowledged() < start + more {
-            if Instant::now() > deadline {
-                let expected = format!(
-                    "{more} records acknowledged within {} s",
-                    PROGRESS_TIME_MAX.as_secs()
-                );
-                let came = format!("{}\nproducer: {}", self.acknowledged() - start, self.said());
-                return Err(Fault::failed(expected, came));
-            }
-            thread::sleep(LOOK);
-        }
-        Ok(())
+        let start = self.acknowledged();
+        let what = format!("{more} records acknowledged");
+        let wait = Wait::new(&what).within(PROGRESS_TIME_MAX).every(LOOK);
+        wait.until(|| Ok(self.acknowledged() >= start + more))
+            .map_err(|wait| {
+                let last = format!("{}\nproducer: {}", self.acknowledged() - start, self.said());
+                Fault::from(TimedOut {
+                    last: Some(last),
+                    ..wait
+                })
+            })
     }
 
     /// Lets it finish what it began. Waits for its end.

@@ -1,13 +1,12 @@
 //! Unmodified serializers of other languages against `klamm registry`.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use klamm_harness::process::Process;
+use klamm_harness::process::Server;
 
 use super::python;
 use crate::stage::{Check, Needs, Stage};
-use crate::verdict::{Fault, Verdict};
+use crate::verdict::{Fault, Verdict, wait_until};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new(
@@ -25,9 +24,6 @@ const GO_MODULE: &str =
 /// Avro, JSON Schema and Protobuf through a topic, both ways between Python and the command line.
 fn confluent_kafka(stage: &Stage<'_>) -> Verdict {
     let (_registry, url) = start(stage)?;
-    stage
-        .peers
-        .add_to_python(klamm_peers::python::add_serializers)?;
     let args = [stage.bootstrap, &url, &stage.own("topic"), &stage.klamm()?];
     python::run(
         stage,
@@ -57,7 +53,7 @@ fn franz_go(stage: &Stage<'_>) -> Verdict {
 }
 
 /// Starts a registry with a topic and a group of its own, and returns its URL.
-fn start(stage: &Stage<'_>) -> Verdict<(Process, String)> {
+fn start(stage: &Stage<'_>) -> Verdict<(Server, String)> {
     let mut command = Command::new(stage.klamm()?);
     command.args([
         "registry",
@@ -71,17 +67,13 @@ fn start(stage: &Stage<'_>) -> Verdict<(Process, String)> {
             .arg("--set")
             .arg(format!("{setting}={}", stage.own("schemas")));
     }
-    let mut registry = Process::spawn(command.stderr(Stdio::piped()))?;
-    let lines = registry
-        .stderr
-        .iter_mut()
-        .flat_map(|log| BufReader::new(log).lines().map_while(Result::ok));
-    let mut said = String::new();
-    let url = lines
-        .inspect(|line| said += line)
-        .find_map(|line| Some(line.split_once(" serves ")?.1.to_owned()));
-    Ok((
-        registry,
-        url.ok_or_else(|| Fault::failed("the registry to start", said))?,
-    ))
+
+    let mut registry = Server::launch(command)?;
+    let url = wait_until("the registry to start", || {
+        registry.check_alive()?;
+        let log = registry.log();
+        let rest = log.split_once(" serves ").unwrap_or_default().1;
+        Ok(rest.split_once('\n').map(|(url, _)| url.to_owned()))
+    })?;
+    Ok((registry, url))
 }

@@ -66,7 +66,7 @@ fn run(stage: &Stage<'_>, client: Command, has_delegation_tokens: bool) -> Verdi
     it.deleted_user()?;
     let token = std::fs::read_to_string(stage.scratch().join("alice.jwt"))?;
     expect_none(
-        &it.node.log()?,
+        &it.node.log(),
         &[PASSWORD, WRONG_PASSWORD, "PRIVATE KEY", &token],
     )
 }

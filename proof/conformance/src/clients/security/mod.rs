@@ -1,9 +1,11 @@
 //! Logins, ACLs, quotas and delegation tokens, as foreign clients and Kafka's tools meet them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use klamm_harness::waiting::Wait;
 
 use crate::stage::{Check, Needs};
-use crate::verdict::Verdict;
+use crate::verdict::{LOOK, Verdict};
 
 mod credentials;
 mod logins;
@@ -42,11 +44,6 @@ pub(super) const CHECKS: &[Check] = &[
 
 /// Repeats a step until it passes: a broker applies a change a moment after the controller has confirmed it.
 fn soon(mut step: impl FnMut() -> Verdict) -> Verdict {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        match step() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(200)),
-            verdict => return verdict,
-        }
-    }
+    let wait = Wait::new("the change to take effect").within(Duration::from_secs(20));
+    wait.every(LOOK).until(|| Ok(step()))
 }

@@ -1,9 +1,11 @@
 //! A node with every way to log in, an authorizer, the topic `t`, and the user alice, who has no rights yet.
 
-use std::{fs, io};
+use std::io;
+
+use klamm_harness::process::{CLUSTER_ID, Node, free_address};
 
 use super::credentials;
-use crate::nodes::{Node, NodeFolder, Plan, format_with, free_ports};
+use crate::peers::QUICK_JVM;
 use crate::stage::Stage;
 use crate::verdict::{Fault, Verdict, rows};
 
@@ -13,35 +15,47 @@ pub(super) const CONFIGS: &str = "kafka.admin.ConfigCommand";
 pub(super) struct SecureNode<'s> {
     pub(super) stage: &'s Stage<'s>,
     /// Its address is the plaintext listener, whose clients are super users.
-    pub(super) folder: NodeFolder,
+    node: Node,
     /// The listener with SASL over TLS.
     pub(super) sasl: String,
     /// The listener that demands certificates.
     pub(super) ssl: String,
-    _node: Node,
 }
 
 impl<'s> SecureNode<'s> {
     pub(super) fn start(stage: &'s Stage<'s>) -> Verdict<Self> {
-        let software = stage
-            .software
-            .ok_or_else(|| Fault::Skipped("it starts a node".to_owned()))?;
-        let [sasl, ssl] = free_ports()?.map(address);
-        let folder = plan(stage, &sasl, &ssl)?;
+        let software = stage.software()?;
+        let jwks = stage.scratch().join("jwks.json");
         credentials::write_certificates(stage.scratch()).map_err(io::Error::other)?;
-        credentials::write_tokens(stage.scratch(), &folder.jwks()).map_err(io::Error::other)?;
+        credentials::write_tokens(stage.scratch(), &jwks).map_err(io::Error::other)?;
+
+        let mut node = stage.node(software, &[])?;
+        let sasl = free_address()?.to_string();
+        let ssl = free_address()?.to_string();
+        node.add_settings(&format!(
+            include_str!("node.properties"),
+            plain = node.address(),
+            sasl = sasl,
+            ssl = ssl,
+            controller = node.controller(),
+            password = PASSWORD,
+            folder = stage.scratch().display()
+        ))?;
+        // Kafka reads signing keys only from URLs that its JVM is given.
+        let allowed = format!(
+            "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://{}",
+            jwks.display()
+        );
+        node.switch_to(software.commands_with(stage.peers, &[QUICK_JVM, &[&allowed]].concat())?)?;
+
         let [short, long] =
             [256, 512].map(|bits| format!("SCRAM-SHA-{bits}=[name=alice,password={PASSWORD}]"));
-        format_with(
-            software,
-            &folder,
-            stage.peers,
-            &["--add-scram", &short, "--add-scram", &long],
-        )?;
+        node.format(CLUSTER_ID, &["--add-scram", &short, "--add-scram", &long])?;
+        node.start()?;
+
         let node = Self {
-            _node: software.start(&folder, stage.peers)?,
             stage,
-            folder,
+            node,
             sasl,
             ssl,
         };
@@ -53,7 +67,7 @@ impl<'s> SecureNode<'s> {
     pub(super) fn admin(&self, class: &str, args: &str) -> Verdict<String> {
         self.stage.tool(
             class,
-            &format!("--bootstrap-server {} {args}", self.folder.address()),
+            &format!("--bootstrap-server {} {args}", self.node.address()),
         )
     }
 
@@ -92,39 +106,7 @@ impl<'s> SecureNode<'s> {
             .ok_or_else(|| Fault::failed("a token", &said))
     }
 
-    pub(super) fn log(&self) -> Verdict<String> {
-        Ok(fs::read_to_string(self.folder.log())?)
+    pub(super) fn log(&self) -> String {
+        self.node.log()
     }
-}
-
-fn address(port: u16) -> String {
-    format!("127.0.0.1:{port}")
-}
-
-fn plan(stage: &Stage<'_>, sasl: &str, ssl: &str) -> io::Result<NodeFolder> {
-    let ports = free_ports()?;
-    let [plain, controller] = ports.map(address);
-    let text = format!(
-        include_str!("node.properties"),
-        plain = plain,
-        sasl = sasl,
-        ssl = ssl,
-        controller = controller,
-        password = PASSWORD,
-        folder = stage.scratch().display()
-    );
-    let settings: Vec<_> = text
-        .lines()
-        .filter_map(|line| line.split_once('='))
-        .collect();
-    let quorum = &format!("controller.quorum.voters=1@{controller}");
-    let plan = Plan {
-        node_id: 1,
-        roles: "broker,controller",
-        ports,
-        quorum,
-        replication_factor: 1,
-        settings: &settings,
-    };
-    NodeFolder::planned(stage.scratch().to_owned(), &plan)
 }

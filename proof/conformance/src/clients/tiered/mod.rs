@@ -2,17 +2,16 @@
 
 mod proxy;
 
+use std::fs;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use super::numbered::{Numbered, Producer};
-use crate::nodes::{CLUSTER_ID, Cluster, Voters, tail};
 use crate::stage::{Check, Needs, Stage};
-use crate::verdict::{Fault, Verdict, expect, expect_all, expect_equal, expect_none};
+use crate::verdict::{Fault, Verdict, expect, expect_all, expect_equal, expect_none, wait_until};
+use klamm_harness::process::{CLUSTER_ID, Cluster, Roles, Voters};
 use proxy::FaultyS3;
 
 pub(crate) const CHECKS: &[Check] = &[
@@ -33,20 +32,18 @@ pub(crate) const CHECKS: &[Check] = &[
     Check::new("tiered", "faulty-s3", Needs::Program, faulty_s3),
 ];
 
-const PATIENCE: Duration = Duration::from_secs(120);
 const FORMATTER: &str = "org.apache.kafka.server.log.remote.metadata.storage.serialization.RemoteLogMetadataSerde$RemoteLogMetadataFormatter";
 
 /// A cluster with the tiered topic `t` of three partitions.
 struct Tiered<'a> {
     stage: &'a Stage<'a>,
-    cluster: Cluster<'a>,
+    cluster: Cluster,
 }
 
 impl<'a> Tiered<'a> {
     fn start(stage: &'a Stage<'a>, nodes: usize, store: &[(&str, &str)]) -> Verdict<Self> {
         stage.klamm()?;
-        let members =
-            Vec::from_iter(stage.software.map(|klamm| (klamm, "broker,controller"))).repeat(nodes);
+        let members = vec![(stage.software()?, Roles::Combined); nodes];
         let settings = [
             ("remote.log.storage.system.enable", "true"),
             ("remote.log.manager.task.interval.ms", "300"),
@@ -57,20 +54,14 @@ impl<'a> Tiered<'a> {
             ),
             ("klamm.remote.sweep.interval.ms", "3000"),
         ];
-        let cluster = Cluster::format(
-            stage.scratch(),
-            stage.peers,
-            &members,
-            &[&settings, store].concat(),
-            Voters::Static,
-        )?;
+        let cluster = stage.cluster(&members, Voters::Static, &[&settings, store].concat())?;
         let mut it = Self { stage, cluster };
         it.cluster.start_all()?;
         let create = format!(
             "topic create t --partitions 3 --replication-factor {nodes} --config remote.storage.enable=true \
              --config local.retention.bytes=1 --config internal.segment.bytes=20000"
         );
-        until("the topic", || Ok(it.klamm(&create, "").is_ok()))?;
+        wait_until("the topic", || Ok(it.klamm(&create, "").is_ok()))?;
         Ok(it)
     }
 
@@ -107,34 +98,22 @@ impl<'a> Tiered<'a> {
     /// Waits until a node has evicted all but the active segment of a partition, which begins above an offset.
     /// Returns where it begins.
     fn evicted(&self, node: usize, partition: usize, above: u64) -> Verdict<u64> {
-        let (folder, mut bases) = (
-            self.cluster
-                .folder(node)
-                .data()
-                .join(format!("t-{partition}")),
-            Vec::<u64>::new(),
-        );
-        until(
+        let broker = self.cluster.node(node);
+        let folder = broker.data().join(format!("t-{partition}"));
+        let evicted = wait_until(
             &format!("node {node} to evict t-{partition} beyond {above}"),
             || {
-                bases = names(&folder)
+                let bases: Vec<u64> = names(&folder)
                     .iter()
                     .filter_map(|name| name.strip_suffix(".log")?.parse().ok())
                     .collect();
-                Ok(matches!(bases[..], [base] if base > above))
+                Ok(match bases[..] {
+                    [base] if base > above => Ok(base),
+                    _ => Err(format!("segments begin at {bases:?}")),
+                })
             },
-        )
-        .map_err(|fault| match fault {
-            Fault::Failed { expected, came } => {
-                let log = tail(&self.cluster.folder(node).log());
-                Fault::failed(
-                    expected,
-                    format!("{came}; segments begin at {bases:?}\nbroker: {log}"),
-                )
-            }
-            skipped => skipped,
-        })?;
-        Ok(bases[0])
+        );
+        evicted.map_err(|fault| fault.with_log_of(broker))
     }
 }
 
@@ -143,17 +122,6 @@ fn names(folder: &Path) -> Vec<String> {
     entries
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .collect()
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> Verdict<bool>) -> Verdict {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds()? {
-        expect(Instant::now() < deadline, what, || {
-            format!("not within {} s", PATIENCE.as_secs())
-        })?;
-        thread::sleep(Duration::from_millis(200));
-    }
-    Ok(())
 }
 
 fn lines(numbers: Range<u32>) -> String {
@@ -240,19 +208,19 @@ fn log_start_after_kill(stage: &Stage<'_>) -> Verdict {
     )?;
     it.klamm("config set --topic t retention.bytes=1", "")?;
     let store = stage.scratch().join(CLUSTER_ID);
-    until("an empty store", || {
+    wait_until("an empty store", || {
         Ok(names(&store)
             .iter()
             .all(|folder| names(&store.join(folder)).is_empty()))
     })?;
-    it.cluster.stop(2)?;
-    it.cluster.kill(1)?;
-    it.cluster.start(1)?;
+    it.cluster.node_mut(2).stop()?;
+    it.cluster.node_mut(1).kill()?;
+    it.cluster.node_mut(1).start()?;
     let mut kcat = Command::new(stage.peers.kcat()?);
     kcat.args([
         "-C",
         "-b",
-        it.cluster.folder(1).address(),
+        &it.cluster.node(1).address().to_string(),
         "-t",
         "t",
         "-p",
@@ -261,11 +229,12 @@ fn log_start_after_kill(stage: &Stage<'_>) -> Verdict {
         "beginning",
         "-e",
     ]);
-    let (log, mut is_back) = (it.cluster.folder(1).log(), false);
+    let log = it.cluster.node(1).log_file().to_owned();
+    let mut is_back = false;
     let read = stage.run_beside(&mut kcat, || {
         if !is_back && fs::read_to_string(&log)?.contains("t-0: cannot") {
             is_back = true;
-            it.cluster.start(2)?;
+            it.cluster.node_mut(2).start()?;
         }
         Ok(())
     })?;
@@ -287,14 +256,14 @@ fn unclean_election(stage: &Stage<'_>) -> Verdict {
     )?;
     it.klamm("partition reassign -t t:0 --to 1,2 -r 2 -x", "")?;
     it.klamm("produce t -p 0", &lines(0..1000))?;
-    it.cluster.stop(2)?;
+    it.cluster.node_mut(2).stop()?;
     it.klamm("produce t -p 0", &lines(9000..10_000))?;
     it.evicted(1, 0, 1500)?;
-    it.cluster.stop(1)?;
-    it.cluster.start(2)?;
+    it.cluster.node_mut(1).stop()?;
+    it.cluster.node_mut(2).start()?;
     it.klamm("produce t -p 0", &lines(1000..2500))?;
     it.evicted(2, 0, 2000)?;
-    it.cluster.start(1)?;
+    it.cluster.node_mut(1).start()?;
     for replica in [2, 1, 3] {
         if replica != 2 {
             it.evicted(1, 0, 2000)?;
@@ -336,9 +305,9 @@ fn faulty_s3(stage: &Stage<'_>) -> Verdict {
     for kill in 0..kills {
         s3.faults.is_down.store(kill % 3 == 1, Relaxed);
         producer.wait_for(2000 + kill * 370)?;
-        it.cluster.kill(kill % 3 + 1)?;
+        it.cluster.node_mut(kill % 3 + 1).kill()?;
         producer.wait_for(4000)?;
-        it.cluster.start(kill % 3 + 1)?;
+        it.cluster.node_mut(kill % 3 + 1).start()?;
     }
     // The faulty store takes segments hardly faster than the producer closes them, so the backlog might never end.
     producer.stop()?;
@@ -348,9 +317,9 @@ fn faulty_s3(stage: &Stage<'_>) -> Verdict {
     s3.faults.is_healed.store(true, Relaxed);
     let verify = format!(
         "log verify --remote --config {}",
-        it.cluster.folder(1).settings().display()
+        it.cluster.node(1).settings().display()
     );
-    until("a store without orphans", || {
+    wait_until("a store without orphans", || {
         Ok(!it.klamm(&verify, "")?.contains("not listed"))
     })?;
     stage.note(it.klamm("topic describe t", "")?)?;
@@ -361,11 +330,11 @@ fn faulty_s3(stage: &Stage<'_>) -> Verdict {
         4,
     )?;
     it.klamm("topic delete t", "")?;
-    until("a bucket with only the marker", || {
+    wait_until("a bucket with only the marker", || {
         Ok(in_bucket() == ["klamm-store"])
     })?;
     expect_none(
-        &fs::read_to_string(it.cluster.folder(1).log())?,
+        &fs::read_to_string(it.cluster.node(1).log_file())?,
         &[proxy::PASSWORD, "panicked"],
     )?;
     let (requests, injected) = (

@@ -9,9 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fs, thread};
 
-use klamm_harness::process::Process;
+use klamm_harness::process::{Process, free_address};
 
-use crate::nodes::free_ports;
 use crate::verdict::{Fault, Verdict};
 
 pub(super) const USER: &str = "conformance";
@@ -44,7 +43,7 @@ impl FaultyS3 {
     pub(super) fn start(folder: &Path) -> Verdict<Self> {
         let bucket = folder.join("data").join(BUCKET);
         fs::create_dir_all(&bucket)?;
-        let minio = SocketAddr::from(([127, 0, 0, 1], free_ports()?[0]));
+        let minio = free_address()?;
         let mut command = Command::new("minio");
         command.args([
             "server",
