@@ -4,7 +4,8 @@
 //!
 //! | Folder | |
 //! |---|---|
-//! | `manage.rs` | replaces and drops tables for the command line |
+//! | `procedures` | rebuilds and removes a table together with its connector, from outside of a worker |
+//! | `manage.rs` | replaces and drops tables in their catalog |
 //! | `sink` | the connector: settings, buffers, and when to write and commit |
 //! | `upkeep` | merges files, expires snapshots and removes orphans |
 //! | `table` | commits: offsets, snapshots, deleted rows, the index of keys |
@@ -21,6 +22,7 @@ mod files;
 mod format;
 mod limits;
 mod manage;
+mod procedures;
 mod records;
 mod sink;
 mod table;

@@ -14,7 +14,7 @@ use crate::upkeep::expire;
 use crate::waiter::{Job, Owner, Waiter};
 
 /// The tables of a catalog. Their names are `NAMESPACE.TABLE`.
-pub struct Tables {
+pub(crate) struct Tables {
     settings: Settings,
     catalog: Arc<dyn Catalog>,
     waiter: Waiter,
@@ -22,11 +22,11 @@ pub struct Tables {
 }
 
 /// The next offset of each partition, by the topics that have records in a table.
-pub type Marks = BTreeMap<String, BTreeMap<i32, i64>>;
+pub(crate) type Marks = BTreeMap<String, BTreeMap<i32, i64>>;
 
 impl Tables {
     /// Opens the catalog that the settings of an `iceberg-sink` name, without contacting it.
-    pub fn open(settings: &config::Settings) -> Result<Self, Error> {
+    pub(crate) fn open(settings: &config::Settings) -> Result<Self, Error> {
         let (settings, (waiter, _owner)) = (Settings::parse(settings)?, Waiter::new());
         Ok(Self {
             catalog: settings.open_catalog(&waiter)?,
@@ -37,7 +37,7 @@ impl Tables {
     }
 
     /// `None` if the table does not exist.
-    pub async fn marks(&self, table: &str) -> Result<Option<Marks>, Error> {
+    pub(crate) async fn marks(&self, table: &str) -> Result<Option<Marks>, Error> {
         let target = self.target(table)?;
         let work = move || {
             let Some(table) = target.open_unchecked()? else {
@@ -60,7 +60,12 @@ impl Tables {
     }
 
     /// Gives the table `successor` the name `table`. The table that has this name, if there is one, becomes `kept`.
-    pub async fn replace(&self, table: &str, successor: &str, kept: &str) -> Result<(), Error> {
+    pub(crate) async fn replace(
+        &self,
+        table: &str,
+        successor: &str,
+        kept: &str,
+    ) -> Result<(), Error> {
         let (table, successor, kept) = (
             TableName::parse(table)?,
             TableName::parse(successor)?,
@@ -73,7 +78,7 @@ impl Tables {
     }
 
     /// Removes a table, if it exists. Returns false if its files stay, because its property `gc.enabled` is false.
-    pub async fn remove(&self, table: &str) -> Result<bool, Error> {
+    pub(crate) async fn remove(&self, table: &str) -> Result<bool, Error> {
         let target = self.target(table)?;
         let work = move || {
             let Some(table) = target.open_unchecked()? else {

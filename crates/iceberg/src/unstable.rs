@@ -4,7 +4,10 @@ use std::hint::black_box;
 
 use crate::format::metadata::Metadata;
 use crate::format::{manifest, manifest_list};
-pub use crate::manage::{Marks, Tables};
+pub use crate::procedures::{
+    Answer, ConnectApi, DEFAULT_TABLE, Error, Progress, Rebuild, RebuildOptions, Removal, Removed,
+    Sink, Sinks, cleanup_policy, create_connector, delete_connector, partition_count,
+};
 use crate::records::names::Names;
 
 /// Reads a file as a table's metadata, as a manifest list and as a manifest. Returns whether it is one of these.

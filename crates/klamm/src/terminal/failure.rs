@@ -34,6 +34,14 @@ impl Failure {
         }
     }
 
+    /// Returns the failure that a command's own callback has handed to a library, with its exit code.
+    pub(crate) fn recover(error: Box<dyn std::error::Error + Send + Sync>) -> Self {
+        match error.downcast() {
+            Ok(failure) => *failure,
+            Err(other) => Self::new(other.to_string()),
+        }
+    }
+
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::OutputClosed => 0,
@@ -48,6 +56,8 @@ impl From<klamm_node::Error> for Failure {
         Self::Failed(error.to_string())
     }
 }
+
+impl std::error::Error for Failure {}
 
 impl Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use klamm_iceberg::table_name;
+use klamm_iceberg::unstable::create_connector;
 use serde_json::json;
 
 use super::options::Options;
@@ -40,7 +41,9 @@ impl Create {
             .of_new(&self.topic, self.name.as_deref())
             .await?;
         self.options.validate(&settings).await?;
-        self.options.create_connector(&settings).await?;
+        let admin = self.options.connection.admin()?;
+        create_connector(&self.options.api, &admin, &settings).await?;
+
         let rows = if settings["mode"] == "upsert" {
             "each key's latest row"
         } else {

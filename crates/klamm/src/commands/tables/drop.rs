@@ -4,12 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_connect::config::Settings;
-use klamm_iceberg::table_name;
-use klamm_iceberg::unstable::Tables;
+use klamm_iceberg::unstable::{Removal, Removed, Sinks};
 
 use super::options::read_settings;
 use super::queries::Catalog;
-use super::sinks::{self, DEFAULT_TABLE, REBUILD_PREFIX, Sink, Sinks};
 use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -50,78 +48,44 @@ impl DropTable {
             .map(read_settings)
             .transpose()?
             .unwrap_or_default();
-        let all = Sinks::read(&self.api).await?;
-        if all.named(&self.name).is_empty() {
-            return self.without_connector(&all, given, output).await;
-        }
-        let sink = all.only(&self.name)?;
-        all.check_alone(sink)?;
-        let tables = Tables::open(&sink.settings.clone().into_iter().chain(given).collect())?;
-        // A catalog that cannot be reached shows before the connector is stopped.
-        tables.marks(&sink.table()).await?;
-        self.confirm(&sink.table())?;
-        let rebuild = all.of_connector(&format!("{REBUILD_PREFIX}{}", sink.status.connector));
-        for sink in rebuild.into_iter().chain([sink]) {
-            let has_no_files = discard(&self.api, &tables, sink).await?;
-            output.line(format!(
-                "deleted connector {}, and {}",
-                sink.status.connector,
-                dropped(&sink.table(), has_no_files)
-            ))?;
+        let mut removal = self.find(given).await?;
+
+        self.consent.confirm(|| {
+            format!(
+                "The table {} will be removed with all of its rows and files.",
+                removal.table()
+            )
+        })?;
+        while let Some(removed) = removal.remove_next(&self.api).await? {
+            output.line(sentence(&removed))?;
         }
         Ok(())
     }
 
-    async fn without_connector(
-        &self,
-        all: &Sinks,
-        mut settings: Settings,
-        output: &mut Output,
-    ) -> Result<(), Failure> {
+    async fn find(&self, mut settings: Settings) -> Result<Removal, Failure> {
+        let all = Sinks::read(&self.api).await?;
+        if !all.named(&self.name).is_empty() {
+            return Ok(Removal::of_sink(&all, &self.name, settings).await?);
+        }
+
+        // No connector names the table's catalog, so the options do.
         if let Some((name, value)) = self.catalog.setting_beside(&settings).await? {
             settings.insert(name.to_owned(), value);
         }
-        let tables = Tables::open(&settings)?;
-        let is_table = self.name.contains('.') && tables.marks(&self.name).await?.is_some();
-        let table = if is_table {
-            self.name.clone()
-        } else {
-            table_name(DEFAULT_TABLE, &self.name)
-        };
-        // Topics whose names differ only in dots and dashes have the same default table.
-        let marks = tables
-            .marks(&table)
-            .await?
-            .filter(|marks| is_table || marks.contains_key(&self.name));
-        if marks.is_none() || !all.named(&table).is_empty() {
-            return Err(sinks::no_table(&self.name));
-        }
-        self.confirm(&table)?;
-        output.line(dropped(&table, tables.remove(&table).await?))
-    }
-
-    fn confirm(&self, table: &str) -> Result<(), Failure> {
-        self.consent.confirm(|| {
-            format!("The table {table} will be removed with all of its rows and files.")
-        })
+        Ok(Removal::without_sink(&all, &self.name, &settings).await?)
     }
 }
 
-/// Removes a connector with its table. Returns false if the table's files stay.
-pub(super) async fn discard(api: &Api, tables: &Tables, sink: &Sink) -> Result<bool, Failure> {
-    // The connector goes last, so that a command that was interrupted finds the table again.
-    sinks::stop(api, &sink.status.connector).await?;
-    let has_no_files = tables.remove(&sink.table()).await?;
-    sinks::delete(api, &sink.status.connector)
-        .await
-        .map(|()| has_no_files)
-}
-
-fn dropped(table: &str, has_no_files: bool) -> String {
-    let rest = if has_no_files {
-        ""
-    } else {
-        "; its files stay, because its property gc.enabled is false"
+fn sentence(removed: &Removed) -> String {
+    let mut sentence = match &removed.connector {
+        Some(connector) => format!(
+            "deleted connector {connector}, and dropped table {}",
+            removed.table
+        ),
+        None => format!("dropped table {}", removed.table),
     };
-    format!("dropped table {table}{rest}")
+    if removed.keeps_files {
+        sentence.push_str("; its files stay, because its property gc.enabled is false");
+    }
+    sentence
 }

@@ -1,5 +1,6 @@
 //! `klamm table`: topics as Iceberg tables. Each is a connector of the class `iceberg-sink`.
 
+mod advice;
 mod create;
 mod detect;
 mod drop;
@@ -7,11 +8,11 @@ mod options;
 mod queries;
 mod rebuild;
 mod show;
-mod sinks;
+mod worker;
 
 use clap::{Args, Subcommand};
+use klamm_iceberg::unstable::{Sinks, delete_connector};
 
-use self::sinks::Sinks;
 use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -64,7 +65,7 @@ impl Delete {
         let name = &all.only(&self.topic)?.status.connector;
         self.consent
             .confirm(|| format!("The table of {} will get no further records.", self.topic))?;
-        sinks::delete(&self.api, name).await?;
+        delete_connector(&self.api, name).await?;
         output.line(format!(
             "deleted connector {name}; the table stays, and klamm table create goes on with it"
         ))

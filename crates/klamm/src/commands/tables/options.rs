@@ -3,19 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use klamm_client::ConfigResource;
 use klamm_connect::config::Settings;
+use klamm_iceberg::unstable::{DEFAULT_TABLE, cleanup_policy, partition_count};
 use klamm_operations::tables::CONNECTOR_CLASS;
 use klamm_text::{encoding, properties};
-use serde_json::json;
 
 use super::detect::{self, Format};
 use super::queries::Catalog;
-use super::sinks::DEFAULT_TABLE;
 use crate::commands::connect::{Api, validate};
 use crate::commands::registry::RegistryAddress;
 use crate::connection::Connection;
-use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::{Context, Failure, note};
 
@@ -157,30 +154,6 @@ impl Options {
         }
     }
 
-    pub(super) async fn create_connector(&self, settings: &Settings) -> Result<(), Failure> {
-        let name = &settings["name"];
-        // The group of an earlier connector with this name remembers a table that may be gone, which would stop the
-        // task. A table has its offsets itself. If the group stays, the task's error says what to do.
-        if !self
-            .api
-            .get(&["connectors"])
-            .await?
-            .as_array()
-            .is_some_and(|all| all.contains(&json!(name)))
-        {
-            let _ = self
-                .connection
-                .admin()?
-                .delete_groups([format!("connect-{name}")])
-                .await;
-        }
-        let body = json!({ "name": name, "config": settings });
-        self.api
-            .call("POST", &["connectors"], "", Some(&body))
-            .await
-            .map(drop)
-    }
-
     /// Returns the settings that the user has chosen.
     fn given(&self, table: Option<&str>) -> Result<Settings, Failure> {
         let mut settings = self
@@ -225,7 +198,9 @@ impl Options {
 
     /// Returns the settings that follow from the topic. A text's column is added to the given ones.
     async fn of_topic(&self, topic: &str, given: &mut Settings) -> Result<Settings, Failure> {
-        let (registry, partitions) = (self.registry.client()?, self.partition_count(topic).await?);
+        let registry = self.registry.client()?;
+        let admin = self.connection.admin()?;
+        let partitions = partition_count(&admin, topic).await?;
         let [keys, values] = detect::sample(&self.connection, topic, partitions).await?;
         let unknown = |flag: &str| {
             Failure::new(format!(
@@ -245,7 +220,7 @@ impl Options {
         let mode = match given.get("mode") {
             Some(mode) => mode.clone(),
             None if (is_change && !keys.is_empty())
-                || self.cleanup_policy(topic).await?.contains("compact") =>
+                || cleanup_policy(&admin, topic).await?.contains("compact") =>
             {
                 "upsert".to_owned()
             }
@@ -330,29 +305,6 @@ impl Options {
             }
         }
         Ok(settings)
-    }
-
-    pub(super) async fn partition_count(&self, topic: &str) -> Result<usize, Failure> {
-        let topics = self.connection.admin()?.describe_topics([topic]).await?;
-        let (found, described) = sort_out(topics, |name| format!("topic {name}"));
-        described.map(|()| found.iter().map(|(_, it)| it.partitions.len()).sum())
-    }
-
-    pub(super) async fn cleanup_policy(&self, topic: &str) -> Result<String, Failure> {
-        let configs = self
-            .connection
-            .admin()?
-            .describe_configs(&[ConfigResource::topic(topic)], false)
-            .await?;
-        let (found, described) = sort_out(configs, |_| format!("the settings of {topic}"));
-        described?;
-        let policy = found
-            .iter()
-            .flat_map(|(_, entries)| entries)
-            .find(|it| it.name == "cleanup.policy");
-        Ok(policy
-            .and_then(|it| it.value.clone())
-            .unwrap_or_else(|| "delete".to_owned()))
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use klamm_connect::config::Settings;
+use klamm_iceberg::unstable::DEFAULT_TABLE;
 use klamm_iceberg::{FOLDER_PROPERTY, table_name};
 use serde_json::Value;
 
@@ -85,10 +86,7 @@ impl Catalog {
     }
 
     pub(super) fn queries(&self, topic: &str, settings: &Value) -> String {
-        let table = table_name(
-            settings["table"].as_str().unwrap_or("default.${topic}"),
-            topic,
-        );
+        let table = table_name(settings["table"].as_str().unwrap_or(DEFAULT_TABLE), topic);
         let uri = settings["iceberg.catalog.uri"].as_str();
         let warehouse = settings["iceberg.catalog.warehouse"].as_str();
         let (url, note) = match (uri, self.of_folder(warehouse)) {

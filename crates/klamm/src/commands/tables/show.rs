@@ -2,13 +2,13 @@
 
 use clap::Args;
 use klamm_http::exposition::{Kind, Page};
+use klamm_iceberg::unstable::{Error, Sink, Sinks};
 use klamm_operations::tables::Table;
 use klamm_operations::time::{format_time, now_ms, shown_duration};
 use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};
 
 use super::queries::Catalog;
-use super::sinks::{Sink, Sinks, no_table};
 use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -31,13 +31,7 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let all = Vec::from_iter(
-            Sinks::read(&self.api)
-                .await?
-                .0
-                .into_iter()
-                .map(|sink| sink.status),
-        );
+        let all = Sinks::read(&self.api).await?.into_statuses();
         match self.json {
             _ if self.prometheus => output.bytes(metrics(&all).as_bytes()),
             true => output.json(&all.iter().map(as_json).collect()),
@@ -65,7 +59,7 @@ impl Describe {
         let all = Sinks::read(&self.api).await?;
         let found = all.named(&self.topic);
         if found.is_empty() {
-            return Err(no_table(&self.topic));
+            return Err(Error::NoTable(self.topic.clone()).into());
         }
         for Sink {
             status: table,

@@ -1,0 +1,61 @@
+//! What the procedures ask the cluster about a table's topic.
+
+use std::collections::BTreeMap;
+
+use klamm_client::{Admin, ConfigResource, IsolationLevel, OffsetSpec, Refusal, TopicPartition};
+use klamm_operations::offsets::look_up;
+
+use super::Error;
+
+/// An offset for each partition of one topic.
+pub(super) type Offsets = BTreeMap<i32, i64>;
+
+/// Returns the number of a topic's partitions.
+pub async fn partition_count(admin: &Admin, topic: &str) -> Result<usize, Error> {
+    let mut count = 0;
+    for (name, outcome) in admin.describe_topics([topic]).await? {
+        let found = outcome.map_err(|refusal| refused(format!("topic {name}"), refusal))?;
+        count += found.partitions.len();
+    }
+    Ok(count)
+}
+
+/// Returns a topic's `cleanup.policy`.
+pub async fn cleanup_policy(admin: &Admin, topic: &str) -> Result<String, Error> {
+    let resources = [ConfigResource::topic(topic)];
+    let mut entries = Vec::new();
+    for (_, outcome) in admin.describe_configs(&resources, false).await? {
+        entries.extend(
+            outcome.map_err(|refusal| refused(format!("the settings of {topic}"), refusal))?,
+        );
+    }
+
+    let policy = entries
+        .into_iter()
+        .find(|entry| entry.name == "cleanup.policy");
+    Ok(policy
+        .and_then(|entry| entry.value)
+        .unwrap_or_else(|| "delete".to_owned()))
+}
+
+/// A sink reads only committed records, so the end is the last stable offset.
+pub(super) async fn offsets(
+    admin: &Admin,
+    topic: &str,
+    spec: OffsetSpec,
+) -> Result<Offsets, Error> {
+    let count = partition_count(admin, topic).await? as i32;
+    let partitions: Vec<_> = (0..count)
+        .map(|index| TopicPartition::new(topic, index))
+        .collect();
+
+    let found = look_up(admin, &partitions, spec, IsolationLevel::ReadCommitted).await?;
+    Ok(partitions
+        .iter()
+        .map(|name| (name.partition, found.get(name).copied().unwrap_or(0)))
+        .collect())
+}
+
+fn refused(item: String, refusal: Refusal) -> Error {
+    klamm_operations::Error::Refused(vec![(item, refusal)]).into()
+}
