@@ -12,9 +12,11 @@
 //! ```
 
 pub mod activity;
+pub mod applications;
 pub mod backups;
 pub mod balance;
 pub mod cost;
+pub mod decommissioning;
 pub mod definitions;
 pub mod doctor;
 mod error;
@@ -33,6 +35,7 @@ pub mod policies;
 pub mod reset;
 pub mod restart;
 pub mod retention;
+pub mod rolling;
 pub mod schedules;
 pub mod shown;
 pub mod tables;

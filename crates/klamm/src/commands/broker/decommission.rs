@@ -1,15 +1,11 @@
 //! `klamm broker decommission`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use clap::Args;
-use klamm_client::{Admin, AdminError, RequestError};
 use klamm_operations::Error;
-use klamm_operations::balance::drain::{self, Drain, Remainder};
-use klamm_operations::balance::maintenance;
-use klamm_operations::moves::decommission;
-use klamm_protocol::Uuid;
+use klamm_operations::balance::drain::Remainder;
+use klamm_operations::decommissioning::{Decommissioning, Objection, Progress};
 
 use crate::connection::Connection;
 use crate::signals::asked_to_stop_or;
@@ -18,9 +14,6 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
 use crate::terminal::question::Consent;
-
-/// Between two looks at whether the broker has stopped.
-const LOOK: Duration = Duration::from_millis(500);
 
 const EXAMPLES: &str = "\
 The broker's replicas move to brokers that have room, in waves of about a
@@ -65,34 +58,30 @@ pub(crate) struct Decommission {
 
 impl Decommission {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (admin, id) = (self.connection.admin()?, self.id);
+        let id = self.id;
+        let admin = self.connection.admin()?;
+        let decommissioning = Decommissioning::new(&admin, id);
         if self.cancel {
-            let was_draining = drain::end(&admin, id).await?;
-            let brokers = admin
-                .describe_cluster(true)
-                .await
-                .map(|cluster| cluster.brokers);
-            // Kafka before 4.0 does not list the brokers that are down.
-            if !was_draining && brokers.is_ok_and(|all| all.iter().all(|node| node.broker.id != id))
-            {
-                return Err(Error::NoSuchBroker(id).into());
-            }
-            return say(format!(
+            decommissioning.cancel().await?;
+            return say(&format!(
                 "broker {id} is not being decommissioned, and takes replicas unless it is cordoned"
             ));
         }
+
         let remainder = Remainder::of(&admin, id).await?;
         remainder.warnings.iter().for_each(|warning| note(warning));
         if !self.execute {
-            return self.show_plan(&admin, remainder).await;
+            return self.show_plan(decommissioning, remainder).await;
         }
-        // The replicas of a dead broker are worth moving even if some cannot be.
-        if !remainder.obstacles.is_empty() && decommission::is_serving(&admin, id).await? {
-            return Err(self.failure(Error::Obstacles(remainder.obstacles)));
-        }
+
+        decommissioning
+            .check(&remainder)
+            .await
+            .map_err(|error| self.failure(error))?;
         let partitions = counted(remainder.partitions as u64, "partition");
         self.consent
             .confirm(|| format!("Broker {id} gives up {partitions}, and is then unregistered."))?;
+
         let is_stopped = AtomicBool::new(false);
         // A second signal is for a cluster that does not answer.
         let signals = async {
@@ -101,20 +90,26 @@ impl Decommission {
             asked_to_stop_or(None).await;
         };
         tokio::select! {
-            result = self.carry_out(&admin, &is_stopped) => result,
+            result = self.carry_out(decommissioning, &is_stopped) => result,
             () = signals => Err(self.failure(Error::BalanceStopped)),
         }
     }
 
-    async fn show_plan(&self, admin: &Admin, remainder: Remainder) -> Result<(), Failure> {
-        let (id, partitions) = (self.id, counted(remainder.partitions as u64, "partition"));
+    async fn show_plan(
+        &self,
+        decommissioning: Decommissioning<'_>,
+        remainder: Remainder,
+    ) -> Result<(), Failure> {
+        let id = self.id;
         if !remainder.obstacles.is_empty() {
             return Err(self.failure(Error::Obstacles(remainder.obstacles)));
         }
-        self.quorum_objection(admin)
-            .await
-            .inspect(|objection| note(objection));
-        say(match remainder.partitions {
+        if let Some(objection) = decommissioning.objection().await {
+            note(&with_advice(&objection, id));
+        }
+
+        let partitions = counted(remainder.partitions as u64, "partition");
+        say(&match remainder.partitions {
             0 => format!("broker {id} holds nothing"),
             _ => format!(
                 "would move {partitions} away from broker {id}.\nNothing was changed; add --execute to do it."
@@ -122,144 +117,29 @@ impl Decommission {
         })
     }
 
-    async fn carry_out(&self, admin: &Admin, is_stopped: &AtomicBool) -> Result<(), Failure> {
-        let (id, mut drain) = (
-            self.id,
-            Drain::new(admin, self.id, self.throttle, is_stopped),
-        );
-        // A user who may not change settings can still go on.
-        if let Err(error) = drain.announce().await {
-            note(&format!(
-                "cannot keep the balancer and other drains from using broker {id}: {error}"
-            ));
-        }
-        loop {
-            self.empty(&mut drain).await?;
-            say(format!("broker {id} holds nothing"))?;
-            if self.has_stopped_empty(admin, &drain, is_stopped).await? {
-                break;
-            }
-            say(format!(
-                "broker {id} has got replicas again, such as those of a new topic; leave it running"
-            ))?;
-        }
-        decommission::unregister(admin, id).await?;
-        if let Err(error) = drain::end(admin, id).await {
-            note(&format!("broker {id} still counts as draining: {error}"));
-        }
-        // The next broker with this id must not begin in maintenance.
-        if let Err(error) = maintenance::end(admin, id).await {
-            note(&format!(
-                "cannot tell whether broker {id} still counts as in maintenance: {error}"
-            ));
-        }
-        if admin
-            .describe_quorum()
-            .await
-            .is_ok_and(|quorum| quorum.voters.iter().any(|voter| voter.id == id))
-        {
-            note(&format!(
-                "node {id} is still a voter, and the cluster is not healthy without it; run klamm quorum \
-                 remove-voter {id}, or, in a static quorum, start it with process.roles=controller and only the \
-                 controller's listener"
-            ));
-        }
-        say(format!("broker {id} is unregistered"))
-    }
-
-    async fn empty(&self, drain: &mut Drain<'_>) -> Result<(), Failure> {
-        let (id, mut line, mut waits) = (self.id, ProgressLine::new(true), None);
-        let mut watcher = |remainder: &Remainder| {
-            let partitions = counted(remainder.partitions as u64, "partition");
-            if waits.is_none() {
-                // A closed output ends the command at its next line, and not in the middle of a wave.
-                let _ = say(format!("moving {partitions} away from broker {id}"));
-            }
-            // At a terminal the line of progress shows the same.
-            if !line.is_shown() && waits.as_ref() != Some(&remainder.waits) {
-                remainder
-                    .waits
-                    .iter()
-                    .for_each(|wait| note(&format!("waiting: {wait}")));
-            }
-            let reasons: String = remainder
-                .waits
-                .iter()
-                .map(|wait| format!("; {wait}"))
-                .collect();
-            line.show(|| {
-                format!(
-                    "{partitions} left, {:.1} MB{reasons}",
-                    remainder.bytes as f64 / 1e6
-                )
-            });
-            waits = Some(remainder.waits.clone());
-        };
-        drain
-            .empty(&mut watcher)
-            .await
-            .map_err(|error| self.failure(error))
-    }
-
-    /// Says whether the broker may be stopped, whenever that changes. Returns once it has stopped or has got a
-    /// replica, and which of the two.
-    async fn has_stopped_empty(
+    async fn carry_out(
         &self,
-        admin: &Admin,
-        drain: &Drain<'_>,
+        decommissioning: Decommissioning<'_>,
         is_stopped: &AtomicBool,
-    ) -> Result<bool, Failure> {
-        let (id, mut said) = (self.id, String::new());
-        while !is_stopped.load(Ordering::Relaxed) {
-            // A broker that has stopped gets no replica, so the replicas are read second.
-            let is_serving = decommission::is_serving(admin, id).await?;
-            let topics = admin.list_topics(true).await?;
-            let holds_any = topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .any(|partition| partition.replicas.contains(&id));
-            match drain.check_wanted().await {
-                // The question may have gone to the broker that is stopping.
-                Err(Error::Admin(_)) if is_serving => {}
-                wanted => wanted.map_err(|error| self.failure(error))?,
+    ) -> Result<(), Failure> {
+        let mut display = Display::new(self.id);
+        let mut unprinted = None;
+        let mut show = |progress: Progress<'_>| {
+            // Nobody would learn when to stop the broker.
+            if let Err(failure) = display.show(progress) {
+                unprinted.get_or_insert(failure);
+                is_stopped.store(true, Ordering::Relaxed);
             }
-            if holds_any || !is_serving {
-                return Ok(!holds_any);
-            }
-            let verdict = self.quorum_objection(admin).await;
-            let verdict = verdict.unwrap_or_else(|| {
-                format!("stop the process of broker {id} now; waiting for it to be gone")
-            });
-            if verdict != said {
-                say(verdict.clone())?;
-                said = verdict;
-            }
-            tokio::time::sleep(LOOK).await;
-        }
-        Err(self.failure(Error::BalanceStopped))
-    }
+        };
 
-    /// Returns why the broker's process must not end yet, with what to do.
-    async fn quorum_objection(&self, admin: &Admin) -> Option<String> {
-        let id = self.id;
-        match admin.describe_quorum().await {
-            Ok(quorum) => drain::needed_by_quorum(&quorum, id).map(|reason| {
-                let first = if quorum.voters.len() == 1 { "add another voter" } else { "let all voters catch up" };
-                // The voters of a static quorum have no directory ids, and none of them can be removed.
-                let removal = match quorum.voters.iter().any(|voter| voter.directory_id != Uuid::ZERO) {
-                    true => format!("{first} and run klamm quorum remove-voter {id}, or "),
-                    false => String::new(),
-                };
-                format!(
-                    "{reason}, so the cluster would have no controller without it. Leave it running: {removal}restart \
-                     it with process.roles=controller, and only the controller's entry in listeners and \
-                     advertised.listeners"
-                )
-            }),
-            // A cluster on ZooKeeper has no quorum of its own.
-            Err(AdminError::Request(RequestError::Unsupported { .. })) => None,
-            Err(error) => Some(format!("cannot tell whether the metadata quorum needs node {id}: {error}")),
+        let outcome = decommissioning
+            .carry_out(self.throttle, is_stopped, &mut show)
+            .await;
+        if let Some(failure) = unprinted {
+            return Err(failure);
         }
+        outcome.map_err(|error| self.failure(error))?;
+        say(&format!("broker {} is unregistered", self.id))
     }
 
     fn failure(&self, error: Error) -> Failure {
@@ -275,7 +155,119 @@ impl Decommission {
     }
 }
 
-fn say(line: String) -> Result<(), Failure> {
+/// Shows the progress, and says nothing twice in one round of emptying and waiting.
+struct Display {
+    id: i32,
+    line: ProgressLine,
+    /// The reasons why replicas wait, as last shown. `None` before the first look of a round.
+    waits: Option<Vec<String>>,
+    /// Whether the broker may be stopped, as last said.
+    verdict: String,
+}
+
+impl Display {
+    fn new(id: i32) -> Self {
+        Self {
+            id,
+            line: ProgressLine::new(true),
+            waits: None,
+            verdict: String::new(),
+        }
+    }
+
+    fn show(&mut self, progress: Progress<'_>) -> Result<(), Failure> {
+        let id = self.id;
+        match progress {
+            Progress::NotAnnounced(error) => note(&format!(
+                "cannot keep the balancer and other drains from using broker {id}: {error}"
+            )),
+            Progress::Remaining(remainder) => self.show_remainder(remainder),
+            Progress::Emptied => {
+                self.line.clear();
+                say(&format!("broker {id} holds nothing"))?;
+            }
+            Progress::MayStop => self.say_verdict(format!(
+                "stop the process of broker {id} now; waiting for it to be gone"
+            ))?,
+            Progress::MustRun(objection) => self.say_verdict(with_advice(objection, id))?,
+            Progress::Refilled => {
+                *self = Self::new(id);
+                say(&format!(
+                    "broker {id} has got replicas again, such as those of a new topic; leave it running"
+                ))?;
+            }
+            Progress::StillDraining(error) => {
+                note(&format!("broker {id} still counts as draining: {error}"))
+            }
+            Progress::MaybeInMaintenance(error) => note(&format!(
+                "cannot tell whether broker {id} still counts as in maintenance: {error}"
+            )),
+            Progress::StillVoter => note(&format!(
+                "node {id} is still a voter, and the cluster is not healthy without it; run klamm quorum \
+                 remove-voter {id}, or, in a static quorum, start it with process.roles=controller and only the \
+                 controller's listener"
+            )),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn show_remainder(&mut self, remainder: &Remainder) {
+        let partitions = counted(remainder.partitions as u64, "partition");
+        if self.waits.is_none() {
+            // A closed output ends the command at its next line, and not in the middle of a wave.
+            let _ = say(&format!("moving {partitions} away from broker {}", self.id));
+        }
+
+        // At a terminal the line of progress shows the same.
+        if !self.line.is_shown() && self.waits.as_ref() != Some(&remainder.waits) {
+            for wait in &remainder.waits {
+                note(&format!("waiting: {wait}"));
+            }
+        }
+        self.waits = Some(remainder.waits.clone());
+
+        let reasons: String = remainder
+            .waits
+            .iter()
+            .map(|wait| format!("; {wait}"))
+            .collect();
+        let megabytes = remainder.bytes as f64 / 1e6;
+        self.line
+            .show(|| format!("{partitions} left, {megabytes:.1} MB{reasons}"));
+    }
+
+    fn say_verdict(&mut self, verdict: String) -> Result<(), Failure> {
+        if verdict != self.verdict {
+            say(&verdict)?;
+            self.verdict = verdict;
+        }
+        Ok(())
+    }
+}
+
+/// Returns why the process of broker `id` must not end yet, with what to do.
+fn with_advice(objection: &Objection, id: i32) -> String {
+    let reason = &objection.reason;
+    let Some(quorum) = objection.quorum else {
+        return reason.clone();
+    };
+
+    let first = match quorum.voters {
+        1 => "add another voter",
+        _ => "let all voters catch up",
+    };
+    let removal = match quorum.is_dynamic {
+        true => format!("{first} and run klamm quorum remove-voter {id}, or "),
+        false => String::new(),
+    };
+    format!(
+        "{reason}, so the cluster would have no controller without it. Leave it running: {removal}restart it with \
+         process.roles=controller, and only the controller's entry in listeners and advertised.listeners"
+    )
+}
+
+fn say(line: &str) -> Result<(), Failure> {
     let mut output = Output::stdout();
     output.line(line)?;
     output.flush()

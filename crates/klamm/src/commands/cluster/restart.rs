@@ -4,10 +4,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
-use klamm_client::{Admin, BrokerConnection};
-use klamm_operations::health::{self, Node, Picture};
-use klamm_operations::restart;
-use tokio::time::timeout;
+use futures_util::future::BoxFuture;
+use klamm_client::Admin;
+use klamm_operations::health::Node;
+use klamm_operations::rolling::{Operator, OperatorError, Progress, RestartError, RollingRestart};
 
 use super::duration;
 use super::health::note_unchecked_disks;
@@ -57,63 +57,37 @@ pub(crate) struct Restart {
 impl Restart {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let picture = Picture::take(&admin).await?;
-        if picture.quorum.leader < 0 {
-            return Err(Failure::new(
-                "the metadata quorum has no leader, so the controllers are not known",
-            ));
-        }
-        let mut nodes = restart::order(&picture);
-        if let Some(id) = self
-            .nodes
-            .iter()
-            .find(|id| nodes.iter().all(|node| node.id != **id))
-        {
-            return Err(Failure::usage(format!(
-                "there is no node {id}; klamm cluster describe shows the nodes"
-            )));
-        }
-        nodes.retain(|node| self.nodes.is_empty() || self.nodes.contains(&node.id));
-        say(&format!("the order of the nodes is {}", listed(&nodes)))?;
-        self.check_interruptions(&admin, &picture, &nodes).await?;
+        let restart = RollingRestart::plan(&admin, &self.nodes, self.timeout).await?;
+        say(&format!(
+            "the order of the nodes is {}",
+            listed(&restart.order())
+        ))?;
+        self.check_interruptions(&restart).await?;
         if !self.execute {
             return say("Nothing was changed; add --execute to do it.");
         }
-        let brokers = picture.cluster.brokers.len();
-        self.until_healthy(&admin, brokers).await?;
-        for (at, node) in nodes.iter().enumerate() {
-            let restarted = self.restart(&admin, node, brokers).await;
-            restarted.map_err(|why| {
-                Failure::new(format!(
-                    "{why}; go on with --nodes {}",
-                    listed(&nodes[at..])
-                ))
-            })?;
-        }
-        let changed = restart::restore_leaders(&admin).await?;
+
+        let mut shell = Shell {
+            options: self,
+            line: ProgressLine::new(true),
+        };
+        let changed = restart.carry_out(&mut shell).await?;
         say(&format!(
             "all are restarted; {} went back to the preferred leader",
             counted(changed as u64, "partition")
         ))
     }
 
-    async fn check_interruptions(
-        &self,
-        admin: &Admin,
-        picture: &Picture,
-        nodes: &[Node],
-    ) -> Result<(), Failure> {
-        let ids: Vec<_> = nodes.iter().map(|node| node.id).collect();
-        // The restart begins only when all voters keep up, so only their number counts.
-        let voters = picture.quorum.voters.len();
-        if voters < 3 && nodes.iter().any(|node| node.is_voter) {
+    async fn check_interruptions(&self, restart: &RollingRestart<'_>) -> Result<(), Failure> {
+        if let Some(voters) = restart.too_few_voters() {
             say(&format!(
                 "the metadata quorum has {}, so the cluster has no controller while one restarts: no leader is \
                  elected, and brokers send their clients away if that lasts",
                 counted(voters as u64, "voter")
             ))?;
         }
-        let tight = restart::interrupted(admin, picture, &ids).await?;
+
+        let tight = restart.interrupted().await?;
         let Some(first) = tight.first() else {
             return Ok(());
         };
@@ -130,17 +104,21 @@ impl Restart {
         }
     }
 
-    async fn restart(&self, admin: &Admin, node: &Node, brokers: usize) -> Result<(), Failure> {
+    async fn run_command(&self, node: &Node) -> Result<(), Failure> {
         let id = node.id;
-        let witness = self.connect(admin, node).await?;
         say(&format!("restarting node {id}"))?;
-        let address = node.address.as_deref().and_then(|it| it.rsplit_once(':'));
+
+        let address = node
+            .address
+            .as_deref()
+            .and_then(|address| address.rsplit_once(':'));
         let host = address.map_or("", |(host, _)| host.trim_matches(['[', ']']));
         let mut command = Command::new("sh");
         command
             .args(["-c", &self.command])
             .env("KLAMM_NODE_ID", id.to_string())
             .env("KLAMM_NODE_HOST", host);
+
         let status = tokio::task::spawn_blocking(move || command.status()).await;
         let status = status
             .context(|| "the command".to_owned())?
@@ -150,74 +128,69 @@ impl Restart {
                 "the command for node {id} has failed with {status}"
             )));
         }
-        match witness {
-            Some(connection) => timeout(self.timeout, restart::until_closed(&connection))
-                .await
-                .map_err(|_| {
-                    Failure::new(format!(
-                        "the command has succeeded, but node {id} has not stopped"
-                    ))
-                })??,
-            None => say(&format!(
-                "controller {id} cannot be reached from here, so its stop is not checked"
-            ))?,
-        }
-        self.until_healthy(admin, brokers).await?;
-        say(&format!("node {id} is back, and the cluster is healthy"))
-    }
-
-    /// Opens a connection that ends with the node's process. A controller's port may be closed to clients.
-    async fn connect(
-        &self,
-        admin: &Admin,
-        node: &Node,
-    ) -> Result<Option<BrokerConnection>, Failure> {
-        if node.is_broker {
-            return admin
-                .dedicated_connection(node.id)
-                .await
-                .map(Some)
-                .context(|| format!("node {}", node.id));
-        }
-        let Some(address) = &node.address else {
-            return Ok(None);
-        };
-        let controllers = self.connection.controllers_admin(address)?;
-        // The answer tells the client the ids of the controllers.
-        let _ = controllers.describe_quorum().await;
-        Ok(controllers.dedicated_connection(node.id).await.ok())
-    }
-
-    async fn until_healthy(&self, admin: &Admin, brokers: usize) -> Result<(), Failure> {
-        let (mut line, mut last) = (ProgressLine::new(true), "it did not answer".to_owned());
-        let mut waiting = |problems: String| {
-            line.show(|| format!("waiting: {problems}"));
-            last = problems;
-        };
-        let waited = timeout(
-            self.timeout,
-            restart::until_healthy(admin, brokers, &mut waiting),
-        )
-        .await;
-        waited
-            .map_err(|_| Failure::new(format!("the cluster has not become healthy: {last}")))??;
-        // The cluster was healthy, so a failure of this last look must not end the restart.
-        match health::check(admin, brokers).await {
-            Ok(findings) => note_unchecked_disks(&findings),
-            Err(error) => note(&format!(
-                "it is not known whether all disks were checked: {error}"
-            )),
-        }
         Ok(())
     }
 }
 
-fn listed(nodes: &[Node]) -> String {
-    nodes
-        .iter()
-        .map(|node| node.id.to_string())
-        .collect::<Vec<_>>()
-        .join(",")
+/// Restarts nodes with the user's shell command, and shows the progress.
+struct Shell<'a> {
+    options: &'a Restart,
+    line: ProgressLine,
+}
+
+impl Operator for Shell<'_> {
+    fn restart<'a>(&'a mut self, node: &'a Node) -> BoxFuture<'a, Result<(), OperatorError>> {
+        Box::pin(async move { Ok(self.options.run_command(node).await?) })
+    }
+
+    fn controller_admin(&mut self, address: &str) -> Result<Admin, OperatorError> {
+        Ok(self.options.connection.controllers_admin(address)?)
+    }
+
+    fn tell(&mut self, progress: Progress<'_>) -> Result<(), OperatorError> {
+        self.line.clear();
+        match progress {
+            Progress::Healthy(Ok(findings)) => note_unchecked_disks(findings),
+            Progress::Healthy(Err(error)) => note(&format!(
+                "it is not known whether all disks were checked: {error}"
+            )),
+            Progress::StopUnchecked(id) => say(&format!(
+                "controller {id} cannot be reached from here, so its stop is not checked"
+            ))?,
+            Progress::Back(id) => say(&format!("node {id} is back, and the cluster is healthy"))?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn waiting(&mut self, problems: &str) {
+        self.line.show(|| format!("waiting: {problems}"));
+    }
+}
+
+impl From<RestartError> for Failure {
+    fn from(error: RestartError) -> Self {
+        match error {
+            RestartError::Cluster(error) => error.into(),
+            RestartError::Operator(error) => Self::recover(error),
+            RestartError::NoSuchNode(_) => {
+                Self::usage(format!("{error}; klamm cluster describe shows the nodes"))
+            }
+            RestartError::NotStopped(_) => {
+                Self::new(format!("the command has succeeded, but {error}"))
+            }
+            RestartError::Unfinished { left, source, .. } => Self::new(format!(
+                "{}; go on with --nodes {}",
+                Self::from(*source),
+                listed(&left)
+            )),
+            _ => Self::new(error.to_string()),
+        }
+    }
+}
+
+fn listed(ids: &[i32]) -> String {
+    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
 fn say(line: &str) -> Result<(), Failure> {

@@ -6,9 +6,9 @@ use clap::Args;
 use klamm_client::{
     Admin, NewTopic, OffsetSpec, StreamsApplication, StreamsTask, StreamsThread, Subtopology,
 };
+use klamm_operations::applications::offsets_of_topics;
 use serde_json::{Value, json};
 
-use super::offsets;
 use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
@@ -96,10 +96,11 @@ impl Describe {
                     .chain(names(&it.repartition_sources))
             })
             .collect();
+        let read: Vec<&str> = read.into_iter().map(String::as_str).collect();
         let committed = admin.list_group_offsets(&self.application, None).await?;
-        let starts = offsets(admin, &read, OffsetSpec::Earliest).await?;
+        let starts = offsets_of_topics(admin, &read, OffsetSpec::Earliest).await?;
         let mut lags = BTreeMap::new();
-        for (partition, end) in offsets(admin, &read, OffsetSpec::Latest).await? {
+        for (partition, end) in offsets_of_topics(admin, &read, OffsetSpec::Latest).await? {
             let position = committed
                 .get(&partition)
                 .map(|it| it.offset)

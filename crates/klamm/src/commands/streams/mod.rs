@@ -4,11 +4,7 @@ mod describe;
 mod list;
 mod reset;
 
-use std::collections::BTreeMap;
-
 use clap::Subcommand;
-use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::offsets::look_up;
 
 use crate::terminal::failure::Failure;
 
@@ -29,27 +25,4 @@ impl StreamsCommand {
             Self::Reset(command) => command.run().await,
         }
     }
-}
-
-/// Looks up an offset in every partition of those topics that exist.
-async fn offsets(
-    admin: &Admin,
-    topics: &[&String],
-    spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let mut partitions = Vec::new();
-    for topic in admin
-        .describe_topics(topics)
-        .await?
-        .into_iter()
-        .filter_map(|(_, topic)| topic.ok())
-    {
-        partitions.extend(
-            topic
-                .partitions
-                .iter()
-                .map(|it| TopicPartition::new(&topic.name, it.index)),
-        );
-    }
-    Ok(look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted).await?)
 }

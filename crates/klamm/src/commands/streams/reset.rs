@@ -1,18 +1,13 @@
 //! `klamm streams reset`.
 
-use std::time::Duration;
-
 use clap::Args;
-use klamm_client::{
-    Admin, Consumer, ErrorCode, Event, GroupOffset, OffsetSpec, StreamsApplication,
-};
+use klamm_client::Admin;
+use klamm_operations::applications::{ResetError, StoppedApplication};
 use klamm_operations::time;
 
-use super::offsets;
 use crate::connection::Connection;
-use crate::terminal::advice::sort_out;
 use crate::terminal::count::counted;
-use crate::terminal::failure::{Context, Failure};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::question::{Consent, listed};
 
@@ -28,9 +23,6 @@ Examples:
   klamm streams reset word-count --topology-only --execute
 
 Output topics are kept. Rust instances discard their local stores by themselves; Java ones need cleanUp().";
-
-/// How long the group may take to turn into a classic one.
-const CONVERSION_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Reset a stopped application: delete its internal topics and rewind its input
 #[derive(Args, Debug)]
@@ -61,29 +53,17 @@ pub(crate) struct Reset {
 impl Reset {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let application = admin
-            .describe_streams_application(&self.application)
-            .await?;
-        if !application.members.is_empty() {
-            return Err(Failure::new(format!(
-                "{} still has {}: stop all instances, or wait until the sessions of crashed ones end",
-                self.application,
-                counted(application.members.len() as u64, "thread")
-            )));
-        }
-        let inputs: Vec<_> = application
-            .subtopologies
-            .iter()
-            .flat_map(|part| &part.source_topics)
-            .collect();
+        let found = StoppedApplication::find(&admin, &self.application).await;
+        let application = found.map_err(|error| self.failure(error))?;
+
         let mut output = Output::stdout();
         output.line(format!("forget the topology of {}", self.application))?;
-        if !self.topology_only {
-            self.begin_anew(&admin, &application, &inputs, &mut output)
-                .await?;
+        if self.topology_only {
+            self.keep_state(&application, &mut output).await?;
         } else {
-            self.keep_state(&application, &inputs, &mut output).await?;
+            self.begin_anew(&admin, &application, &mut output).await?;
         }
+
         output.line(if self.execute {
             "Done."
         } else {
@@ -95,16 +75,11 @@ impl Reset {
     /// Only the next version knows which stores it keeps, so this names them all.
     async fn keep_state(
         &self,
-        application: &StreamsApplication,
-        inputs: &[&String],
+        application: &StoppedApplication,
         output: &mut Output,
     ) -> Result<(), Failure> {
-        let changelogs = application
-            .subtopologies
-            .iter()
-            .flat_map(|part| &part.changelogs);
-        let changelogs: Vec<_> = changelogs.map(|topic| topic.name.as_str()).collect();
-        for topic in &changelogs {
+        let changelogs = application.changelogs();
+        for topic in changelogs {
             output.line(format!(
                 "keep topic {topic}; a version without that store abandons its state"
             ))?;
@@ -113,103 +88,62 @@ impl Reset {
         if !self.execute {
             return Ok(());
         }
+
         if !changelogs.is_empty() {
             self.consent.confirm(|| {
                 format!(
                     "The next version of {} starts a store empty if its name has changed. An unnamed store gets \
                      another name when an operator is added before it. The present changelogs are:{}",
                     self.application,
-                    listed(&changelogs)
+                    listed(changelogs)
                 )
             })?;
         }
-        let converted =
-            tokio::time::timeout(CONVERSION_TIME_MAX, self.forget_topology(inputs)).await;
-        converted.context(|| format!("cannot join group {}", self.application))?
+        let config = self
+            .connection
+            .consumer_config(&[("group.id", self.application.clone())])?;
+        application
+            .forget_topology(config)
+            .await
+            .map_err(|error| self.failure(error))
     }
 
     async fn begin_anew(
         &self,
         admin: &Admin,
-        application: &StreamsApplication,
-        inputs: &[&String],
+        application: &StoppedApplication,
         output: &mut Output,
     ) -> Result<(), Failure> {
-        let internal = application
-            .subtopologies
-            .iter()
-            .flat_map(|it| it.repartition_sources.iter().chain(&it.changelogs));
-        // A Java application lists an input topic among its changelogs if a table is restored from it.
-        let is_own = |topic: &&String| {
-            topic.starts_with(&format!("{}-", self.application)) && !inputs.contains(topic)
-        };
-        let internal: Vec<_> = internal.map(|topic| &topic.name).filter(is_own).collect();
-        let mut starts = offsets(admin, inputs, OffsetSpec::Latest).await?;
-        starts.extend(
-            offsets(
-                admin,
-                inputs,
-                self.from.map_or(OffsetSpec::Earliest, |time| {
-                    OffsetSpec::Timestamp(time.max(0))
-                }),
-            )
-            .await?,
-        );
-        internal
-            .iter()
-            .try_for_each(|topic| output.line(format!("delete topic {topic}")))?;
-        starts.iter().try_for_each(|(partition, offset)| {
-            output.line(format!("read {partition} from offset {offset}"))
-        })?;
+        let reset = application.plan_reset(admin, self.from).await?;
+        for topic in reset.topics() {
+            output.line(format!("delete topic {topic}"))?;
+        }
+        for (partition, offset) in reset.starts() {
+            output.line(format!("read {partition} from offset {offset}"))?;
+        }
         output.flush()?;
         if !self.execute {
             return Ok(());
         }
+
         self.consent.confirm(|| {
             format!(
                 "Application {} loses its state and its offsets.",
                 self.application
             )
         })?;
-        // The topics go before the group that names them, so that an interrupted reset can be repeated.
-        let mut deleted = admin.delete_topics(internal).await?;
-        deleted.retain(|(_, it)| {
-            !it.as_ref()
-                .is_err_and(|it| it.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-        });
-        sort_out(deleted, ToString::to_string).1?;
-        sort_out(
-            admin.delete_groups([&self.application]).await?,
-            ToString::to_string,
-        )
-        .1?;
-        let starts = starts
-            .into_iter()
-            .map(|(partition, offset)| (partition, GroupOffset::new(offset)));
-        sort_out(
-            admin
-                .alter_group_offsets(&self.application, &starts.collect())
-                .await?,
-            ToString::to_string,
-        )
-        .1
+        Ok(reset.carry_out(admin).await?)
     }
 
-    /// Joins and leaves as a classic consumer. That converts the empty group, which keeps only its offsets.
-    async fn forget_topology(&self, inputs: &[&String]) -> Result<(), Failure> {
-        let mut config = self
-            .connection
-            .consumer_config(&[("group.id", self.application.clone())])?;
-        config.group_protocol = klamm_client::GroupProtocol::Classic;
-        (
-            config.enable_auto_commit,
-            config.allow_auto_create_topics,
-            config.group_instance_id,
-        ) = (false, false, None);
-        let what = || format!("group {}", self.application);
-        let mut consumer = Consumer::new(config).context(what)?;
-        consumer.subscribe(inputs).context(what)?;
-        while !matches!(consumer.next().await.context(what)?, Event::Assigned(_)) {}
-        consumer.close().await.context(what)
+    fn failure(&self, error: ResetError) -> Failure {
+        match error {
+            ResetError::Cluster(error) => error.into(),
+            ResetError::Running(threads) => Failure::new(format!(
+                "{} still has {}: stop all instances, or wait until the sessions of crashed ones end",
+                self.application,
+                counted(threads as u64, "thread")
+            )),
+            error => Failure::new(error.to_string()),
+        }
     }
 }
