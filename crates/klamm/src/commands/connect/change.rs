@@ -8,6 +8,7 @@ use klamm_connect::{NewConnector, TargetState};
 use serde_json::{Value, json};
 
 use super::api::{Api, Named, cell, check_name, items};
+use super::worker::{default_plugins, may_be_left_out, with_build_advice};
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
@@ -72,9 +73,11 @@ pub(crate) async fn validate(
         "validate",
     ];
     let query = if checks { "check=true" } else { "" };
-    let infos = api
-        .call("PUT", &path, query, Some(&json!(settings)))
-        .await?;
+    let infos = match api.call("PUT", &path, query, Some(&json!(settings))).await {
+        Ok(infos) => infos,
+        Err(failure) => return Err(explain_refusal(api, settings, failure).await),
+    };
+
     for value in items(&infos["configs"])
         .iter()
         .map(|config| &config["value"])
@@ -105,6 +108,17 @@ pub(crate) async fn validate(
         }
     }
     Ok(problems)
+}
+
+/// Connect's REST API has no code for an unknown class. It is the likely reason if this build lacks the class too,
+/// and the worker answers other requests.
+async fn explain_refusal(api: &Api, settings: &Settings, failure: Failure) -> Failure {
+    let is_unknown = matches!(failure, Failure::Failed(_))
+        && default_plugins().is_ok_and(|plugins| may_be_left_out(&plugins, settings));
+    if is_unknown && api.get(&["connector-plugins"]).await.is_ok() {
+        return with_build_advice(&failure);
+    }
+    failure
 }
 
 /// Create connectors

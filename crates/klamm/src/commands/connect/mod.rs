@@ -119,13 +119,6 @@ impl Connect {
 
 impl From<klamm_connect::Error> for Failure {
     fn from(error: klamm_connect::Error) -> Self {
-        let text = error.to_string();
-        let may_be_left_out =
-            text.contains("Failed to find any class") && !cfg!(feature = "all-connectors");
-        Self::new(if may_be_left_out {
-            text + "\nklamm: a build with --features all-connectors has more"
-        } else {
-            text
-        })
+        Self::new(error.to_string())
     }
 }

@@ -129,9 +129,16 @@ impl WorkerOptions {
         let Some(connectors) = connectors else {
             return Ok(Worker::distributed(settings, plugins).await?);
         };
+
+        let lacks_class = connectors
+            .iter()
+            .any(|connector| may_be_left_out(&plugins, &connector.settings));
         let worker = Worker::standalone(settings, plugins).await?;
-        worker.create_connectors(&connectors).await?;
-        Ok(worker)
+        match worker.create_connectors(&connectors).await {
+            Ok(()) => Ok(worker),
+            Err(error) if lacks_class => Err(with_build_advice(&error.into())),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// `--set` counts over the other flags, those over the files, and those over the environment.
@@ -186,6 +193,19 @@ impl WorkerOptions {
 /// Returns the plug-ins of a worker without options.
 pub(crate) fn default_plugins() -> Result<Plugins, Failure> {
     WorkerOptions::default().plugins(&Settings::new())
+}
+
+/// Whether a connector's class is none of the plug-ins, and a build with all features might have it.
+pub(super) fn may_be_left_out(plugins: &Plugins, settings: &Settings) -> bool {
+    let class = settings.get("connector.class");
+    !cfg!(feature = "all-connectors")
+        && class.is_some_and(|class| plugins.connector(class.trim()).is_none())
+}
+
+pub(super) fn with_build_advice(failure: &Failure) -> Failure {
+    Failure::new(format!(
+        "{failure}\nklamm: a build with --features all-connectors has more"
+    ))
 }
 
 fn progress(worker: &Worker) -> String {

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use klamm_client::{
-    Delivered, Delivery, DeliveryError, ErrorCode, Producer, ProducerRecord, SendError,
+    ConfigResource, Delivered, Delivery, DeliveryError, ErrorCode, Producer, ProducerRecord,
+    SendError,
 };
 use klamm_records::Header;
 use tokio::sync::mpsc;
@@ -27,7 +28,22 @@ pub(crate) struct Deliverer<'a> {
     written: u64,
     /// Whether what was written counts only if all of it is.
     all_or_nothing: bool,
+    /// Whether a record without a key was sent.
+    has_keyless: bool,
     progress: ProgressLine,
+}
+
+/// Why not all records are written.
+enum Stop {
+    /// The advice for this may take a question to the cluster.
+    NotWritten(DeliveryError),
+    Failed(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
 }
 
 impl<'a> Deliverer<'a> {
@@ -48,6 +64,7 @@ impl<'a> Deliverer<'a> {
             pending: VecDeque::new(),
             written: 0,
             all_or_nothing,
+            has_keyless: false,
             progress,
         }
     }
@@ -60,24 +77,68 @@ impl<'a> Deliverer<'a> {
     ) -> Result<u64, Failure> {
         let sent = self.send_all(&mut chunks).await;
         let written = self.settle_all().await;
-        match (sent.and(written), self.written) {
-            (Ok(()), count) => Ok(count),
-            (Err(failure), 0) => Err(failure),
-            (Err(failure), _) if self.all_or_nothing => Err(Failure::new(format!(
-                "{failure} (nothing went to {})",
-                self.topic
-            ))),
-            (Err(failure), count) => {
-                let written = counted(count, "record");
-                Err(Failure::new(format!(
-                    "{failure} (before that, {written} went to {})",
-                    self.topic
-                )))
+        let failure = match sent.and(written) {
+            Ok(()) => return Ok(self.written),
+            Err(Stop::NotWritten(error)) => {
+                Failure::new(format!("{error}{}", self.advice(&error).await))
             }
+            Err(Stop::Failed(failure)) => failure,
+        };
+
+        let topic = self.topic;
+        Err(match self.written {
+            0 => failure,
+            _ if self.all_or_nothing => {
+                Failure::new(format!("{failure} (nothing went to {topic})"))
+            }
+            count => {
+                let written = counted(count, "record");
+                Failure::new(format!(
+                    "{failure} (before that, {written} went to {topic})"
+                ))
+            }
+        })
+    }
+
+    async fn advice(&self, error: &DeliveryError) -> &'static str {
+        let DeliveryError::Refused { code, .. } = error else {
+            return "";
+        };
+        match *code {
+            ErrorCode::MESSAGE_TOO_LARGE => {
+                "; klamm topic alter --config max.message.bytes=N allows more"
+            }
+            // The code stands for many faults, and a compacted topic has no code of its own for a missing key.
+            ErrorCode::INVALID_RECORD if self.has_keyless && self.may_be_compacted().await => {
+                "; --key or --key-separator gives records one"
+            }
+            ErrorCode::INVALID_PRODUCER_EPOCH => {
+                "; the transaction was aborted, --property transaction.timeout.ms=N gives it more time"
+            }
+            _ => "",
         }
     }
 
-    async fn send_all(&mut self, chunks: &mut mpsc::Receiver<Chunk>) -> Result<(), Failure> {
+    /// True also if the user may not read the topic's settings.
+    async fn may_be_compacted(&self) -> bool {
+        let resources = [ConfigResource::topic(self.topic)];
+        let described = self
+            .producer
+            .admin()
+            .describe_configs(&resources, false)
+            .await;
+
+        let mut entries = described
+            .into_iter()
+            .flatten()
+            .flat_map(|(_, entries)| entries.unwrap_or_default());
+        let policy = entries
+            .find(|entry| entry.name == "cleanup.policy")
+            .and_then(|entry| entry.value);
+        policy.is_none_or(|policy| policy.contains("compact"))
+    }
+
+    async fn send_all(&mut self, chunks: &mut mpsc::Receiver<Chunk>) -> Result<(), Stop> {
         loop {
             tokio::select! {
                 biased;
@@ -96,6 +157,7 @@ impl<'a> Deliverer<'a> {
 
     async fn send_chunk(&mut self, records: Vec<(Place, NewRecord)>) -> Result<(), Failure> {
         for (place, record) in records {
+            self.has_keyless |= record.key.is_none();
             let headers: Vec<Header<'_>> = record.headers.iter().map(header).collect();
             let record = ProducerRecord {
                 topic: self.topic,
@@ -116,7 +178,7 @@ impl<'a> Deliverer<'a> {
     }
 
     /// Notes all outcomes that are known, in order, without waiting.
-    fn note_settled(&mut self) -> Result<(), Failure> {
+    fn note_settled(&mut self) -> Result<(), Stop> {
         while let Some(outcome) = self.pending.front().and_then(Delivery::try_get) {
             self.pending.pop_front();
             self.note(outcome)?;
@@ -124,12 +186,12 @@ impl<'a> Deliverer<'a> {
         self.progress
             .show(|| format!("{} written", counted(self.written, "record")));
         match &mut self.output {
-            Some(output) => output.flush(),
+            Some(output) => Ok(output.flush()?),
             None => Ok(()),
         }
     }
 
-    async fn settle_all(&mut self) -> Result<(), Failure> {
+    async fn settle_all(&mut self) -> Result<(), Stop> {
         self.producer.flush().await;
         while let Some(delivery) = self.pending.pop_front() {
             self.note(delivery.await)?;
@@ -137,8 +199,8 @@ impl<'a> Deliverer<'a> {
         self.note_settled()
     }
 
-    fn note(&mut self, outcome: Result<Delivered, DeliveryError>) -> Result<(), Failure> {
-        let delivered = outcome.map_err(not_written)?;
+    fn note(&mut self, outcome: Result<Delivered, DeliveryError>) -> Result<(), Stop> {
+        let delivered = outcome.map_err(Stop::NotWritten)?;
         self.written += 1;
         let Some(output) = &mut self.output else {
             return Ok(());
@@ -146,7 +208,7 @@ impl<'a> Deliverer<'a> {
         let offset = delivered
             .offset
             .map_or_else(|| "-".to_owned(), |offset| offset.to_string());
-        output.line(format!("{} {offset}", delivered.partition))
+        Ok(output.line(format!("{} {offset}", delivered.partition))?)
     }
 }
 
@@ -177,26 +239,4 @@ fn not_sent(place: &Place, error: SendError) -> Failure {
         SendError::NoSuchPartition { .. } => Failure::new(format!("{place}: {error}")),
         _ => Failure::new(error.to_string()),
     }
-}
-
-fn not_written(error: DeliveryError) -> Failure {
-    let advice = match &error {
-        DeliveryError::Refused {
-            code: ErrorCode::MESSAGE_TOO_LARGE,
-            ..
-        } => "; klamm topic alter --config max.message.bytes=N allows more",
-        DeliveryError::Refused {
-            code: ErrorCode::INVALID_RECORD,
-            message: Some(message),
-            ..
-        } if message.contains("key") => "; --key or --key-separator gives records one",
-        DeliveryError::Refused {
-            code: ErrorCode::INVALID_PRODUCER_EPOCH,
-            ..
-        } => {
-            "; the transaction was aborted, --property transaction.timeout.ms=N gives it more time"
-        }
-        _ => "",
-    };
-    Failure::new(format!("{error}{advice}"))
 }
