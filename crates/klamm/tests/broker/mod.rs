@@ -1,6 +1,7 @@
 //! The way through the README: start a broker, produce, consume, look at groups and settings, stop it.
 
 mod access;
+mod advice;
 mod connect;
 mod container;
 mod decommission;
@@ -13,6 +14,7 @@ mod manual;
 mod mirror;
 mod registry;
 mod released;
+mod restart;
 mod stopping;
 mod streams;
 mod tiered;
