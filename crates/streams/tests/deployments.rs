@@ -8,24 +8,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use klamm_client::{
     Consumer, ConsumerConfig, IsolationLevel, NewTopic, Producer, ProducerConfig, ProducerRecord,
-    StartAt, TopicPartition,
+    StartAt, TopicPartition, TransactionFilter,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::{PATIENCE, Wait, becomes, until_async};
 use klamm_streams::{
     BoxError, Environment, KStream, RestoreStage, State, Streams, StreamsBuilder, StreamsConfig,
     TaskState, TimeWindows, Topology, unnamed,
 };
 use tempfile::TempDir;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 type Outcome<T = ()> = Result<T, BoxError>;
 
-const PATIENCE: Duration = Duration::from_secs(120);
 const PARTITIONS: i32 = 4;
 const KEYS: usize = 12;
 /// No test may depend on a session that ends.
@@ -127,6 +129,24 @@ impl Stage {
         self.send_round().await?;
         self.await_counts().await
     }
+
+    /// Returns the id of an open transaction with this timeout, unless its commit has begun.
+    async fn open_transaction(&self, timeout_ms: i32) -> Outcome<Option<String>> {
+        let admin = self.producer.admin();
+        for listed in admin
+            .list_transactions(&TransactionFilter::default())
+            .await?
+        {
+            let found = admin.describe_transaction(&listed.transactional_id).await?;
+            // A commit first adds the group's offsets to its transaction.
+            let mut topics = found.partitions.iter().map(|partition| &*partition.topic);
+            let has_offsets = topics.any(|topic| topic == "__consumer_offsets");
+            if found.timeout_ms == timeout_ms && found.state == "Ongoing" && !has_offsets {
+                return Ok(Some(found.transactional_id));
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// Counts `in` by key, lets `extend` add to that, and copies `other` in a later sub-topology.
@@ -156,15 +176,6 @@ fn tasks_in(streams: &Streams, state: TaskState) -> usize {
         .count()
 }
 
-async fn until(is_reached: impl Fn() -> bool) -> Outcome {
-    let reached = async {
-        while !is_reached() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    Ok(timeout(PATIENCE, reached).await?)
-}
-
 struct Real;
 
 impl Environment for Real {}
@@ -172,7 +183,10 @@ impl Environment for Real {}
 /// An instance that can vanish as a killed process does: without a commit, an abort or leaving its group.
 struct Mortal {
     streams: Streams,
+    runtime: Handle,
     kill: oneshot::Sender<()>,
+    /// The instance stands still while this exists.
+    frozen: Option<mpsc::Sender<()>>,
     thread: std::thread::JoinHandle<()>,
 }
 
@@ -187,24 +201,44 @@ impl Mortal {
             runtime.block_on(async {
                 let (streams, work) =
                     Streams::on_this_thread(topology, config, Arc::new(Real)).unwrap();
-                started.send(streams).unwrap();
+                started.send((streams, Handle::current())).unwrap();
                 tokio::select! {
-                    () = work => {}
+                    biased;
                     _ = killed => {}
+                    () = work => {}
                 }
             });
         });
-        let streams = start.await?;
-        until(|| streams.state() == State::Running).await?;
+        let (streams, runtime) = start.await?;
+        becomes(State::Running, async || streams.state()).await;
         Ok(Self {
             streams,
+            runtime,
             kill,
+            frozen: None,
             thread,
         })
     }
 
+    /// Blocks the instance's only thread until it is thawed or killed.
+    async fn freeze(&mut self) {
+        let (frozen, thawed) = mpsc::channel();
+        let (report, is_frozen) = oneshot::channel();
+        self.runtime.spawn(async move {
+            report.send(()).unwrap();
+            let _ = thawed.recv();
+        });
+        is_frozen.await.unwrap();
+        self.frozen = Some(frozen);
+    }
+
+    fn thaw(&mut self) {
+        self.frozen = None;
+    }
+
     fn kill(self) {
         self.kill.send(()).unwrap();
+        drop(self.frozen);
         self.thread.join().unwrap();
         // The last handle holds the lock on the state directory.
         drop(self.streams);
@@ -236,18 +270,17 @@ async fn an_added_store_rolls_out_while_every_record_counts_once() -> Outcome {
     assert_eq!(tasks_in(&old, TaskState::Running), 0);
     old.close().await?;
     stage.await_counts().await?;
-    until(|| tasks_in(&new, TaskState::Running) == 2 * PARTITIONS as usize + 1).await?;
+    let all_tasks = 2 * PARTITIONS as usize + 1;
+    becomes(all_tasks, async || tasks_in(&new, TaskState::Running)).await;
 
     // The new store counts each record from now on.
     let totals = new.store::<String, i64>("totals").committed();
     stage.count_round().await?;
-    while !totals
-        .get("click".to_owned())
-        .await
-        .is_ok_and(|total| total.value >= Some(KEYS as i64))
-    {
-        sleep(Duration::from_millis(20)).await;
-    }
+    until_async("the new store has counted a round", async || {
+        let total = totals.get("click".to_owned()).await;
+        total.is_ok_and(|total| total.value >= Some(KEYS as i64))
+    })
+    .await;
 
     let refusal = stage.refusal(first_version()).await;
     assert!(
@@ -350,7 +383,10 @@ async fn the_old_version_goes_on_after_one_that_added_an_input_with_more_partiti
     new.close().await?;
     stage.count_round().await?;
     let runs_all = || tasks_in(&old, TaskState::Running) == PARTITIONS as usize + 1;
-    until(|| runs_all() && old.state() == State::Running).await?;
+    until_async("the old version runs all tasks", async || {
+        runs_all() && old.state() == State::Running
+    })
+    .await;
     Ok(old.close().await?)
 }
 
@@ -406,6 +442,8 @@ async fn an_instance_that_was_killed_has_its_tasks_back_without_waiting_for_its_
 #[tokio::test]
 async fn a_standby_takes_over_when_a_killed_instances_session_and_transaction_have_ended() -> Outcome
 {
+    /// The standby keeps the default, so this also tells the transactions of the two apart.
+    const TIMEOUT_MS: i32 = 3000;
     let mut stage = Stage::new(&[
         ("group.streams.min.session.timeout.ms", "3000"),
         ("group.streams.session.timeout.ms", "3000"),
@@ -420,14 +458,21 @@ async fn a_standby_takes_over_when_a_killed_instances_session_and_transaction_ha
     ])
     .await?;
     let mut config = stage.config("a")?;
-    config.set("transaction.timeout.ms", "3000")?;
+    config.set("transaction.timeout.ms", &TIMEOUT_MS.to_string())?;
     config.set("commit.interval.ms", "1500")?;
-    let killed = Mortal::start(first_version(), config).await?;
+    let mut killed = Mortal::start(first_version(), config).await?;
     let standby = stage.start("b", first_version()).await?;
     stage.count_round().await?;
-    // A commit has just ended, so these records are in an open transaction.
-    stage.send_round().await?;
-    sleep(Duration::from_millis(300)).await;
+
+    // The instance stands still from the look until its death, so that no commit comes between.
+    let transactional_id = Wait::new("the instance has an open transaction")
+        .until_async(async || {
+            killed.thaw();
+            stage.send_round().await?;
+            killed.freeze().await;
+            stage.open_transaction(TIMEOUT_MS).await
+        })
+        .await?;
     killed.kill();
 
     let began = Instant::now();
@@ -436,5 +481,12 @@ async fn a_standby_takes_over_when_a_killed_instances_session_and_transaction_ha
         "the standby has committed all records after {:?}",
         began.elapsed()
     );
+
+    let admin = stage.producer.admin();
+    becomes("CompleteAbort", async || {
+        let transaction = admin.describe_transaction(&transactional_id).await;
+        transaction.unwrap().state
+    })
+    .await;
     Ok(standby.close().await?)
 }
