@@ -6,11 +6,11 @@ mod service;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_client::{Consumer, ConsumerConfig, Event, NewTopic, StartAt, TopicPartition};
 use klamm_embedded::Broker;
+use klamm_harness::waiting::{containing, soon, until_async};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -77,9 +77,8 @@ impl Instance {
     }
 
     async fn wait_for_health(&self, text: &str) {
-        while !self.call("GET /health", "").await.contains(text) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let health = async || containing(self.call("GET /health", "").await, text);
+        until_async("the instance reports its health", health).await;
     }
 }
 
@@ -115,9 +114,7 @@ async fn each_order_is_billed_once_and_in_order_through_a_deployment() {
     ];
     reader.admin().create_topics(&topics, false).await.unwrap();
 
-    tokio::time::timeout(Duration::from_secs(120), replace_an_instance(&broker))
-        .await
-        .expect("the waits end");
+    soon(replace_an_instance(&broker)).await;
 
     reader
         .assign([(TopicPartition::new("invoices", 0), StartAt::Earliest)])

@@ -5,9 +5,10 @@ use klamm_client::{
     SendError,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
 
 use crate::embedded::producer;
-use crate::waits::{soon, until};
+use crate::waits::soon;
 
 async fn create(admin: &Admin, partitions: i32) {
     let topic = NewTopic {
@@ -48,7 +49,10 @@ async fn a_record_reaches_a_partition_that_its_topic_has_just_gained() {
         .unwrap();
     let record = ProducerRecord::new("t").partition(1);
     assert_eq!(deliver(&waiting, record).await.unwrap().partition, 1);
-    until(async || trying.try_send(&record).is_ok()).await;
+    until_async("the new partition takes a record", async || {
+        trying.try_send(&record).is_ok()
+    })
+    .await;
     let beyond = waiting.send(record.partition(2)).await;
     assert!(
         matches!(beyond, Err(SendError::NoSuchPartition { count: 2, .. })),

@@ -9,8 +9,7 @@ use klamm_client::{
     TopicPartition, crc32_partition_for_key,
 };
 use klamm_embedded::Broker;
-
-use crate::waits::until;
+use klamm_harness::waiting::until_async;
 
 pub(crate) fn producer(broker: &Broker, settings: &[(&str, &str)]) -> Producer {
     let all = [
@@ -375,7 +374,7 @@ async fn an_automatic_commit_inside_a_batch_leaves_out_the_latest_record() {
             .into_values()
             .next()
     };
-    until(async || {
+    until_async("the offset is committed", async || {
         committed()
             .await
             .is_some_and(|committed| committed.offset >= 3)

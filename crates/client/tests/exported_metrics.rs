@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use klamm_client::ProducerRecord;
 use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
 use crate::embedded::{member, producer};
-use crate::waits::{soon, until};
+use crate::waits::soon;
 
 /// Keeps each series under its name and the values of its labels.
 #[derive(Default)]
@@ -64,7 +65,10 @@ async fn totals_and_lags_are_published_and_a_closed_consumer_leaves_no_lag() {
     for _ in 0..3 {
         drop(producer.send(ProducerRecord::new("t")).await.unwrap());
     }
-    until(async || series.counter("klamm_producer_delivered_records_total shop") == Some(3)).await;
+    until_async("all records are delivered", async || {
+        series.counter("klamm_producer_delivered_records_total shop") == Some(3)
+    })
+    .await;
 
     let consumer = member(&broker);
     consumer.export_metrics("billing", INTERVAL);
@@ -72,8 +76,17 @@ async fn totals_and_lags_are_published_and_a_closed_consumer_leaves_no_lag() {
         .commit_record(&soon(consumer.recv()).await.unwrap())
         .await
         .unwrap();
-    until(async || series.gauge("klamm_consumer_lag billing t 0") == Some(2.0)).await;
-    until(async || series.counter("klamm_consumer_commits_total billing") >= Some(1)).await;
+    until_async("the lag is shown", async || {
+        series.gauge("klamm_consumer_lag billing t 0") == Some(2.0)
+    })
+    .await;
+    until_async("a commit is counted", async || {
+        series.counter("klamm_consumer_commits_total billing") >= Some(1)
+    })
+    .await;
     consumer.close().await.unwrap();
-    until(async || series.gauge("klamm_consumer_lag billing t 0") == Some(0.0)).await;
+    until_async("the lag is gone", async || {
+        series.gauge("klamm_consumer_lag billing t 0") == Some(0.0)
+    })
+    .await;
 }

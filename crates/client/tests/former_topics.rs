@@ -7,9 +7,10 @@ use klamm_client::{
     TopicPartition, TransactionError,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
 
 use crate::embedded::{consumer, producer};
-use crate::waits::{soon, until};
+use crate::waits::soon;
 
 type Offsets = BTreeMap<TopicPartition, GroupOffset>;
 
@@ -93,7 +94,10 @@ async fn an_applications_own_offset_is_refused_until_it_has_a_record_of_the_new_
         let broker = Broker::start();
         let consumer = reader(&broker).await;
         replace(&broker, &["new 0", "new 1"]).await;
-        until(async || consumer.position(&input()) == Some(0)).await;
+        until_async("it is at the start of the new topic", async || {
+            consumer.position(&input()) == Some(0)
+        })
+        .await;
         let refused = soon(consumer.commit_offsets(&behind_first(is_by_name))).await;
         let is_refused = matches!(
             &refused,
@@ -143,7 +147,10 @@ async fn a_transaction_with_an_offset_of_the_former_topic_must_abort() {
             .await
             .unwrap();
         producer.commit_transaction().await.unwrap();
-        until(async || committed(&consumer.admin()).await == Some(1)).await;
+        until_async("the offset is committed", async || {
+            committed(&consumer.admin()).await == Some(1)
+        })
+        .await;
     }
 }
 
@@ -154,7 +161,10 @@ async fn a_committed_offset_that_was_not_fetched_from_yet_is_given_up_with_its_t
     consumer.commit().await.unwrap();
     consumer.pause(&[input()]).unwrap();
     consumer.seek(&input(), StartAt::Committed).unwrap();
-    until(async || consumer.position(&input()) == Some(1)).await;
+    until_async("it is at the committed offset", async || {
+        consumer.position(&input()) == Some(1)
+    })
+    .await;
     replace(&broker, &["new 0", "new 1"]).await;
     consumer.resume(&[input()]).unwrap();
     assert_eq!(
@@ -215,7 +225,10 @@ async fn offsets_that_are_sent_with_group_metadata_are_refused_for_the_new_topic
     );
     send_offsets().await.unwrap();
     producer.commit_transaction().await.unwrap();
-    until(async || committed(&consumer.admin()).await == Some(1)).await;
+    until_async("the offset is committed", async || {
+        committed(&consumer.admin()).await == Some(1)
+    })
+    .await;
 }
 
 #[tokio::test]

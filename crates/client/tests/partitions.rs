@@ -9,10 +9,11 @@ use klamm_client::{
     TopicPartition,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
 use tokio::sync::mpsc;
 
 use crate::embedded::{consumer, member, producer};
-use crate::waits::{soon, until};
+use crate::waits::soon;
 
 const PATIENCE: Duration = Duration::from_secs(40);
 
@@ -100,14 +101,20 @@ async fn a_hanging_worker_shows_in_the_lag_and_in_the_error_of_closing() {
     soon(stream.recv()).await.unwrap().1.done();
     let _hanging = soon(stream.recv()).await.unwrap();
     soon(stream.recv()).await.unwrap().1.done();
-    until(async || monitor.metrics().unwrap().lags[stream.partition()] == Some(2)).await;
-    until(async || committed(&broker).await == 1).await;
+    until_async("the lag is shown", async || {
+        monitor.metrics().unwrap().lags[stream.partition()] == Some(2)
+    })
+    .await;
+    until_async("the first record is committed", async || {
+        committed(&broker).await == 1
+    })
+    .await;
     let error = partitions
         .close_within(Duration::from_millis(100))
         .await
         .unwrap_err();
     assert_eq!(error.unacknowledged_records(), 1, "{error}");
-    until(async || monitor.metrics().is_none()).await;
+    until_async("the consumer is gone", async || monitor.metrics().is_none()).await;
 }
 
 #[tokio::test]
@@ -124,14 +131,17 @@ async fn the_commit_passes_the_marker_of_a_transaction() {
     let mut partitions = eager_member(&broker).into_partitions(PartitionOptions::default());
     let mut stream = next_stream(&mut partitions).await;
     soon(stream.recv()).await.unwrap().1.done();
-    until(async || committed(&broker).await == 2).await;
+    until_async("both records are committed", async || {
+        committed(&broker).await == 2
+    })
+    .await;
     partitions.close_within(PATIENCE).await.unwrap();
 
     // The same for a consumer that waits in `next` when the marker comes.
     send_in_transaction().await;
     let mut consumer = eager_member(&broker);
     tokio::select! {
-        () = until(async || committed(&broker).await == 4) => {}
+        () = until_async("all records are committed", async || committed(&broker).await == 4) => {}
         () = async { while consumer.next().await.is_ok() {} } => panic!("the consumer failed"),
     }
 }

@@ -10,8 +10,9 @@ use klamm_client::{
     Consumer, ConsumerConfig, Error, ErrorKind, Producer, ProducerConfig, ProducerRecord,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
 
-use crate::waits::{soon, until};
+use crate::waits::soon;
 
 const LOGIN: [(&str, &str); 2] = [
     ("security.protocol", "SASL_PLAINTEXT"),
@@ -130,7 +131,7 @@ async fn clients_outlive_their_sessions_and_report_a_token_that_has_expired() {
     assert_eq!(soon(consumer.recv()).await.unwrap().offset(), 0);
     let first_logins = calls.load(Ordering::Relaxed);
     let mut offset = 0;
-    until(async || {
+    until_async("the tokens are renewed", async || {
         send(&producer, "next").await.unwrap();
         offset += 1;
         assert_eq!(consumer.recv().await.unwrap().offset(), offset);
@@ -141,7 +142,7 @@ async fn clients_outlive_their_sessions_and_report_a_token_that_has_expired() {
     // The next token may be valid, so a running producer keeps its records and names the cause of the wait.
     is_stale.store(true, Ordering::Relaxed);
     let mut deliveries = Vec::new();
-    until(async || {
+    until_async("a stale token is refused", async || {
         deliveries.push(
             producer
                 .send(ProducerRecord::new("t").value("late"))

@@ -9,23 +9,15 @@ use klamm_client::{
     ProducerConfig, ProducerRecord, SendError, ShareConsumer, StartAt, TopicPartition,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
 
 use crate::embedded::{consumer, member, producer};
 
+/// Awaits work for less than the minute after which a client's own timeouts would end it.
 pub(crate) async fn soon<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(50), work)
         .await
         .expect("the wait ends")
-}
-
-/// Waits until the condition holds.
-pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    soon(async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
 }
 
 async fn send(producer: &Producer, partition: i32, value: &str) {
@@ -236,7 +228,10 @@ async fn clients_close_in_time_without_a_broker_and_say_what_is_left() {
         .send(ProducerRecord::new("t").value("second"))
         .await
         .unwrap();
-    until(async || producer.last_error().is_some()).await;
+    until_async("the producer misses its broker", async || {
+        producer.last_error().is_some()
+    })
+    .await;
     assert!(producer.metrics().connection_errors > 0);
     let error = soon(producer.close_within(Duration::from_millis(100)))
         .await
@@ -273,11 +268,9 @@ async fn the_message_timeout_bounds_the_first_send() {
 async fn try_send_alone_finds_a_topic_or_its_refusal() {
     let broker = Broker::start();
     let producer = producer(&broker, &[]);
-    let first_answer = async |topic| loop {
-        match producer.try_send(&ProducerRecord::new(topic)).transpose() {
-            Some(answer) => return answer,
-            None => tokio::time::sleep(Duration::from_millis(5)).await,
-        }
+    let first_answer = async |topic| {
+        let answer = async || producer.try_send(&ProducerRecord::new(topic)).transpose();
+        until_async("the topic is looked up", answer).await
     };
     assert_eq!(
         soon(first_answer("t")).await.unwrap().await.unwrap().offset,

@@ -9,6 +9,7 @@ use klamm_client::{
     Header, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
 use klamm_operations::schedules::{
     self, Cancellation, Cancelled, Inbox, NewInbox, Selection, State,
 };
@@ -116,15 +117,16 @@ impl Queue {
     }
 
     async fn until(&self, holds: impl Fn(&schedules::Schedule) -> bool) -> schedules::Schedule {
-        loop {
+        until_async("the schedule is as expected", async || {
             let described = schedules::describe(&self.admin, &self.inbox, now_ms())
                 .await
                 .unwrap();
             if holds(&described) {
-                return described;
+                return Ok(described);
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            Err(format!("{described:?}"))
+        })
+        .await
     }
 
     async fn read(&self, topic: &str) -> Vec<Delivered> {
@@ -486,20 +488,14 @@ async fn the_inbox_is_purged_and_deleted_state_is_no_silent_loss() {
     queue.schedule("distant", Schedule::after(DAY)).await;
     let mut config = queue.config();
     config.inbox_retention = Duration::ZERO;
-    let purged = async {
-        let (partition, earliest) = (
-            [TopicPartition::new(INBOX, 0)],
-            klamm_client::OffsetSpec::Earliest,
-        );
+    let partition = [TopicPartition::new(INBOX, 0)];
+    let purged = until_async("the inbox is purged", async || {
+        let earliest = klamm_client::OffsetSpec::Earliest;
         let isolation = klamm_client::IsolationLevel::ReadUncommitted;
-        while klamm_operations::offsets::look_up(&queue.admin, &partition, earliest, isolation)
-            .await
-            .unwrap()[&partition[0]]
-            == 0
-        {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
+        let starts =
+            klamm_operations::offsets::look_up(&queue.admin, &partition, earliest, isolation);
+        starts.await.unwrap()[&partition[0]] != 0
+    });
     queue.served_with(config, purged).await;
     assert_eq!(
         (

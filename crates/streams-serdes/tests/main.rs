@@ -1,13 +1,13 @@
 //! The serdes in running applications, with an embedded broker and registry.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use klamm_client::{
     Consumer, ConsumerConfig, Header, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt,
     TopicPartition,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::{PATIENCE, until_async};
 use klamm_registry::Server;
 use klamm_serdes::{Client, Deserializer, Payload, Schema, SchemaType, Serializer, VALUE_HEADER};
 use klamm_streams::{
@@ -22,7 +22,6 @@ use tokio::time::timeout;
 
 type Outcome<T = ()> = Result<T, BoxError>;
 
-const PATIENCE: Duration = Duration::from_secs(120);
 const AVRO: &str =
     r#"{"type": "record", "name": "Order", "fields": [{"name": "cents", "type": "long"}]}"#;
 const JSON: &str = r#"{"type": "object", "properties": {"cents": {"type": "integer"}}}"#;
@@ -349,12 +348,8 @@ async fn join_keys_of_two_schemas(repartitions: bool) -> Outcome<f64> {
             .sum::<f64>()
     };
     let records = if repartitions { 4 * KEYS } else { 2 * KEYS };
-    let all_read = async {
-        while total("process-total") < records as f64 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(PATIENCE, all_read).await?;
+    let is_all_read = async || total("process-total") >= records as f64;
+    until_async("all records are processed", is_all_read).await;
     let others = total("other-key-schema-records-total");
     streams.close().await?;
     Ok(others)

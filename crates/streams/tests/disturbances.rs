@@ -10,14 +10,15 @@ use klamm_client::{
     TopicPartition,
 };
 use klamm_embedded::Cluster;
+use klamm_harness::waiting::{PATIENCE, becomes, until_async};
 use klamm_streams::{
     Consumed, ProcessError, ProcessResult, Processor, ProcessorContext, PunctuationId,
     PunctuationType, Record, State, Streams, StreamsBuilder, StreamsConfig, TimeWindows, Topology,
 };
 use tokio::sync::SetOnce;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::embedded::{GUARANTEES, Outcome, PATIENCE, Stage, counting, topology, until};
+use crate::embedded::{GUARANTEES, Outcome, Stage, counting, topology};
 
 const FREQUENT_LOOKUPS: (&str, &str) = ("metadata.max.age.ms", "100");
 
@@ -153,14 +154,11 @@ async fn commit_into_replaced_input(stage: &Stage, guarantee: &str) -> Outcome {
     let streams = stage.start_with(holding(&hold, true), &settings).await?;
     let (admin, input) = (stage.producer.admin(), TopicPartition::new("in", 0));
     stage.send("in", "key", "first").await?;
-    until(async || {
-        Ok(admin
-            .list_group_offsets("app", None)
-            .await?
-            .get(&input)
-            .is_some_and(|at| at.offset == 1))
+    becomes(Some(1), async || {
+        let offsets = admin.list_group_offsets("app", None).await.unwrap();
+        offsets.get(&input).map(|at| at.offset)
     })
-    .await?;
+    .await;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("first"));
     stage.send("in", "key", "old").await?;
     timeout(PATIENCE, hold.has_begun.wait()).await?;
@@ -253,16 +251,11 @@ async fn a_global_store_reads_added_partitions_and_fails_when_its_topic_is_creat
     };
     producer.send(record).await?.await?;
     let names = streams.store::<String, String>("names");
-    let read = async {
-        while !names
-            .get("2".to_owned())
-            .await
-            .is_ok_and(|name| name.value.is_some())
-        {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(PATIENCE, read).await?;
+    until_async("the new partition is read", async || {
+        let name = names.get("2".to_owned()).await;
+        name.is_ok_and(|name| name.value.is_some())
+    })
+    .await;
 
     replace(&stage, "other", &["Alan", "Konrad"]).await?;
     let error = failure_of(&streams).await?;

@@ -10,6 +10,7 @@ use klamm_client::{
     TopicPartition,
 };
 use klamm_embedded::Broker;
+use klamm_harness::waiting::PATIENCE;
 use klamm_streams::{
     AsyncCalls, BoxError, HasSerde, JoinWindows, JsonSerde, KStream, SharedSerde, Streams,
     StreamsBuilder, StreamsConfig, TimeWindows, Topology, unnamed,
@@ -18,7 +19,6 @@ use tokio::runtime::Handle;
 
 pub(crate) type Outcome<T = ()> = Result<T, BoxError>;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) const GUARANTEES: [&str; 2] = ["at_least_once", "exactly_once_v2"];
 pub(crate) const EXACTLY_ONCE: (&str, &str) = ("processing.guarantee", "exactly_once_v2");
 
@@ -124,17 +124,6 @@ pub(crate) fn metric(streams: &Streams, name: &str) -> f64 {
         .filter(|metric| metric.name == name)
         .map(|metric| metric.value)
         .sum()
-}
-
-/// Waits until the condition holds.
-pub(crate) async fn until(mut holds: impl AsyncFnMut() -> Outcome<bool>) -> Outcome {
-    let waiting = async {
-        while !holds().await? {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        Outcome::Ok(())
-    };
-    tokio::time::timeout(PATIENCE, waiting).await?
 }
 
 #[derive(Clone, serde::Serialize, serde::Deserialize)]

@@ -7,11 +7,12 @@ use std::time::UNIX_EPOCH;
 use klamm_client::{
     Consumer, ConsumerConfig, Event, ProducerRecord, StartAt, TopicPartition, TransactionFilter,
 };
+use klamm_harness::waiting::{PATIENCE, Wait, becomes, until_async};
 use klamm_streams::{Consumed, Environment, RestoreStage, Streams, StreamsBuilder, Topology};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::embedded::{EXACTLY_ONCE, Outcome, PATIENCE, Stage, counting, metric, topology, until};
+use crate::embedded::{EXACTLY_ONCE, Outcome, Stage, counting, metric, topology};
 
 fn table_of_names() -> Topology {
     let builder = StreamsBuilder::new();
@@ -64,16 +65,19 @@ async fn a_saved_store_does_not_bring_back_a_row_whose_tombstone_has_expired() -
         .await?
         .await?;
     assert_eq!(stage.next(&second).await?, None);
-    until(async || {
-        // Only a further record closes the segment.
-        stage.send("in", "kept", "Grace").await?;
-        stage.next(&second).await?;
-        Ok(keys_in(&stage, "app-names-changelog")
-            .await?
-            .iter()
-            .all(|key| key == b"kept"))
-    })
-    .await?;
+    Wait::new("the changelog is compacted")
+        .until_async(async || {
+            // Only a further record closes the segment.
+            stage.send("in", "kept", "Grace").await?;
+            stage.next(&second).await?;
+            Outcome::Ok(
+                keys_in(&stage, "app-names-changelog")
+                    .await?
+                    .iter()
+                    .all(|key| key == b"kept"),
+            )
+        })
+        .await?;
     second.close().await?;
 
     let back = stage.start_with(table_of_names(), &on_disk).await?;
@@ -120,9 +124,9 @@ async fn a_standby_that_was_away_for_longer_than_tombstones_last_is_restored_fro
     });
     let (standby, thread) = Streams::on_this_thread(table_of_names(), config, clock.clone())?;
     let script = async {
-        until(async || Ok(restored.load(Ordering::Relaxed) == 1)).await?;
+        becomes(1, async || restored.load(Ordering::Relaxed)).await;
         clock.0.store(TWO_DAYS_MS, Ordering::Relaxed);
-        until(async || Ok(restored.load(Ordering::Relaxed) == 2)).await?;
+        becomes(2, async || restored.load(Ordering::Relaxed)).await;
         Outcome::Ok(standby.close().await?)
     };
     tokio::select! {
@@ -143,12 +147,11 @@ async fn state_without_committed_offsets_is_counted_as_a_reset() -> Outcome {
         assert_eq!(metric(&streams, "offset-resets-total"), resets);
         streams.close().await?;
         // The coordinator does the same after `offsets.retention.minutes`.
-        until(async || {
-            Ok(stage.producer.admin().delete_groups(["app"]).await?[0]
-                .1
-                .is_ok())
+        until_async("the group is deleted", async || {
+            let deleted = stage.producer.admin().delete_groups(["app"]).await;
+            deleted.unwrap().remove(0).1
         })
-        .await?;
+        .await;
     }
     Ok(())
 }
@@ -170,7 +173,7 @@ async fn input_that_retention_has_deleted_unread_is_counted_as_a_reset() -> Outc
         .await?;
     let streams = stage.start(topology(|lines| lines.to("out"))).await?;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("kept"));
-    until(async || Ok(metric(&streams, "offset-resets-total") == 1.0)).await?;
+    becomes(1.0, async || metric(&streams, "offset-resets-total")).await;
     Ok(streams.close().await?)
 }
 
@@ -189,22 +192,16 @@ async fn an_idle_instance_goes_on_exactly_after_its_transactional_id_has_expired
     let (admin, input) = (stage.producer.admin(), TopicPartition::new("in", 0));
     for sent in 1..=2 {
         stage.send("in", "key", "click").await?;
-        until(async || {
-            Ok(admin
-                .list_group_offsets("app", None)
-                .await?
-                .get(&input)
-                .map(|at| at.offset)
-                == Some(sent))
+        becomes(Some(sent), async || {
+            let offsets = admin.list_group_offsets("app", None).await.unwrap();
+            offsets.get(&input).map(|at| at.offset)
         })
-        .await?;
-        until(async || {
-            Ok(admin
-                .list_transactions(&TransactionFilter::default())
-                .await?
-                .is_empty())
+        .await;
+        until_async("the transactional id has expired", async || {
+            let listed = admin.list_transactions(&TransactionFilter::default()).await;
+            listed.unwrap().is_empty()
         })
-        .await?;
+        .await;
     }
     assert_eq!(
         streams

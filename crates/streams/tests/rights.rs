@@ -1,10 +1,11 @@
 //! Applications in a cluster that checks rights.
 
 use klamm_client::{Acl, AclOperation, AclResourceType, PatternType, Permission, Principal};
+use klamm_harness::waiting::PATIENCE;
 use klamm_streams::LogAndContinue;
 use tokio::time::timeout;
 
-use crate::embedded::{EXACTLY_ONCE, GUARANTEES, Outcome, PATIENCE, Stage, topology};
+use crate::embedded::{EXACTLY_ONCE, GUARANTEES, Outcome, Stage, topology};
 
 /// Starts a broker that allows everything but this.
 async fn denying(operation: AclOperation, kind: AclResourceType, prefix: &str) -> Outcome<Stage> {

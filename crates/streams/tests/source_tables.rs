@@ -1,11 +1,12 @@
 //! Tables that are restored from their input topics, which other programs have written.
 
 use klamm_client::{GroupOffset, TopicPartition};
+use klamm_harness::waiting::PATIENCE;
 use klamm_streams::{Consumed, HasSerde, JsonSerde, Streams, StreamsBuilder};
 use tokio::time::timeout;
 
 use crate::disturbances::{failure_of, replace};
-use crate::embedded::{Outcome, PATIENCE, Stage};
+use crate::embedded::{Outcome, Stage};
 
 const SKIPPING: (&str, &str) = (
     "deserialization.exception.handler",

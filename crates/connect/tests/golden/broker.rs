@@ -1,16 +1,11 @@
 //! A broker in the test's own process, and access to its topics.
 
-use std::time::Duration;
-
 use klamm_client::{
     Admin, AdminConfig, Consumer, ConsumerConfig, Event, Header, IsolationLevel, Producer,
     ProducerConfig, ProducerRecord, StartAt, TopicPartition,
 };
 use klamm_connect::config::Settings;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
-
-const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Broker {
     pub(crate) address: String,
@@ -158,19 +153,4 @@ pub(crate) fn settings(pairs: &[(&str, &str)]) -> Settings {
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_string()))
         .collect()
-}
-
-/// Repeats a check until it passes. Returns its last complaint if it never does.
-pub(crate) async fn eventually(
-    mut check: impl AsyncFnMut() -> Result<(), String>,
-) -> Result<(), String> {
-    let began = Instant::now();
-    loop {
-        match check().await {
-            Err(_) if began.elapsed() < PATIENCE => {
-                sleep(Duration::from_millis(10) + began.elapsed() / 10).await
-            }
-            outcome => return outcome,
-        }
-    }
 }

@@ -2,6 +2,7 @@
 
 use klamm_client::{Admin, AdminConfig, GroupOffset, TopicPartition};
 use klamm_embedded::Cluster;
+use klamm_harness::waiting::until_async;
 
 use crate::{Site, Visitor, open_config};
 
@@ -201,12 +202,11 @@ async fn health_knows_moves_and_min_insync_replicas() {
             .unwrap();
     };
     reassign(&[1]).await;
-    while !admin
-        .list_partition_reassignments(None)
-        .await
-        .unwrap()
-        .is_empty()
-    {}
+    until_async("the move has ended", async || {
+        let moves = admin.list_partition_reassignments(None).await;
+        moves.unwrap().is_empty()
+    })
+    .await;
     cluster.stop_node(3).unwrap();
     visitor
         .watch("/", "1 partition below min.insync.replicas")

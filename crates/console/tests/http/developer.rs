@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use klamm_client::{GroupOffset, ProducerRecord, TopicPartition};
 use klamm_console::Masks;
+use klamm_harness::waiting::until_async;
 use klamm_operations::time::now_ms;
 
 use crate::company::Company;
@@ -56,17 +57,11 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
         .is(303);
 
     // A page does not wait long for the rights, and has the whole menu until they are known.
-    let learnt = async {
-        loop {
-            let entries = menu(&ann.get("/topics").await);
-            if !entries.contains(&"/acls".to_owned()) {
-                return entries;
-            }
-        }
-    };
-    let entries = tokio::time::timeout(std::time::Duration::from_secs(60), learnt)
-        .await
-        .unwrap();
+    let entries = until_async("the rights are known", async || {
+        let entries = menu(&ann.get("/topics").await);
+        (!entries.contains(&"/acls".to_owned())).then_some(entries)
+    })
+    .await;
     let all = menu(&admin.get("/topics").await);
     assert_eq!(all.len(), 18);
     for address in &all {

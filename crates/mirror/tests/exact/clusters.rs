@@ -1,20 +1,18 @@
 //! Two clusters, their mirrors, and what tests do with them.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_client::*;
 use klamm_embedded::Cluster;
+use klamm_harness::waiting::{PATIENCE, becomes, until_async};
 use klamm_mirror::MirrorFile;
 use klamm_mirror::exact::{Environment, Mirror, Promotion};
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_records::BatchHeader;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const PLANNED: Promotion = Promotion {
     force: false,
     reverse: false,
@@ -65,25 +63,9 @@ pub(crate) async fn mirroring<T>(mirrors: Vec<Arc<Mirror>>, work: impl Future<Ou
     }
 }
 
-/// Waits until `look` gives the expected value.
-pub(crate) async fn until<T: PartialEq + Debug>(expected: T, look: impl AsyncFn() -> T) {
-    let began = tokio::time::Instant::now();
-    loop {
-        let found = look().await;
-        if found == expected {
-            return;
-        }
-        assert!(
-            began.elapsed() < PATIENCE,
-            "expected {expected:?}, found {found:?}"
-        );
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
-}
-
 /// Waits until the copy has the source's offsets and batches.
 pub(crate) async fn until_same(source: &Site, copy: &Site, topic: &str) {
-    until(true, async || {
+    until_async("the copy has the log of its source", async || {
         let log = source.log(topic).await;
         log.is_some() && log == copy.log(topic).await
     })
@@ -246,7 +228,7 @@ impl Site {
 
     /// Waits until a new group reads these words. Markers arrive some time after their commit.
     pub(crate) async fn until_read(&self, topic: &str, words: &str) {
-        until(words.to_owned(), async || self.read(topic, "new").await).await;
+        becomes(words.to_owned(), async || self.read(topic, "new").await).await;
     }
 
     pub(crate) async fn commit(&self, group: &str, topic: &str, offset: i64) {
@@ -275,7 +257,7 @@ impl Site {
                 .unwrap()
                 .remove(&first(topic))
         };
-        until(Some(offset), async || committed().await.map(|it| it.offset)).await;
+        becomes(Some(offset), async || committed().await.map(|it| it.offset)).await;
         committed().await.unwrap()
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{ConfigChange, GroupOffset, NewPartitions};
+use klamm_harness::waiting::becomes;
 
 use crate::exact::clusters::*;
 
@@ -92,7 +93,7 @@ async fn a_copy_resumes_across_records_that_retention_took_during_an_outage() {
     delete_before(None).await;
     mirroring(
         mirrors(&a, &b, &[]),
-        until(Some((8, 8, Vec::new())), async || b.log("t").await),
+        becomes(Some((8, 8, Vec::new())), async || b.log("t").await),
     )
     .await;
 }
@@ -148,11 +149,11 @@ async fn settings_partitions_deletion_and_recreation_follow() {
             },
         )]);
         a.admin.create_partitions(&more, false).await.unwrap();
-        until(a.setting("t", "segment.ms").await, async || {
+        becomes(a.setting("t", "segment.ms").await, async || {
             b.setting("t", "segment.ms").await
         })
         .await;
-        until(3, async || {
+        becomes(3, async || {
             b.admin.list_topics(false).await.unwrap()[0]
                 .partitions
                 .len()
@@ -162,7 +163,7 @@ async fn settings_partitions_deletion_and_recreation_follow() {
         a.create("t", &[], "new records").await;
         until_same(&a, &b, "t").await;
         a.admin.delete_topics(["t"]).await.unwrap();
-        until(0, async || b.topics().await.len()).await;
+        becomes(0, async || b.topics().await.len()).await;
     })
     .await;
 }

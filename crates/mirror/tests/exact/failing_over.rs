@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_harness::waiting::{becomes, until_async};
 use klamm_mirror::exact::{Environment, Mirror, Promotion};
 
 use crate::exact::clusters::*;
@@ -132,8 +133,8 @@ async fn a_promotion_without_the_source_says_what_the_mirror_saw_last() {
     mirroring(
         mirrors(&a, &b, &[("klamm.bandwidth.bytes.per.second", "10")]),
         async {
-            until(Some(1), async || b.log("t").await.map(|log| log.1)).await;
-            until(true, async || {
+            becomes(Some(1), async || b.log("t").await.map(|log| log.1)).await;
+            until_async("the mirror reports its state", async || {
                 observer.report().await.unwrap().silence_ms.is_some()
             })
             .await;
@@ -154,7 +155,11 @@ async fn a_silent_mirror_is_a_problem_that_names_both_causes() {
     a.create("t", &[], "a").await;
     let observer = forward(&a, &b);
     let has_reported = async || observer.report().await.unwrap().silence_ms.is_some();
-    mirroring(mirrors(&a, &b, &[]), until(true, has_reported)).await;
+    mirroring(
+        mirrors(&a, &b, &[]),
+        until_async("the problem is reported", has_reported),
+    )
+    .await;
 
     let now_ms = Environment::default().now_ms;
     let later = Environment {
@@ -198,10 +203,10 @@ async fn an_open_transaction_holds_up_a_planned_promotion_and_can_still_commit()
             .to_string()
             .contains("open transaction at offset 1")
     };
-    until(true, gives_up).await;
+    until_async("it gives up", gives_up).await;
     assert_eq!(mirror.cancel_promotion().await.unwrap(), ["t"]);
     a.write("t", "c").await.unwrap();
-    until(true, gives_up).await;
+    until_async("it gives up", gives_up).await;
     open.commit_transaction().await.unwrap();
     assert_eq!(mirror.promote(PLANNED).await.unwrap().open_transactions, []);
     assert_eq!(b.read("t", "new").await, "a b c");

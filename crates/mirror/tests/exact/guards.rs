@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use klamm_client::unstable::{Write, send_mirror_writes};
 use klamm_client::*;
+use klamm_harness::waiting::{becomes, until_async};
 use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::extensions::old_spellings::mirror_commit;
 use klamm_records::{BatchBuilder, MirrorAction, MirrorWrite, NewRecord};
@@ -136,7 +137,11 @@ async fn a_tail_that_the_source_lost_stops_the_copy_until_it_may_be_saved() {
             .concat()
             .contains("t-0: diverged")
     };
-    mirroring(mirrors(&a, &b, &[]), until(true, is_reported)).await;
+    mirroring(
+        mirrors(&a, &b, &[]),
+        until_async("the problem is reported", is_reported),
+    )
+    .await;
     assert_eq!(b.read("t", "new").await, "a lost");
 
     mirroring(
@@ -214,7 +219,7 @@ async fn acls_are_copied_and_a_lost_right_is_no_deletion() {
         mirrors(&a, &b, &[("klamm.exact.follow.deletion", "true")]),
         async {
             until_same(&a, &b, "t").await;
-            until(3, async || {
+            becomes(3, async || {
                 b.admin
                     .describe_acls(&AclFilter::default())
                     .await
@@ -272,9 +277,9 @@ async fn a_copy_and_a_saved_tail_have_their_denials_from_the_start() {
         site.admin.describe_acls(&filter).await.unwrap().len()
     };
     let rarely = [("sync.topic.acls.interval.seconds", "86400")];
-    until(1, async || denied(&a).await).await;
+    becomes(1, async || denied(&a).await).await;
     mirroring(mirrors(&a, &b, &rarely), until_same(&a, &b, "t")).await;
-    until(1, async || denied(&b).await).await;
+    becomes(1, async || denied(&b).await).await;
     a.write("t", "only here").await.unwrap();
     a.cluster.stop_node(1).unwrap();
     forward(&a, &b)
@@ -296,7 +301,7 @@ async fn a_copy_and_a_saved_tail_have_their_denials_from_the_start() {
         resource_name: Some(tail),
         ..AclFilter::default()
     };
-    until(1, async || {
+    becomes(1, async || {
         a.admin.describe_acls(&of_tail).await.unwrap().len()
     })
     .await;

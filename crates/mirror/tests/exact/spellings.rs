@@ -1,6 +1,7 @@
 //! Klamm's extensions are offered only to its own clients, and mean the same as their old spellings.
 
 use klamm_client::*;
+use klamm_harness::waiting::becomes;
 use klamm_protocol::ApiKey;
 use klamm_protocol::extensions::alter_scram_keys_request::UpsertedKeys;
 use klamm_protocol::extensions::old_spellings as old;
@@ -180,7 +181,7 @@ async fn both_spellings_have_the_same_answers_and_need_the_same_rights() {
         old::alter_scram_keys::request(&alter)
     );
     assert_eq!(altered.results[0].error_code, ErrorCode::NONE);
-    until(1, async || {
+    becomes(1, async || {
         node.call(&describe).await.unwrap().credentials.len()
     })
     .await;
@@ -218,7 +219,7 @@ async fn both_spellings_have_the_same_answers_and_need_the_same_rights() {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED,
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
     );
-    until(of_cluster, async || {
+    becomes(of_cluster, async || {
         node.call(&events).await.unwrap().error_code
     })
     .await;

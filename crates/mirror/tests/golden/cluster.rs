@@ -1,9 +1,7 @@
 //! A cluster of one broker, with short ways to fill it and to look at it.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 use std::ops::Range;
-use std::time::Duration;
 
 use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigResource, ConfigSource, Consumer, ConsumerConfig,
@@ -12,8 +10,8 @@ use klamm_client::{
 };
 use klamm_connect::config::Settings;
 use klamm_embedded::Broker;
+use klamm_harness::waiting::becomes;
 use klamm_mirror::MirrorFile;
-use tokio::time::{Instant, sleep};
 
 use crate::golden::settings;
 
@@ -32,25 +30,6 @@ pub(crate) fn file(clusters: &[&Cluster], more: &str) -> MirrorFile {
             .or_insert(cluster.broker.bootstrap_servers().into());
     }
     MirrorFile::new(all).unwrap()
-}
-
-/// Waits until a look gives the expected result.
-pub(crate) async fn becomes<T: PartialEq<E> + Debug, E: Debug>(
-    expected: E,
-    mut look: impl AsyncFnMut() -> T,
-) {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    loop {
-        let actual = look().await;
-        if actual == expected {
-            return;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "expected {expected:?}\n     got {actual:?}"
-        );
-        sleep(Duration::from_millis(100)).await;
-    }
 }
 
 impl Cluster {

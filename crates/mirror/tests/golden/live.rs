@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use klamm_client::{Header, ProducerRecord, Record};
 use klamm_connect::config::Settings;
+use klamm_harness::waiting::becomes;
 use klamm_mirror::{Node, OffsetSync};
 use serde_json::{Value, json};
 
-use crate::golden::cluster::{Cluster, becomes, file};
+use crate::golden::cluster::{Cluster, file};
 use crate::golden::vectors::{histories, partition};
 use crate::golden::{hex, items, lines, number, offsets, text};
 

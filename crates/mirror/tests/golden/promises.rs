@@ -4,9 +4,10 @@ use klamm_client::{
     Consumer, ConsumerConfig, Event, NewPartitions, Producer, ProducerConfig, ProducerRecord,
 };
 use klamm_connect::{Plugins, Worker};
+use klamm_harness::waiting::becomes;
 use klamm_mirror::{Checkpoints, FlowStatus, GroupSync, MirrorFile, Node, Observer, sync_group};
 
-use crate::golden::cluster::{Cluster, becomes};
+use crate::golden::cluster::Cluster;
 use crate::golden::settings;
 
 fn file(clusters: &[&Cluster], more: &str) -> MirrorFile {

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use super::http::parse_body;
 use super::likeness::{alike, among};
-use super::{RECORDED_FOLDER, Scenario, lines, text};
-use crate::golden::broker::eventually;
+use super::{RECORDED_FOLDER, Scenario, lines, repeated, text};
 
 impl Scenario {
     pub(super) async fn check_internal_topics(&self) -> Result<(), String> {
@@ -29,7 +28,7 @@ impl Scenario {
                     recorded.iter().rfind(|last| last["key"] == it["key"]) == Some(it)
                 });
             }
-            eventually(async || {
+            repeated(async || {
                 let written = self.broker.read(&format!("connect-{topic}")).await;
                 expected
                     .iter()

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use futures_util::{StreamExt, stream};
 use klamm_connect::config::Settings;
 use klamm_connect::{NewConnector, Worker};
+use klamm_harness::waiting::{TimedOut, Wait};
 use serde_json::Value;
 
 use crate::golden::broker::{Broker, items};
@@ -85,6 +86,12 @@ async fn replay(path: PathBuf) -> Vec<String> {
         complaints.push(format!("topics/{}: {complaint}", scenario.name));
     }
     complaints
+}
+
+/// Repeats a check until it passes. One that never does is a complaint, so that the replay goes on.
+async fn repeated(mut check: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
+    let passed = Wait::new("the recorded state").until_async(async || Ok(check().await));
+    passed.await.map_err(|error: TimedOut| error.to_string())
 }
 
 fn lines(path: &Path) -> Vec<Value> {

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::differences::drop_foreign_plugins;
 use super::http::{exchange, parse_body};
 use super::likeness::{alike, within};
-use super::{Scenario, text};
-use crate::golden::broker::{eventually, items};
+use super::{Scenario, repeated, text};
+use crate::golden::broker::items;
 
 impl Scenario {
     pub(super) async fn request(&self, step: &Value) -> Result<(), String> {
@@ -27,7 +27,7 @@ impl Scenario {
         // A restart's plan shows the statuses, and those of the restart before may still be on their way.
         let is_repeated = step["until"] == true || text(&request["path"]).contains("/restart?");
         let checked = if is_repeated {
-            eventually(check).await
+            repeated(check).await
         } else {
             check().await
         };
@@ -41,7 +41,7 @@ impl Scenario {
             && text(&request["path"]).starts_with("/connectors")
             && step["response"]["status"].as_u64() < Some(300);
         if has_changed {
-            eventually(async || self.check_settled().await).await
+            repeated(async || self.check_settled().await).await
         } else {
             Ok(())
         }

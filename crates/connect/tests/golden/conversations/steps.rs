@@ -8,8 +8,8 @@ use klamm_client::{ConfigResource, ConfigSource, NewTopic, TransactionFilter};
 use serde_json::{Value, json};
 
 use super::likeness::{alike, among, within};
-use super::{RECORDED_FOLDER, Scenario, text};
-use crate::golden::broker::{eventually, hex, items};
+use super::{RECORDED_FOLDER, Scenario, repeated, text};
+use crate::golden::broker::{hex, items};
 
 impl Scenario {
     pub(super) async fn step(&mut self, recorded: &Value) -> Result<(), String> {
@@ -24,9 +24,9 @@ impl Scenario {
             "file" => self.file(Path::new(name), &step).await?,
             "create_topic" => self.create_topic(name, &step).await,
             "produce" => self.broker.produce(name, &step["records"]).await,
-            "topic" => eventually(async || self.holds(name, items(&step["holds"])).await).await?,
+            "topic" => repeated(async || self.holds(name, items(&step["holds"])).await).await?,
             "topic_settings" => within(&self.topic_settings(name).await, &step)?,
-            "group" => eventually(async || self.committed(name, &step["offsets"]).await).await?,
+            "group" => repeated(async || self.committed(name, &step["offsets"]).await).await?,
             "transactional_ids" => {
                 let listed = self
                     .broker
@@ -64,10 +64,8 @@ impl Scenario {
         } else if let Some(recorded) = step["hex"].as_str() {
             return self.offsets_file(recorded).await;
         } else {
-            return eventually(async || {
-                alike(&step["reads"], &json!(fs::read_to_string(path).ok()))
-            })
-            .await;
+            return repeated(async || alike(&step["reads"], &json!(fs::read_to_string(path).ok())))
+                .await;
         }
         Ok(())
     }

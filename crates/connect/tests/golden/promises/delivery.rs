@@ -4,10 +4,11 @@ use std::fs;
 
 use klamm_client::{NewTopic, Producer, ProducerConfig, ProducerRecord};
 use klamm_connect::{Plugins, RestClient, Worker};
+use klamm_harness::waiting::until_async;
 use serde_json::json;
 
 use super::{wait_for, wait_for_file, worker};
-use crate::golden::broker::{Broker, eventually, settings};
+use crate::golden::broker::{Broker, settings};
 
 const EXACTLY_ONCE: (&str, &str) = ("exactly.once.source.support", "enabled");
 
@@ -21,15 +22,7 @@ async fn counts_on(broker: &Broker, task: usize) -> Vec<usize> {
             .collect()
     };
     let aim = read().await.into_iter().max().unwrap_or(0) + 20;
-    eventually(async || {
-        read()
-            .await
-            .contains(&aim)
-            .then_some(())
-            .ok_or(format!("task {task} stalls"))
-    })
-    .await
-    .unwrap();
+    until_async("the task counts on", async || read().await.contains(&aim)).await;
     read().await
 }
 

@@ -7,9 +7,10 @@ use klamm_connect::data::Map;
 use klamm_connect::{
     Error, Outbox, Plugin, Plugins, Reader, SourceRecord, SourceTaskContext, Worker,
 };
+use klamm_harness::waiting::until_async;
 
 use super::wait_for;
-use crate::golden::broker::{Broker, eventually, settings};
+use crate::golden::broker::{Broker, settings};
 
 const RULES: &[NameRule] = &[
     NameRule::ignored(&["mask"], Harm::Exposes, "none"),
@@ -86,12 +87,8 @@ async fn a_halt_is_not_restarted_and_its_trace_has_no_secret() {
         .put_connector("fails", connector("fail"))
         .await
         .unwrap();
-    let has_restarted = async || {
-        (FAILURES.load(Ordering::Relaxed) > 10)
-            .then_some(())
-            .ok_or(String::new())
-    };
-    eventually(has_restarted).await.unwrap();
+    let has_restarted = async || FAILURES.load(Ordering::Relaxed) > 10;
+    until_async("the failing task has restarted", has_restarted).await;
     assert_eq!(HALTS.load(Ordering::Relaxed), 1);
 }
 

@@ -9,9 +9,10 @@ mod rights;
 mod topic_ids;
 
 use klamm_connect::{Plugin, Plugins, RestClient, Worker};
+use klamm_harness::waiting::until_async;
 use serde_json::Value;
 
-use crate::golden::broker::{Broker, eventually};
+use crate::golden::broker::Broker;
 
 async fn worker(broker: &Broker, more: &[(&str, &str)]) -> Worker {
     let own = [
@@ -29,20 +30,16 @@ async fn worker(broker: &Broker, more: &[(&str, &str)]) -> Worker {
 
 /// Waits until the answer for a path below `/connectors` contains a text, and returns it.
 async fn wait_for(worker: &Worker, path: [&str; 2], text: &str) -> Value {
-    let (client, mut answer) = (RestClient::new(worker.url()).unwrap(), Value::Null);
-    let check = async || {
-        answer = client
-            .call("GET", &["connectors", path[0], path[1]], "", None)
-            .await
-            .map_err(|it| it.to_string())?;
-        if answer.to_string().contains(text) {
-            Ok(())
-        } else {
-            Err(format!("{answer} lacks {text}"))
+    let client = RestClient::new(worker.url()).unwrap();
+    let path = ["connectors", path[0], path[1]];
+    until_async(&path.join("/"), async || {
+        let answer = client.call("GET", &path, "", None).await;
+        match answer {
+            Ok(answer) if answer.to_string().contains(text) => Ok(answer),
+            other => Err(format!("{other:?} lacks {text}")),
         }
-    };
-    eventually(check).await.unwrap();
-    answer
+    })
+    .await
 }
 
 async fn wait_for_file(path: &str, content: &str) {
@@ -50,5 +47,5 @@ async fn wait_for_file(path: &str, content: &str) {
         Ok(read) if read == content => Ok(()),
         other => Err(format!("{other:?} is not {content:?}")),
     };
-    eventually(check).await.unwrap();
+    until_async(path, check).await;
 }

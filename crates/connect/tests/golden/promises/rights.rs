@@ -5,20 +5,22 @@
 
 use std::fs;
 
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use klamm_client::AclOperation::{self, All, Alter, Describe, DescribeConfigs, Read, Write};
 use klamm_client::{
     Acl, AclResourceType, Admin, AdminConfig, NewTopic, PatternType, Permission, Producer,
     ProducerConfig, ProducerRecord,
 };
 use klamm_connect::{Plugins, Worker, now_ms};
+use klamm_harness::waiting::{containing, until_async};
 use klamm_http::limits::USER_CONNECTIONS_MAX;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::wait_for_file;
-use crate::golden::broker::{eventually, settings};
+use crate::golden::broker::settings;
 use crate::golden::conversations::http::exchange;
 
 const USERS: &str = "PlainLoginModule required username=admin password=pw \
@@ -190,20 +192,15 @@ impl Stage {
         } else {
             body.to_string()
         };
-        let (request, mut answer) = (
-            json!({ "method": method, "path": path, "headers": headers, "body": body }),
-            Value::Null,
-        );
-        let attempt = async || {
-            answer = exchange(self.address(), &request).await;
+        let request = json!({ "method": method, "path": path, "headers": headers, "body": body });
+        until_async("the workers have rebalanced", async || {
+            let answer = exchange(self.address(), &request).await;
             if answer["body"]["message"].to_string().contains("rebalance") {
-                Err(answer.to_string())
-            } else {
-                Ok(())
+                return Err(answer);
             }
-        };
-        eventually(attempt).await.unwrap();
-        answer
+            Ok(answer)
+        })
+        .await
     }
 
     /// Returns the body of an answer that must have this status.
@@ -215,15 +212,11 @@ impl Stage {
 
     async fn wait_for_status(&self, user: &str, connector: &str, text: &str) {
         let line = format!("GET /connectors/{connector}/status");
-        let check = async || match self
-            .send(&login(user), &line, &Value::Null)
-            .await
-            .to_string()
-        {
-            answer if answer.contains(text) => Ok(()),
-            answer => Err(answer),
-        };
-        eventually(check).await.unwrap();
+        until_async(&line, async || {
+            let answer = self.send(&login(user), &line, &Value::Null).await;
+            containing(answer.to_string(), text)
+        })
+        .await;
     }
 
     async fn produce(&self, topic: &str) {
@@ -701,7 +694,7 @@ async fn tasks_keep_to_the_topics_that_were_checked() {
         text if text.ends_with("line\n") && !text.contains("ops") => Ok(()),
         text => Err(text),
     };
-    eventually(copied).await.unwrap();
+    until_async("the line is copied", copied).await;
 }
 
 #[tokio::test]

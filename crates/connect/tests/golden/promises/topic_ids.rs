@@ -3,10 +3,11 @@
 use klamm_client::NewTopic;
 use klamm_connect::config::{Config, ConfigDef};
 use klamm_connect::{Error, SinkRecord, SinkTaskContext, Writer};
+use klamm_harness::waiting::until_async;
 use serde_json::json;
 
 use super::{wait_for, worker};
-use crate::golden::broker::{Broker, eventually, settings};
+use crate::golden::broker::{Broker, settings};
 
 /// Each record's value is the id of its topic. The status shows the last one, with the id that the sink was told.
 pub(super) struct Checker(SinkTaskContext);
@@ -66,10 +67,10 @@ async fn a_sink_opens_a_recreated_topic_before_it_gets_its_records() {
                 .remove(0)
                 .1
         };
-        eventually(async || described().await.map(drop).map_err(|it| it.to_string()))
+        let id = until_async("the topic exists", described)
             .await
-            .unwrap();
-        let id = described().await.unwrap().id.to_string();
+            .id
+            .to_string();
         broker.produce("t", &json!([{ "value": id }])).await;
         if round == 0 {
             let connector = [("connector.class", "topic-ids"), ("topics", "t")];
