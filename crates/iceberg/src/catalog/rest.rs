@@ -232,15 +232,7 @@ impl Catalog for Rest {
         if matches!(answer.status, 200 | 409) {
             return Ok(());
         }
-        let refusal = answer.refusal(&format!("create {name}"));
-        Err(
-            match answer.status == 400 && refusal.message().to_lowercase().contains("location") {
-                true => Error::new(format!(
-                    "{refusal}; set table.location to a folder for new tables"
-                )),
-                false => refusal,
-            },
-        )
+        Err(answer.refusal_to_create(name))
     }
 
     fn remove(&self, name: &TableName, purges: bool) -> Result<Dropped, Error> {
@@ -334,7 +326,8 @@ impl Answer {
         })
     }
 
-    pub(super) fn refusal(&self, action: &str) -> Error {
+    /// Returns the catalog's own words.
+    fn reason(&self) -> String {
         let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
         let reasons = [
             &body["error"]["message"],
@@ -346,10 +339,26 @@ impl Answer {
             .into_iter()
             .find_map(Value::as_str)
             .unwrap_or("no reason");
-        let reason = &reason[..reason.floor_char_boundary(REPORTED_ERROR_BYTES)];
+        reason[..reason.floor_char_boundary(REPORTED_ERROR_BYTES)].to_owned()
+    }
+
+    /// Catalogs have no code for a missing location, so their words have to tell.
+    fn refusal_to_create(&self, name: &TableName) -> Error {
+        let refusal = self.refusal(&format!("create {name}"));
+        if self.status == 400 && self.reason().to_lowercase().contains("location") {
+            return Error::new(format!(
+                "{refusal}; set table.location to a folder for new tables"
+            ));
+        }
+        refusal
+    }
+
+    pub(super) fn refusal(&self, action: &str) -> Error {
         let message = format!(
-            "{} did not {action}: status {}, {reason}",
-            self.origin, self.status
+            "{} did not {action}: status {}, {}",
+            self.origin,
+            self.status,
+            self.reason()
         );
         if matches!(self.status, 404 | 408 | 429 | 500..) {
             Error::retriable(message)
@@ -405,4 +414,32 @@ fn identifier(name: &TableName) -> Value {
 
 fn escaped(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_location_is_advised_only_if_the_catalog_asks_for_one() {
+        let is_advised = |table: &str, status, reason: &str| {
+            let answer = Answer {
+                origin: "http://catalog".to_owned(),
+                status,
+                body: json!({ "error": { "message": reason } }).to_string().into(),
+            };
+            let name = TableName {
+                namespace: vec!["shop".to_owned()],
+                name: table.to_owned(),
+            };
+            answer
+                .refusal_to_create(&name)
+                .to_string()
+                .contains("set table.location")
+        };
+
+        assert!(is_advised("orders", 400, "Location is required"));
+        assert!(!is_advised("orders", 403, "no access to this location"));
+        assert!(!is_advised("locations", 400, "invalid partition field"));
+    }
 }

@@ -1,12 +1,12 @@
 //! Writes structs, lists and maps as the cells of a row.
 
-use klamm_connect_api::Error;
 use klamm_formats::json::{Kind, Node};
 
 use super::input::{Input, Scalar};
+use super::misfit::Misfit;
 use super::names::{Place, field_name};
+use super::scalar;
 use super::shape::Shape;
-use super::{CANNOT_HOLD, scalar};
 use crate::format::row::{self, Cell, Fields};
 use crate::format::schema::{Field, Primitive, Type};
 
@@ -57,26 +57,26 @@ impl<'w> StructWriter<'w> {
     }
 
     /// Writes the fields of a value, or else the value under `name`.
-    pub(super) fn put_all(&mut self, input: Input<'_>, name: &str) -> Result<(), Error> {
+    pub(super) fn put_all(&mut self, input: Input<'_>, name: &str) -> Result<(), Misfit> {
         match self.put_members(input) {
             Some(written) => written,
             None => self.put(name, input),
         }
     }
 
-    fn put_members(&mut self, input: Input<'_>) -> Option<Result<(), Error>> {
+    fn put_members(&mut self, input: Input<'_>) -> Option<Result<(), Misfit>> {
         match input {
             Input::Json(node) if node.kind() == Kind::Object => Some(self.put_object(node)),
             _ => input.members(|name, value| match name.scalar() {
                 Scalar::Text(name) => self.put(name, value),
-                _ => Err(Error::data(
+                _ => Err(Misfit::new(
                     "a map whose keys are no texts cannot be a struct",
                 )),
             }),
         }
     }
 
-    fn put_object(&mut self, object: Node<'_>) -> Result<(), Error> {
+    fn put_object(&mut self, object: Node<'_>) -> Result<(), Misfit> {
         let mut members = object.children();
         while let Some((name, value)) = members.next_member() {
             if self.put_expected(name.text(), value).is_none() {
@@ -133,7 +133,7 @@ impl<'w> StructWriter<'w> {
         );
     }
 
-    pub(super) fn put(&mut self, name: &str, input: Input<'_>) -> Result<(), Error> {
+    pub(super) fn put(&mut self, name: &str, input: Input<'_>) -> Result<(), Misfit> {
         if input.is_null() {
             return Ok(());
         }
@@ -155,7 +155,7 @@ impl<'w> StructWriter<'w> {
     /// Returns the rescued fields of a struct as JSON. A field may come twice with the same value, as from a
     /// record's key and its value.
     #[inline]
-    fn put_in_column(&mut self, name: &str, input: Input<'_>) -> Result<Option<String>, Error> {
+    fn put_in_column(&mut self, name: &str, input: Input<'_>) -> Result<Option<String>, Misfit> {
         let at = match self
             .shape
             .names
@@ -163,14 +163,16 @@ impl<'w> StructWriter<'w> {
         {
             Place::Column(at) => at,
             Place::Dropped => return Ok(None),
-            Place::Unknown => return Err(misfit(name, "the table has no such column")),
+            Place::Unknown => {
+                return Err(Misfit::new("the table has no such column").in_field(name));
+            }
         };
         let (field, before, mut rescued) = (&self.fields[at], self.out.len(), None);
         if Some(field.id) == self.shape.rescue_id {
-            return Err(misfit(name, "its column is the rescue column"));
+            return Err(Misfit::new("its column is the rescue column").in_field(name));
         }
         row::begin_field(field.id, self.out);
-        let in_field = |error: Error| misfit(name, error.message());
+        let in_field = |misfit: Misfit| misfit.in_field(name);
         if self.is_unchanged(input) {
             self.has_unchanged = true;
             Cell::Unchanged.write(self.out);
@@ -186,7 +188,11 @@ impl<'w> StructWriter<'w> {
             match earlier {
                 Cell::Null => {}
                 _ if earlier == again || again == Cell::Unchanged => self.out.truncate(before),
-                _ => return Err(misfit(name, "the record has two different values for it")),
+                _ => {
+                    return Err(
+                        Misfit::new("the record has two different values for it").in_field(name)
+                    );
+                }
             }
         }
         self.note_written(at);
@@ -201,7 +207,7 @@ impl<'w> StructWriter<'w> {
     }
 
     /// Writes a row's rescue column.
-    pub(super) fn put_rescued(&mut self) -> Result<(), Error> {
+    pub(super) fn put_rescued(&mut self) -> Result<(), Misfit> {
         let rescued = self.take_rescued();
         let column = self
             .fields
@@ -215,7 +221,7 @@ impl<'w> StructWriter<'w> {
                 Cell::Bytes(json.as_bytes()).write_field(column.id, self.out)
             }
             (None, Some(_)) => {
-                return Err(Error::data(
+                return Err(Misfit::new(
                     "the table has no rescue column of the type string",
                 ));
             }
@@ -234,7 +240,7 @@ impl<'w> StructWriter<'w> {
     }
 
     /// Returns whether a field is unchanged.
-    pub(super) fn finish(self) -> Result<bool, Error> {
+    pub(super) fn finish(self) -> Result<bool, Misfit> {
         let is_missing = |(at, field): &(usize, &Field)| {
             let is_written = self
                 .written
@@ -246,10 +252,9 @@ impl<'w> StructWriter<'w> {
                 && Fields(&self.out[self.start..]).get(field.id) == Cell::Null
         };
         match self.fields.iter().enumerate().find(is_missing) {
-            Some((_, field)) => Err(misfit(
-                &field.name,
-                "it is null, and its column is required",
-            )),
+            Some((_, field)) => {
+                Err(Misfit::new("it is null, and its column is required").in_field(&field.name))
+            }
             None => Ok(self.has_unchanged),
         }
     }
@@ -269,10 +274,6 @@ fn begin_member<'m>(members: &'m mut String, name: &str) -> &'m mut String {
     members
 }
 
-fn cannot_hold(of: &Type) -> Error {
-    Error::data(format!("a column of type {of} {CANNOT_HOLD}"))
-}
-
 /// Returns the fields that were rescued, as JSON.
 fn write_struct(
     shape: &Shape,
@@ -280,14 +281,14 @@ fn write_struct(
     input: Input<'_>,
     allows_rescue: bool,
     out: &mut Vec<u8>,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<String>, Misfit> {
     let mut rescued = None;
     row::write_nested(row::STRUCT, out, |out| {
         let mut writer = StructWriter::new(shape, column.id, column.of.parts(), out);
         writer.rescued = allows_rescue.then(String::new);
         writer
             .put_members(input)
-            .ok_or_else(|| cannot_hold(&column.of))??;
+            .ok_or_else(|| Misfit::of_type(&column.of))??;
         rescued = writer.take_rescued();
         writer.finish().map(drop)
     })?;
@@ -295,8 +296,8 @@ fn write_struct(
 }
 
 #[inline]
-fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
-    let unfit = || cannot_hold(&column.of);
+fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> Result<(), Misfit> {
+    let unfit = || Misfit::of_type(&column.of);
     match &column.of {
         Type::Primitive(of) => match scalar::write(*of, input, out) {
             None if shape.declared_ids.contains(&column.id) => {
@@ -325,7 +326,7 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
                 .collect();
             keys.sort_unstable_by(|a, b| a.order(*b));
             if keys.windows(2).any(|two| two[0] == two[1]) {
-                Err(Error::data("the map has a key twice"))
+                Err(Misfit::new("the map has a key twice"))
             } else {
                 Ok(())
             }
@@ -338,21 +339,13 @@ fn write_part(
     part: &Field,
     input: Input<'_>,
     out: &mut Vec<u8>,
-) -> Result<(), Error> {
+) -> Result<(), Misfit> {
     match input.is_null() {
-        true if part.required => Err(Error::data(format!("a required {} is null", part.name))),
+        true if part.required => Err(Misfit::new(format!("a required {} is null", part.name))),
         true => {
             Cell::Null.write(out);
             Ok(())
         }
         false => write(shape, part, input, out),
     }
-}
-
-fn misfit(name: &str, reason: &str) -> Error {
-    let name = &name[..name.floor_char_boundary(200)];
-    Error::data(match reason.strip_prefix("field ") {
-        Some(inner) => format!("field {name}.{inner}"),
-        None => format!("field {name}: {reason}"),
-    })
 }

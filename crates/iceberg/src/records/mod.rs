@@ -9,6 +9,7 @@ pub(crate) mod envelope;
 pub(crate) mod evolve;
 mod infer;
 mod input;
+mod misfit;
 pub(crate) mod names;
 mod scalar;
 pub(crate) mod shape;
@@ -21,12 +22,11 @@ use klamm_formats::json::Tape;
 use self::encode::StructWriter;
 use self::infer::Trust;
 use self::input::{Input, Scalar};
+use self::misfit::Misfit;
 use self::shape::Shape;
 use crate::format::schema::{Field, Primitive, Type};
 use crate::limits::DEPTH_MAX;
 
-/// The end of the error for a value that does not fit its column.
-pub(crate) const CANNOT_HOLD: &str = "cannot hold the value exactly";
 /// The column of a value that has no fields.
 const VALUE_COLUMN: &str = "value";
 
@@ -227,7 +227,11 @@ impl<'r> Change<'r> {
         if allows_rescue {
             row.allow_rescue();
         }
-        row.put_all(self.value, VALUE_COLUMN)?;
+        let advised = |misfit: Misfit| match shape.declared.rescue {
+            None => misfit.advising_rescue(),
+            Some(_) => misfit.into(),
+        };
+        row.put_all(self.value, VALUE_COLUMN).map_err(advised)?;
         let record = self.record;
         for (extra, name) in &self.shaping.extras {
             let input = match extra {
@@ -240,11 +244,11 @@ impl<'r> Change<'r> {
                 Extra::Key => self.key,
                 Extra::Headers => Input::Headers(&record.headers),
             };
-            row.put(name, input)?;
+            row.put(name, input).map_err(advised)?;
         }
         if allows_rescue || shape.rescue_id.is_some() {
             row.put_rescued()?;
         }
-        row.finish()
+        Ok(row.finish()?)
     }
 }

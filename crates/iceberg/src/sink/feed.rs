@@ -17,7 +17,6 @@ use super::unmet;
 use crate::limits::{
     BACKOFF_MAX, CHECK_INTERVAL, CLOCK_SKEW_MAX, FIRST_COMMIT, REJECTED_MAX, REPORTED_ERROR_BYTES,
 };
-use crate::records::CANNOT_HOLD;
 use crate::table::Target;
 use crate::table::mark::{self, Mark, Offsets};
 use crate::table::writer::{Columns, Figures, Progress, Span, Writer};
@@ -161,7 +160,7 @@ impl Feed {
                 Err(error) if !error.is_data() => return Err(error),
                 Err(_) if self.rejected.contains(&(record.original_partition, record.offset)) => {}
                 Err(error) => {
-                    self.context.reject(record, self.with_advice(error)).await?;
+                    self.context.reject(record, error).await?;
                     if self.rejected.len() < REJECTED_MAX {
                         self.rejected.insert((record.original_partition, record.offset));
                     }
@@ -224,16 +223,6 @@ impl Feed {
             self.context
                 .warnings()
                 .set(&format!("rescue of {}", self.target.topic), &message);
-        }
-    }
-
-    /// Names the rescue column in the error of a field that it would have taken.
-    fn with_advice(&self, error: Error) -> Error {
-        match self.settings.declared.rescue.is_none() && error.message().ends_with(CANNOT_HOLD) {
-            true => Error::data(format!(
-                "{error}. The setting rescue.column keeps such values with their rows"
-            )),
-            false => error,
         }
     }
 

@@ -8,6 +8,8 @@ mod resume;
 mod rows;
 pub(crate) mod settings;
 mod task;
+#[cfg(test)]
+mod tests;
 mod unmet;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,96 @@
+//! What the sink says about its settings, and about records that fit no row.
+
+use std::sync::Arc;
+
+use klamm_connect_api::data::{SchemaAndValue, json};
+use klamm_connect_api::{SinkRecord, config};
+
+use super::rows::{Added, Rows};
+use super::settings::Settings;
+use crate::records::shape::Shape;
+
+const ADVICE: &str = ". The setting rescue.column keeps such values with their rows";
+
+fn record(key: &str, value: &str) -> SinkRecord {
+    let data = |text: &str| SchemaAndValue::schemaless(json::from_slice(text.as_bytes()).unwrap());
+    let mut record = SinkRecord::new("t", 0, 0, data(value));
+    record.key = data(key);
+    record
+}
+
+/// Returns the error of a record in the table that an upsert of a first record makes.
+fn misfit(more: &[(&str, &str)], key: &str, value: &str) -> String {
+    let usual = [
+        ("iceberg.catalog.warehouse", "/unused"),
+        ("mode", "upsert"),
+        ("value.envelope", "none"),
+    ];
+    let given = usual
+        .iter()
+        .chain(more)
+        .map(|(name, value)| (name.to_string(), value.to_string()));
+    let settings = Arc::new(Settings::parse(&given.collect()).unwrap());
+
+    let first = record(r#"{"id": 1}"#, r#"{"n": 1, "a": {"list": [{"b": 1}]}}"#);
+    let Added::Needs(wanted) = Rows::new(Arc::clone(&settings), "t", None)
+        .add(&[first])
+        .unwrap()
+    else {
+        panic!("the first record asks for no table");
+    };
+    let shape = wanted
+        .applied_to(&Shape::empty(&settings.declared))
+        .unwrap();
+
+    let record = record(key, value);
+    let mut tapes = Default::default();
+    let change = settings
+        .shaping
+        .change(&record, None, &mut tapes)
+        .unwrap()
+        .unwrap();
+    let error = change.write(&shape, false, &mut Vec::new()).unwrap_err();
+    assert!(error.is_data(), "{error}");
+    error.to_string()
+}
+
+#[test]
+fn a_misfit_names_the_whole_path_of_its_field() {
+    assert_eq!(
+        misfit(&[], r#"{"id": 2}"#, r#"{"a": {"list": [{"b": "x"}]}}"#),
+        format!("field a.list.b: a column of type long cannot hold the value exactly{ADVICE}")
+    );
+    assert_eq!(
+        misfit(&[], r#"{"id": 2}"#, r#"{"a": {"new": 1}}"#),
+        "field a.new: the table has no such column"
+    );
+}
+
+#[test]
+fn the_rescue_column_is_advised_only_where_it_is_missing_and_would_take_the_value() {
+    let wrong_value = "field n: a column of type long cannot hold the value exactly";
+    assert_eq!(
+        misfit(&[], r#"{"id": 2}"#, r#"{"n": "x"}"#),
+        format!("{wrong_value}{ADVICE}")
+    );
+    assert_eq!(
+        misfit(
+            &[("rescue.column", "rest")],
+            r#"{"id": 2}"#,
+            r#"{"n": "x"}"#
+        ),
+        wrong_value
+    );
+
+    // A key is never rescued.
+    assert_eq!(
+        misfit(&[], r#"{"id": "x"}"#, r#"{"n": 1}"#),
+        "field id: a column of type long cannot hold the value exactly"
+    );
+}
+
+#[test]
+fn an_unknown_setting_is_reported() {
+    let settings = config::Settings::from([("colour".to_owned(), "blue".to_owned())]);
+    assert_eq!(super::plugin().review(&settings).len(), 1);
+}
