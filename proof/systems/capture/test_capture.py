@@ -457,8 +457,13 @@ class Servers(Case):
         for words in ["SET wal_level = logical", "SET max_replication_slots = 10"]:
             self.assertIn(words, validate()[1])
         db.kill()
+        db.command = [*db.arguments(), "--max_wal_senders=0"]
+        db.start()
+        self.assertIn("SET max_wal_senders = 10", validate()[1])
+        db.kill()
         db.command = db.arguments()
         db.start()
+        self.assertNotIn("max_wal_senders", validate()[1])
         # The table can be published only once it has a replica identity.
         for _ in range(2):
             status, text = validate()

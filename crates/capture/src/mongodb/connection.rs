@@ -14,7 +14,7 @@ use crate::limits::{
     BATCH_RECORDS, MONGODB_COMMAND_BYTES_MAX, MONGODB_REPLY_BYTES_MAX, MONGODB_TIMEOUT,
 };
 
-const OP_MSG: i32 = 2013;
+pub(super) const OP_MSG: i32 = 2013;
 /// The length, the id, the id of the request, the operation, and the flags.
 const HEAD_BYTES: usize = 20;
 const CHECKSUM_PRESENT: i32 = 1;

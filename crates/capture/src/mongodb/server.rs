@@ -21,8 +21,6 @@ use crate::limits::{CONNECT_TIMEOUT, MONGODB_HELLO_TIMEOUT, MONGODB_HOSTS_MAX};
 /// MongoDB 5.0, which reads snapshots outside of transactions.
 const WIRE_VERSION_MIN: i64 = 13;
 const SEARCH_PAUSE: Duration = Duration::from_millis(500);
-const STANDALONE: &str =
-    "MongoDB runs without a replica set, and so has neither change streams nor transactions";
 
 /// The names that MongoDB's own connectors have for these settings.
 const VENDOR_NAMES: [(&str, &str); 5] = [
@@ -60,6 +58,22 @@ pub(super) struct Primary {
     /// `None` for a mongos.
     pub(super) replica_set: Option<String>,
     pub(super) wire_version: i64,
+}
+
+/// A search that has found no primary to work with.
+struct NoPrimary {
+    error: Error,
+    /// A server runs without a replica set, or waits for its set to be initiated.
+    lacks_replica_set: bool,
+}
+
+impl From<Error> for NoPrimary {
+    fn from(error: Error) -> Self {
+        Self {
+            error,
+            lacks_replica_set: false,
+        }
+    }
 }
 
 impl Server {
@@ -200,7 +214,7 @@ impl Server {
     pub(super) async fn connect(&self) -> Result<Primary, Error> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         loop {
-            match self.search().await {
+            match self.search().await.map_err(|failed| failed.error) {
                 Err(error) if error.is_retriable() && Instant::now() < deadline => {
                     sleep(SEARCH_PAUSE).await
                 }
@@ -211,16 +225,14 @@ impl Server {
 
     /// Connects for a check, without waiting for an election.
     pub(super) async fn examine(&self) -> Result<Primary, Problem> {
-        self.search().await.map_err(|error| {
-            let problem = Problem::error(error.to_string());
-            match error.message().starts_with(STANDALONE)
-                || error.message().contains("not initiated")
-            {
-                true => problem
-                    .remedy("mongod --replSet rs0   # one member is enough")
-                    .remedy("rs.initiate()"),
-                false => problem,
+        self.search().await.map_err(|failed| {
+            let problem = Problem::error(failed.error.to_string());
+            if !failed.lacks_replica_set {
+                return problem;
             }
+            problem
+                .remedy("mongod --replSet rs0   # one member is enough")
+                .remedy("rs.initiate()")
         })
     }
 
@@ -241,7 +253,7 @@ impl Server {
         ))
     }
 
-    async fn search(&self) -> Result<Primary, Error> {
+    async fn search(&self) -> Result<Primary, NoPrimary> {
         let Some(directory) = &self.directory else {
             return self.ask_seeds().await;
         };
@@ -267,8 +279,9 @@ impl Server {
     }
 
     /// Asks each seed once, and each member that one of them names.
-    async fn ask_seeds(&self) -> Result<Primary, Error> {
+    async fn ask_seeds(&self) -> Result<Primary, NoPrimary> {
         let (mut hosts, mut reasons) = (self.seeds.clone(), Vec::new());
+        let mut lacks_replica_set = false;
         while let Some((host, port)) = hosts.get(reasons.len()).cloned() {
             let address = Address {
                 host,
@@ -293,6 +306,7 @@ impl Server {
                         }
                     }
                     let is_member = hello.get_str("setName").is_ok();
+                    lacks_replica_set |= !is_member;
                     if is_member {
                         "it is not the primary"
                     } else {
@@ -304,10 +318,15 @@ impl Server {
             };
             reasons.push(format!("{}:{}: {reason}", address.host, address.port));
         }
-        Err(Error::retriable(format!(
+
+        let error = Error::retriable(format!(
             "MongoDB has no primary that answers ({})",
             reasons.join("; ")
-        )))
+        ));
+        Err(NoPrimary {
+            error,
+            lacks_replica_set,
+        })
     }
 
     async fn greet(&self, address: &Address) -> Result<(Connection, RawDocumentBuf), Error> {
@@ -334,17 +353,25 @@ impl Server {
         &self,
         mut connection: Connection,
         hello: &RawDocument,
-    ) -> Result<Primary, Error> {
+    ) -> Result<Primary, NoPrimary> {
         let replica_set = hello.get_str("setName").ok().map(str::to_owned);
         let wire_version = integer(hello, "maxWireVersion").unwrap_or_default();
         if wire_version < WIRE_VERSION_MIN {
             return Err(Error::new(format!(
                 "MongoDB at {} is older than 5.0; upgrade it",
                 connection.name
-            )));
+            ))
+            .into());
         }
         if replica_set.is_none() && hello.get_str("msg").ok() != Some("isdbgrid") {
-            return Err(Error::new(format!("{STANDALONE}; start it with --replSet")));
+            let error = Error::new(
+                "MongoDB runs without a replica set, and so has neither change streams nor transactions; start it \
+                 with --replSet",
+            );
+            return Err(NoPrimary {
+                error,
+                lacks_replica_set: true,
+            });
         }
         if let Some(wanted) = self
             .replica_set
@@ -354,7 +381,8 @@ impl Server {
             return Err(Error::new(format!(
                 "{} is no member of the replica set {wanted}",
                 connection.name
-            )));
+            ))
+            .into());
         }
         if let Some(login) = &self.login {
             login.run(&mut connection, hello).await?;
@@ -407,4 +435,73 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
 
 pub(super) fn is_writable(hello: &RawDocument) -> bool {
     hello.get_bool("isWritablePrimary").unwrap_or(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_connect_api::config::Settings;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::super::connection::{OP_MSG, read_reply};
+    use super::*;
+
+    /// Returns the problem that a check finds with a server that answers the greeting so.
+    async fn problem_with(hello: RawDocumentBuf) -> Problem {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("mongodb://{}", listener.local_addr().unwrap());
+        let config = Config::new(
+            Server::config(),
+            Settings::from([(SETTING.to_owned(), url)]),
+        );
+        let server = Server::new(&config.unwrap()).unwrap();
+
+        let answering = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            // A request has the form of a reply to the request 0.
+            read_reply(&mut socket, 0).await.unwrap();
+            let head = [hello.as_bytes().len() as i32 + 21, 1, 1, OP_MSG, 0].map(i32::to_le_bytes);
+            let reply = [head.as_flattened(), &[0], hello.as_bytes()].concat();
+            socket.write_all(&reply).await.unwrap();
+            socket.read_to_end(&mut Vec::new()).await.unwrap();
+        };
+        let (examined, ()) = tokio::join!(server.examine(), answering);
+        examined.err().expect("the server was accepted")
+    }
+
+    #[tokio::test]
+    async fn a_replica_set_is_advised_only_to_a_server_without_one() {
+        let cases = [
+            (
+                rawdoc! { "ok": 1, "isWritablePrimary": true, "maxWireVersion": 21 },
+                "without a replica set",
+                true,
+            ),
+            (
+                rawdoc! { "ok": 1, "isWritablePrimary": false },
+                "not initiated",
+                true,
+            ),
+            (
+                rawdoc! { "ok": 1, "isWritablePrimary": false, "setName": "rs0" },
+                "not the primary",
+                false,
+            ),
+            (
+                rawdoc! { "ok": 1, "isWritablePrimary": true, "maxWireVersion": 9 },
+                "older than 5.0",
+                false,
+            ),
+            (
+                rawdoc! { "ok": 0, "code": 8, "errmsg": "the cache is not initiated" },
+                "the error 8",
+                false,
+            ),
+        ];
+        for (hello, words, is_advised) in cases {
+            let problem = problem_with(hello).await;
+            assert!(problem.message().contains(words), "{problem:?}");
+            assert_eq!(!problem.remedies().is_empty(), is_advised, "{problem:?}");
+        }
+    }
 }

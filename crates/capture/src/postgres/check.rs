@@ -4,7 +4,7 @@ use klamm_connect_api::{Error, Problem};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::catalog::{self, qualified};
-use super::connection::Connection;
+use super::connection::{Connection, TOO_MANY_SESSIONS};
 use super::identity::{Chosen, Publication, invalid_slot};
 use super::pgoutput::{Column, Relation, malformed};
 use super::settings::{Capture, PublicationMode, SnapshotMode};
@@ -101,7 +101,10 @@ impl Check<'_> {
         match Connection::open(server, true).await {
             Ok(connection) => connection.close().await,
             Err(error) => {
-                let remedy = match error.to_string().contains("max_wal_senders") {
+                let lacks_senders = error
+                    .chain()
+                    .any(|cause| cause.class() == TOO_MANY_SESSIONS);
+                let remedy = match lacks_senders {
                     true => format!(
                         "ALTER SYSTEM SET max_wal_senders = {}; {RESTART}",
                         row.text(3)

@@ -23,6 +23,8 @@ const MESSAGE_BYTES_MAX: usize = 1 << 30;
 pub(super) const UNDEFINED: &str = "java.sql.SQLSyntaxErrorException";
 /// The class of errors with which the server ends a session or refuses a new one, as at a shutdown.
 pub(super) const SHUTTING_DOWN: &str = "java.sql.SQLTransientConnectionException";
+/// The class of errors with which the server refuses a session because it has too many of that kind.
+pub(super) const TOO_MANY_SESSIONS: &str = "java.sql.SQLNonTransientConnectionException";
 
 const REFUSED: &str = "java.sql.SQLException";
 
@@ -195,7 +197,7 @@ impl Connection {
                 Ok(None) => return Ok(rows),
                 Err(error) => {
                     // After a refusal the server gets ready for the next query.
-                    if [UNDEFINED, REFUSED].contains(&error.class()) {
+                    if [UNDEFINED, TOO_MANY_SESSIONS, REFUSED].contains(&error.class()) {
                         let _ = self.next_row().await;
                     }
                     return Err(error);
@@ -330,6 +332,7 @@ fn server_error(body: &[u8]) -> Error {
     let class = match text.split('\0').find_map(|field| field.strip_prefix('C')) {
         Some("42P01" | "42703") => UNDEFINED,
         Some("57P01" | "57P03") => SHUTTING_DOWN,
+        Some("53300") => TOO_MANY_SESSIONS,
         _ => REFUSED,
     };
     Error::of_class(class, message)
