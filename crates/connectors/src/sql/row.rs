@@ -45,6 +45,8 @@ pub(super) struct JdbcLayout {
     /// Names are in lower case, as PostgreSQL reads them without quotes.
     pub(super) folds_names: bool,
     pub(super) zone: Zone,
+    /// What the connector has in place of `pk` in the names `pk.mode` and `pk.fields`.
+    pub(super) key_prefix: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -60,6 +62,8 @@ pub(super) struct Layout {
     dialect: Dialect,
     pub(super) mode: KeyMode,
     pub(super) key_names: Vec<String>,
+    /// For errors, which name the settings of the key as the user writes them.
+    pub(super) key_prefix: &'static str,
     pub(super) jdbc: Option<JdbcLayout>,
 }
 
@@ -86,6 +90,7 @@ impl Layout {
         dialect: Dialect,
         jdbc: Option<JdbcLayout>,
     ) -> Result<Self, Error> {
+        let key_prefix = jdbc.as_ref().map_or("pk", |jdbc| jdbc.key_prefix);
         let mut key_names: Vec<String> = config.get("pk.fields")?;
         let mode = match (chosen(config, "pk.mode")?.as_str(), key_names.len()) {
             ("kafka", 0) => {
@@ -101,7 +106,7 @@ impl Layout {
             ("none", count) if count == 0 || jdbc.is_some() => KeyMode::None,
             (mode, count) => {
                 return Err(Error::config(format!(
-                    "pk.fields cannot have {count} names with pk.mode={mode}"
+                    "{key_prefix}.fields cannot have {count} names with {key_prefix}.mode={mode}"
                 )));
             }
         };
@@ -109,6 +114,7 @@ impl Layout {
             dialect,
             mode,
             key_names,
+            key_prefix,
             jdbc,
         })
     }
@@ -205,7 +211,8 @@ impl Layout {
         {
             Some((_, field)) => self.cell(name, *field, true),
             None => Err(Error::data(format!(
-                "it has no value for the primary key column {name}; check pk.mode and pk.fields"
+                "it has no value for the primary key column {name}; check {0}.mode and {0}.fields",
+                self.key_prefix
             ))),
         };
         names.into_iter().map(cell).collect()

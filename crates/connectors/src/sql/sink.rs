@@ -170,11 +170,15 @@ impl SqlSink {
         );
         if mode != "insert" && layout.mode == KeyMode::None {
             return Err(Error::config(format!(
-                "insert.mode={mode} needs a primary key; set pk.mode"
+                "insert.mode={mode} needs a primary key; set {}.mode",
+                layout.key_prefix
             )));
         }
         if deletes && layout.mode != KeyMode::RecordKey {
-            return Err(Error::config("delete.enabled needs pk.mode=record_key"));
+            return Err(Error::config(format!(
+                "delete.enabled needs {}.mode=record_key",
+                layout.key_prefix
+            )));
         }
         Ok(Self {
             database,

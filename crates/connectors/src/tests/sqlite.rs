@@ -1,11 +1,11 @@
 //! The SQL sink writes to SQLite, and the SQL source reads it back.
 
 use klamm_connect_api::data::{Map, Schema, Struct, Value};
-use klamm_connect_api::{WriterConnector, WriterTask};
+use klamm_connect_api::{Writer, WriterConnector, WriterTask};
 use serde_json::json as j;
 
 use super::*;
-use crate::sql::{JdbcSource, SqlSink, SqlSource};
+use crate::sql::{DebeziumSink, JdbcSink, JdbcSource, SqlSink, SqlSource};
 
 const MIRROR: &str = "insert.mode=upsert & pk.mode=record_key & pk.fields=id & delete.enabled=true & auto.create=true";
 
@@ -238,4 +238,34 @@ async fn skipped_deletes_and_a_counter_that_went_back_are_reported() {
         }
     }
     assert!(context.warnings().messages()[0].contains("than its offset 7"));
+}
+
+#[tokio::test]
+async fn errors_name_the_settings_of_the_key_as_each_sink_has_them() {
+    async fn check<W: Writer>(prefix: &str) {
+        let (_file, url) = database();
+        let new = |more: &str| W::new(&config(W::config(), &format!("{url} & {more}")));
+
+        assert_fails(new("insert.mode=upsert"), &format!("set {prefix}.mode"));
+        assert_fails(
+            new("delete.enabled=true"),
+            &format!("needs {prefix}.mode=record_key"),
+        );
+        assert_fails(
+            new(&format!("{prefix}.mode=kafka & {prefix}.fields=a")),
+            &format!("{prefix}.fields cannot have 1 names with {prefix}.mode=kafka"),
+        );
+
+        let creates = "auto.create=true & schema.evolution=basic";
+        let keyed = format!("{prefix}.mode=record_value & {prefix}.fields=code & {creates}");
+        let mut sink = new(&keyed).unwrap();
+        assert_fails(
+            sink.write(&records(0, j!([{ "id": 1 }]))).await,
+            &format!("check {prefix}.mode and {prefix}.fields"),
+        );
+    }
+
+    check::<SqlSink>("pk").await;
+    check::<JdbcSink>("pk").await;
+    check::<DebeziumSink>("primary.key").await;
 }

@@ -133,10 +133,9 @@ impl Original for Debezium {
             folds_names: database.dialect == Dialect::Postgres
                 && !config.get::<bool>("quote.identifiers")?,
             zone: Zone::new(config, "use.time.zone")?,
+            key_prefix: "primary.key",
         };
-        let as_theirs =
-            |error: Error| Error::config(error.message().replace("pk.", "primary.key."));
-        let mut sink = SqlSink::with(&own, database, Some(layout)).map_err(as_theirs)?;
+        let mut sink = SqlSink::with(&own, database, Some(layout))?;
         sink.catalog = url.database;
         sink.debezium = Some(Manner {
             format: config.get(FORMAT)?,

@@ -61,6 +61,7 @@ impl Original for Confluent {
             uses_defaults: config.get("replace.null.with.default")?,
             folds_names: super::folds_names(config, database.dialect)?,
             zone: Zone::new(config, "db.timezone")?,
+            key_prefix: "pk",
         };
         let mut sink = SqlSink::with(config, database, Some(layout))?;
         sink.catalog = url.database;
