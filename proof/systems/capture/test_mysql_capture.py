@@ -58,7 +58,12 @@ class OfMySql(Case):
     def setUpClass(cls) -> None:
         super().setUpClass()
         cls.db = cls.server()
-        cls.addClassCleanup(lambda: cls.db.kill())
+        cls.addClassCleanup(cls.db.kill)
+
+    def use_own_server(self) -> None:
+        """For a test that needs a binlog without the others' events, or that leaves its server unfit for them."""
+        self.db = self.server()
+        self.addCleanup(self.db.kill)
 
     def settings(self, name: str) -> dict[str, object]:
         login = {
@@ -353,13 +358,11 @@ class OfMySql(Case):
 
     def test_transactions_without_gtids_halt_the_task_until_the_server_sends_them(self) -> None:
         def set_modes(*modes: str) -> None:
-            db.admin("".join(f"SET GLOBAL gtid_mode = {mode};" for mode in modes))
+            self.db.admin("".join(f"SET GLOBAL gtid_mode = {mode};" for mode in modes))
 
         if "ON" not in self.db.sql("SHOW VARIABLES LIKE 'gtid_mode'"):
             self.skipTest("the server has no such GTIDs")
-        # A standby could not follow this binlog, so the test has its own server.
-        db = self.db = self.server()
-        self.addCleanup(db.kill)
+        self.use_own_server()
         self.start("modes")
         with self.stopped("modes"):
             set_modes("ON_PERMISSIVE", "OFF_PERMISSIVE", "OFF")
@@ -484,20 +487,21 @@ class OfMySql(Case):
         self.worker.reset_offsets("restored")
         self.has("restored", [1, 2, 3, 1, 2, 4, 5, 6])
 
-    # The next two come last, since a standby needs the whole binlog.
-    def test_y_a_fail_over_needs_gtids(self) -> None:
+    def test_a_fail_over_needs_gtids(self) -> None:
+        self.use_own_server()
         self.start("failover")
         standby = self.db.standby()
+        self.addCleanup(standby.kill)
         with self.stopped("failover"):
             self.insert("failover", 3)
             standby.catch_up()
             standby.promote()
             standby.replace(self.db)
-            type(self).db = standby
+            self.db = standby
             self.insert("failover", 4)
         self.has("failover", [1, 2, 3, 4])
 
-    def test_z_a_purged_binlog_halts_the_task_only_if_changes_are_missing(self) -> None:
+    def test_a_purged_binlog_halts_the_task_only_if_changes_are_missing(self) -> None:
         def purge() -> None:
             self.db.admin("FLUSH BINARY LOGS")
             newest = self.db.admin("SHOW BINARY LOGS").splitlines()[-1].partition("|")[0]
@@ -506,6 +510,7 @@ class OfMySql(Case):
                 1,
             )
 
+        self.use_own_server()
         self.start("purged")
         purge()
         newest = self.db.admin("SHOW BINARY LOGS").partition("|")[0]
@@ -572,7 +577,8 @@ class OfMySqlWithoutGtids(OfMySql):
             "--gtid-mode=OFF",
         )
 
-    def test_y_a_fail_over_needs_gtids(self) -> None:
+    def test_a_fail_over_needs_gtids(self) -> None:
+        self.use_own_server()
         self.start("failover")
         with self.stopped("failover"):
             self.db.kill()

@@ -59,6 +59,21 @@ class StalledFollower(unittest.TestCase):
         rule = ["OUTPUT", "-d", host, "-p", "tcp", "--dport", port, *conditions, "-j", "DROP"]
         run(*self.zone.inside("iptables", "-A", *rule))
 
+    def silence(self, host):
+        """The broker gets no request from this zone, and its answers to earlier ones do not arrive."""
+        self.drop(host, CLIENT_PORT)
+        rule = ["INPUT", "-s", host, "-p", "tcp", "--sport", CLIENT_PORT, "-j", "DROP"]
+        run(*self.zone.inside("iptables", "-A", *rule))
+
+    def hear_from_the_other_leader(self, turn):
+        """Waits until the mirror has recorded a new record of both topics that are led from zone 2.
+
+        The follower must hang. Then the records can only come from the leader, whose answer gives them a new time.
+        """
+        for topic, earlier in [(TOPIC, len(EARLY)), (OTHER_TOPIC, 0)]:
+            write(BOOTSTRAP, topic, ["x"])
+            self.wait_until_recorded(topic, earlier + turn)
+
     def hang_fetches(self):
         """The follower stays in the ISR, and answers all requests but the fetches, which name the rack."""
         self.drop(self.zone.host, CLIENT_PORT, "-m", "string", "--algo", "bm", "--string", self.zone.rack)
@@ -118,15 +133,19 @@ class StalledFollower(unittest.TestCase):
         self.cluster.klamm("topic", "create", FAR_TOPIC, "--replica-assignment", "3")
         write(BOOTSTRAP, FAR_TOPIC, EARLY)
         self.wait_until_recorded(FAR_TOPIC, len(EARLY))
-        self.drop(self.cluster.zones[3].host, CLIENT_PORT)
-        # An answer may still be on its way.
-        time.sleep(1)
-        fell_silent = time.time()
+        self.hang_fetches()
+        self.wait_for_a_hanging_fetch()
+        self.silence(self.cluster.zones[3].host)
+        # During this turn the mirror also takes the last answers that had arrived from the silent leader.
+        self.hear_from_the_other_leader(1)
+
+        lost_written = time.time()
         write(BOOTSTRAP, FAR_TOPIC, LATE)
-        # The mirror asks the leader of the topic that it reads from a follower only every five seconds.
-        time.sleep(7)
+        self.hear_from_the_other_leader(2)
+
         for zone in self.cluster.zones.values():
             zone.node.end()
         report = self.command("promote", "--force", "--yes")
+        source_seen = time.time() - report["source_seen_ms_ago"] / 1000
         self.assertEqual(values(TARGET, FAR_TOPIC), EARLY)
-        self.assertLess(time.time() - report["source_seen_ms_ago"] / 1000, fell_silent + 1, report)
+        self.assertLess(source_seen, lost_written, report)
