@@ -1,6 +1,8 @@
 //! From a file descriptor, which the clients for Python and .NET register, to a syntax tree. The descriptor
 //! is read in its JSON form.
 
+use std::collections::HashSet;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::{DynamicMessage, SerializeOptions};
 use serde_json::Value;
@@ -57,9 +59,12 @@ pub(super) fn file(descriptor: &DynamicMessage) -> Option<File> {
         name: text(&json["package"]),
         ..block(json, file.is_proto3())
     };
-    for (index, name) in each(json, "dependency").enumerate() {
-        let is_public = each(json, "public_dependency").any(|public| public == index);
-        if is_public {
+
+    let public: HashSet<_> = each(json, "public_dependency")
+        .filter_map(Value::as_u64)
+        .collect();
+    for (index, name) in (0..).zip(each(json, "dependency")) {
+        if public.contains(&index) {
             &mut file.public_imports
         } else {
             &mut file.imports

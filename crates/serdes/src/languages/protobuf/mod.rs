@@ -4,6 +4,7 @@
 //! Values are encoded and decoded by `prost-reflect`, which checks the rest.
 
 mod compatibility;
+mod cost;
 mod decode;
 mod from_descriptor;
 mod groups;
@@ -140,7 +141,12 @@ impl Protobuf {
             imported.push((name.clone(), Arc::new(file)));
         }
         well_known::add_imports(&file, &mut imported);
-        Ok(Self { file, imported })
+
+        let schema = Self { file, imported };
+        if schema.is_too_costly() {
+            return Err(cost::REFUSAL.to_owned());
+        }
+        Ok(schema)
     }
 
     /// Fails if a type is not defined, or is defined twice.
@@ -167,7 +173,12 @@ impl Protobuf {
 impl File {
     /// Clients send either the source, or a file descriptor in base64.
     fn read(text: &str) -> Result<Self, String> {
-        parse::file(text).or_else(|error| from_descriptor::decode(text).ok_or(error))
+        parse::file(text).or_else(|error| {
+            let described = from_descriptor::decode(text).ok_or(error)?;
+            // A name in a descriptor can hold whole declarations. The registry keeps the printed text, so the
+            // checks have to see what that text says.
+            Ok(parse::file(&described.to_string()).unwrap_or(described))
+        })
     }
 
     fn is_proto3(&self) -> bool {
@@ -248,4 +259,33 @@ impl Constant {
 
 fn scalar_group(name: &str) -> Option<usize> {
     SCALARS.iter().position(|group| group.contains(&name))
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::{BASE64_STANDARD, Engine};
+
+    use super::*;
+
+    #[test]
+    fn declarations_within_a_name_of_a_descriptor_are_validated() {
+        // A file with one message, which has nothing but this name.
+        let name = "A { optional Undefined a = 1; } message B";
+        let length = name.len() as u8;
+        let descriptor = [&[0x22, length + 2, 0x0a, length], name.as_bytes()].concat();
+
+        let schema = Protobuf::parse(&BASE64_STANDARD.encode(descriptor), &[]).unwrap();
+        let error = schema.validate().unwrap_err();
+        assert!(error.contains("Undefined is not defined"), "{error}");
+    }
+
+    #[test]
+    fn a_space_in_the_name_of_an_option_changes_nothing() {
+        let normalized = |text| Protobuf::parse(text, &[])?.normalized();
+        assert_eq!(
+            normalized("option a .c = 1; option a.b = 2;").unwrap(),
+            normalized("option a.c = 1; option a.b = 2;").unwrap()
+        );
+        assert!(normalized("option a .(b) = 1;").is_err());
+    }
 }

@@ -1,5 +1,7 @@
 //! The grammar of proto2 and proto3. Comments are dropped.
 
+use std::collections::HashMap;
+
 use super::scanner::{Result, Scanner};
 use super::{Block, Constant, Field, File, Method, NUMBER_MAX, Range, Ranges, Setting};
 
@@ -240,7 +242,8 @@ impl Parser<'_> {
 
     fn option(&mut self) -> Result<Setting> {
         let input = &mut self.input;
-        let (is_custom, name) = (input.eat('('), input.word()?.to_owned());
+        let is_custom = input.eat('(');
+        let mut name = input.word()?.to_owned();
         if is_custom {
             input.expect(')')?;
         }
@@ -252,6 +255,15 @@ impl Parser<'_> {
                 input.expect(')')?;
             }
         }
+
+        // `a .b` is printed as `a.b`, which is one name.
+        if !is_custom {
+            if path.contains('(') {
+                return input.fail("only a custom option has a part in parentheses");
+            }
+            name += &std::mem::take(&mut path);
+        }
+
         input.expect('=')?;
         Ok(Setting {
             name,
@@ -286,8 +298,10 @@ impl Parser<'_> {
 
 fn repeats_as_lists(given: Vec<(String, Constant)>) -> Vec<(String, Constant)> {
     let mut members: Vec<(String, Constant)> = Vec::new();
+    let mut indexes = HashMap::new();
     for (name, value) in given {
-        match members.iter_mut().find(|(known, _)| *known == name) {
+        let index = *indexes.entry(name.clone()).or_insert(members.len());
+        match members.get_mut(index) {
             Some((_, Constant::List(earlier))) => earlier.extend_from_slice(value.items()),
             Some((_, earlier)) => {
                 *earlier = Constant::List([earlier.items(), value.items()].concat())
