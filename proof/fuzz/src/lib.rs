@@ -13,12 +13,15 @@ pub mod log_files;
 pub mod log_folder;
 pub mod metadata_log;
 pub mod mongodb_replies;
+pub mod protobuf;
 pub mod record_batches;
 pub mod requests;
 pub mod responses;
+pub mod sasl;
 pub mod seeds;
 pub mod settings;
 pub mod stored_records;
+pub mod tokens;
 
 use std::{collections::HashMap, sync::LazyLock};
 

@@ -1,7 +1,8 @@
 //! Golden data as the targets' first inputs: exchanges for `requests` and
 //! `responses`, batches for `record_batches`, their bodies for `compression`, what a node's logs hold for
 //! `stored_records` and `metadata_log`, its folders for `log_folder`, its small files for `log_files`,
-//! chains of certificates for `der`. The other targets have theirs in the folder `seeds`.
+//! chains of certificates for `der`. `tokens`, `sasl`, `protobuf` and `binlog` generate theirs. The folder `seeds`
+//! has those of the other targets, and more for `binlog`.
 
 use std::error::Error;
 use std::fs;
@@ -11,6 +12,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_config::setting::Scope;
 use klamm_log::FileKind;
 use klamm_records::{BatchHeader, DecompressLimits, RecordIter};
+
+use crate::{binlog, protobuf, sasl, tokens};
 
 /// Writes them, each target's into a folder of its name.
 ///
@@ -24,7 +27,26 @@ pub fn write(corpus: &Path) -> Result<(), Box<dyn Error>> {
     metadata_logs(corpus)?;
     certificates(corpus)?;
     recorded(corpus)?;
+    generated(corpus)?;
     settings(corpus)
+}
+
+/// Writes the inputs that targets make themselves.
+fn generated(corpus: &Path) -> Result<(), Box<dyn Error>> {
+    let targets = [
+        ("binlog", binlog::first_inputs()),
+        ("protobuf", protobuf::first_inputs()),
+        ("sasl", sasl::first_inputs()),
+        ("tokens", tokens::first_inputs()),
+    ];
+    for (target, inputs) in targets {
+        let folder = corpus.join(target);
+        fs::create_dir_all(&folder)?;
+        for (name, input) in inputs {
+            fs::write(folder.join(name), input)?;
+        }
+    }
+    Ok(())
 }
 
 /// Copies the files of the folder `seeds`.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::{env, fs};
 
+use klamm_fuzz::binlog::Tally;
 use klamm_random::Random;
 
 /// The inputs of all targets.
@@ -109,11 +110,31 @@ macro_rules! parsers {
     };
 }
 
-parsers!(avro backup_manifests binlog ddl filters iceberg_manifests mongodb_replies);
+parsers!(avro backup_manifests binlog ddl filters iceberg_manifests mongodb_replies protobuf sasl tokens);
 
 /// Many of these chains are made to be refused.
 #[test]
 fn der() {
     assert!(refused("der", klamm_fuzz::der::run).len() < inputs("der").len());
     replay("der", klamm_fuzz::der::run, FEW_CHANGES);
+}
+
+/// A comparison that no value reaches cannot fail.
+#[test]
+#[expect(clippy::print_stderr, reason = "the counts are shown with --nocapture")]
+fn the_second_opinion_sees_values_of_every_type() {
+    let mut tally = Tally::default();
+    for path in inputs("binlog") {
+        let before = tally.agreed.values().sum::<usize>();
+        klamm_fuzz::binlog::read(&fs::read(&path).expect("an input"), &mut tally);
+        let after = tally.agreed.values().sum::<usize>();
+        assert!(after > before, "{} has no value", path.display());
+    }
+
+    let expected = "BIT BLOB DATETIME DATETIME2 DOUBLE ENUM FLOAT GEOMETRY INT24 JSON LONG LONGLONG NEWDATE \
+        NEWDECIMAL NULL SET SHORT STRING TIME TIME2 TIMESTAMP TIMESTAMP2 TINY VARCHAR VECTOR YEAR";
+    let types: Vec<_> = tally.agreed.keys().map(String::as_str).collect();
+    assert_eq!(types.join(" "), expected);
+    assert!(tally.agreed.values().all(|count| *count >= 3), "{tally:#?}");
+    eprintln!("{tally:#?}");
 }

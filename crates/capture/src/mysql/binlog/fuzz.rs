@@ -4,24 +4,30 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use bytes::Bytes;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
 
 use super::{
-    Begin, Event, GtidSet, Log, Place, Query, Reading, RowChange, RowsEvent, TableMap, kind,
+    Begin, Event, GtidSet, Log, MappedColumn, Place, Query, Reading, RowChange, RowsEvent, Storage,
+    TableMap, json_text, kind,
 };
 use crate::engine::Name;
 use crate::mysql::catalog::Catalog;
+use crate::mysql::cell::{Cell, code};
 use crate::mysql::charset::Charsets;
 use crate::mysql::ddl::{self, Session, Statement};
 use crate::mysql::definition::Definition;
 use crate::mysql::settings::Capture;
 use crate::mysql::table::Table;
-use crate::mysql::wire::{Connection, Cursor, Malformed};
-use crate::unstable::Parsers;
+use crate::mysql::wire::{Connection, Cursor, Malformed, is_set};
+use crate::unstable::{BinlogCell, BinlogRows, BinlogValue, Parsers};
 
 /// The answers to the two statements of [`Log::open`]: one column, one row with `NONE`, and then OK.
 const OPENING: &[u8] = b"\x01\0\0\0\x01\x01\0\0\0\xfe\x05\0\0\0\x04NONE\x01\0\0\0\xfe\x01\0\0\0\0";
+
+/// A compressed event can hold millions of rows, and a witness gets its values all at once.
+const WITNESSED_IMAGES_MAX: usize = 100;
 
 static CAPTURE: LazyLock<Capture> = LazyLock::new(|| {
     let settings = [
@@ -39,7 +45,12 @@ static CAPTURE: LazyLock<Capture> = LazyLock::new(|| {
 
 impl Parsers {
     /// Reads the packets of a binlog to their end, and returns the number of row images that became values.
-    pub async fn read_binlog(packets: &[u8], is_mariadb: bool) -> Result<usize, Error> {
+    /// `witness` sees each event with rows, for a comparison with another reader.
+    pub async fn read_binlog(
+        packets: &[u8],
+        is_mariadb: bool,
+        witness: &mut dyn FnMut(&BinlogRows<'_>),
+    ) -> Result<usize, Error> {
         let received = std::io::Cursor::new([OPENING, packets].concat());
         let mut connection =
             Connection::new(Box::new(tokio::io::join(received, tokio::io::sink())));
@@ -48,7 +59,7 @@ impl Parsers {
         let mut tables = Tables::new(is_mariadb);
         let mut images = 0;
         while let Some(event) = log.next().await? {
-            images += tables.read(&event)?;
+            images += tables.read(&event, witness)?;
         }
         Ok(images)
     }
@@ -73,7 +84,13 @@ impl Parsers {
 struct Tables {
     is_mariadb: bool,
     catalog: Catalog,
-    mapped: HashMap<u64, (Name, TableMap)>,
+    mapped: HashMap<u64, Mapped>,
+}
+
+struct Mapped {
+    name: Name,
+    map: TableMap,
+    body: Bytes,
 }
 
 impl Tables {
@@ -92,7 +109,11 @@ impl Tables {
     }
 
     /// Returns the number of row images in the event.
-    fn read(&mut self, event: &Event) -> Result<usize, Error> {
+    fn read(
+        &mut self,
+        event: &Event,
+        witness: &mut dyn FnMut(&BinlogRows<'_>),
+    ) -> Result<usize, Error> {
         if let Some(gtid) = Begin::parse(event)?.and_then(|begin| begin.gtid) {
             GtidSet::default().add(&gtid);
         }
@@ -114,18 +135,27 @@ impl Tables {
                 let name = TableMap::name(&mut rest)?;
                 let map = TableMap::parse(rest, self.is_mariadb)?.ok_or(Malformed)?;
                 Definition::of_map(&map, &Charsets::default());
-                self.mapped.insert(id, (name, map));
+                let body = event.body.clone();
+                self.mapped.insert(id, Mapped { name, map, body });
             }
             other if RowChange::of(other).is_some() => {
-                return self.read_rows(RowsEvent::parse(other, &event.body)?);
+                let rows = RowsEvent::parse(other, &event.body)?;
+                let mapped = self.mapped.get(&rows.table_id).ok_or(Malformed)?;
+                witness(&BinlogRows {
+                    table_map: &mapped.body,
+                    kind: event.kind,
+                    body: &event.body,
+                    images: first_images(&mapped.map, &rows),
+                });
+                return self.read_rows(mapped, rows);
             }
             _ => {}
         }
         Ok(0)
     }
 
-    fn read_rows(&self, mut event: RowsEvent<'_>) -> Result<usize, Error> {
-        let (name, map) = self.mapped.get(&event.table_id).ok_or(Malformed)?;
+    fn read_rows(&self, mapped: &Mapped, mut event: RowsEvent<'_>) -> Result<usize, Error> {
+        let Mapped { name, map, .. } = mapped;
         let charsets = Charsets::default();
         let definition = self
             .catalog
@@ -159,4 +189,62 @@ impl Tables {
         );
         Table::new(&CAPTURE, name, definition, &Charsets::default()).is_ok()
     }
+}
+
+/// Reads row images up to the first malformed one, with nothing but the table map to go by.
+fn first_images<'a>(map: &TableMap, event: &RowsEvent<'a>) -> Vec<Vec<BinlogCell<'a>>> {
+    // A task refuses these events before it reads a value.
+    let is_readable = event.is_full
+        && event.change != RowChange::PartialUpdate
+        && event.column_count == map.columns.len();
+
+    let mut images = Vec::new();
+    let mut rest = event.rows;
+    while is_readable && !rest.is_empty() && images.len() < WITNESSED_IMAGES_MAX {
+        let Ok(image) = image(map, &mut rest) else {
+            break;
+        };
+        images.push(image);
+    }
+    images
+}
+
+fn image<'a>(map: &TableMap, rest: &mut Cursor<'a>) -> Result<Vec<BinlogCell<'a>>, Malformed> {
+    let nulls = rest.take(map.columns.len().div_ceil(8))?;
+    let mut cells = Vec::new();
+    for (index, column) in map.columns.iter().enumerate() {
+        let start = rest.0;
+        let value = if is_set(nulls, index) {
+            BinlogValue::Null
+        } else {
+            value(column, rest)?
+        };
+        let bytes = &start[..start.len() - rest.0.len()];
+        cells.push(BinlogCell { bytes, value });
+    }
+    Ok(cells)
+}
+
+fn value(column: &MappedColumn, rest: &mut Cursor<'_>) -> Result<BinlogValue, Malformed> {
+    let is_json = matches!(
+        column.storage,
+        Storage::Large {
+            code: code::JSON,
+            ..
+        }
+    );
+    let is_unsigned = column.is_unsigned.unwrap_or(false);
+
+    Ok(match column.storage.read(rest, is_unsigned)? {
+        Cell::Null => BinlogValue::Null,
+        Cell::Signed(number) => BinlogValue::Integer(number.into()),
+        Cell::Unsigned(number) => BinlogValue::Integer(number.into()),
+        Cell::Float(number) => BinlogValue::Float(number),
+        Cell::Decimal(decimal) => BinlogValue::Decimal(decimal.to_plain_string()),
+        Cell::Civil(civil) => BinlogValue::Civil(civil.parts, civil.us),
+        Cell::Time(us) => BinlogValue::Time(us),
+        Cell::Instant(us) => BinlogValue::Instant(us),
+        Cell::Stored(bytes) if is_json => BinlogValue::Json(json_text(bytes)?),
+        Cell::Stored(bytes) | Cell::Sent(bytes) => BinlogValue::Bytes(bytes.to_vec()),
+    })
 }
