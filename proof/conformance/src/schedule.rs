@@ -17,7 +17,9 @@ const SLOWEST: &[&str] = &[
     // These always run.
     "tiered/faulty-s3",
     "folders/",
-    "monitoring/",
+    "monitoring/prometheus",
+    "security/logins-",
+    "tiered/kafka-scenarios",
     "kafka-tools/on-three",
     "tiered/",
     "sigkill/",

@@ -21,7 +21,10 @@ pub(super) const CHECKS: &[Check] = &[
 /// No API is unknown to the tool's client, and each of these is usable in Kafka 4.4's newest version the
 /// client knows.
 fn broker_api_versions(stage: &Stage<'_>) -> Verdict {
-    let came = stage.admin("BrokerApiVersionsCommand", "")?;
+    // By default the tool gives up after 5 s, which a JVM that starts beside other checks can use up.
+    let patience = stage.file("client.properties", "request.timeout.ms=60000")?;
+    let options = format!("--command-config {}", patience.display());
+    let came = stage.admin("BrokerApiVersionsCommand", &options)?;
     expect_all(
         &came,
         &[&format!(

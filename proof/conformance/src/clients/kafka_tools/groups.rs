@@ -1,15 +1,15 @@
 //! Groups: ConsumerGroupCommand and GroupsCommand.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use klamm_harness::process::Process;
-use klamm_harness::waiting::Wait;
 
 use super::{check, console_consumer, create, produce};
 use crate::program::End;
 use crate::stage::{Check, Stage, full_class};
-use crate::verdict::{Fault, LOOK, Verdict, expect, expect_all, expect_equal, expect_none, rows};
+use crate::verdict::{
+    Fault, Verdict, expect, expect_all, expect_equal, expect_none, rows, wait_until,
+};
 
 pub(super) const CHECKS: &[Check] = &[
     check("groups-list", list),
@@ -19,8 +19,6 @@ pub(super) const CHECKS: &[Check] = &[
     check("groups-delete-offsets", delete_offsets),
     check("groups-delete", delete),
 ];
-
-const JOIN_TIME_MAX: Duration = Duration::from_secs(30);
 
 fn groups(stage: &Stage<'_>, args: &str) -> Verdict<String> {
     stage.admin("consumer.group.ConsumerGroupCommand", args)
@@ -139,8 +137,7 @@ fn wait_until_stable(stage: &Stage<'_>, group: &str) -> Verdict<String> {
         "--bootstrap-server {} --describe --state --group {group}",
         stage.bootstrap
     );
-    let wait = Wait::new("the group to be Stable").within(JOIN_TIME_MAX);
-    wait.every(LOOK).until(|| {
+    wait_until("the group to be Stable", || {
         let state = stage.tool_ending_somehow("consumer.group.ConsumerGroupCommand", &args, "")?;
         Ok(match state.end {
             End::Exit(0) if state.stdout.contains("Stable") => Ok(state.stdout),
