@@ -219,7 +219,7 @@ impl Cluster {
                 .note(format_args!("node {index} cannot go on: {reason}"));
             // A full metadata log may end a node. Only an I/O error may take a directory offline.
             let is_needlessly_offline =
-                reason.contains("offline") && !self.nodes[index].has_broken_disk;
+                running.server().has_lost_directory() && !self.nodes[index].has_broken_disk;
             if !self.may_fail || is_needlessly_offline {
                 self.trace.violation(format_args!(
                     "node {index} gives up, and no disk is broken: {reason}"

@@ -104,6 +104,12 @@ fn main() -> ExitCode {
             .iter()
             .for_each(|bug| println!("{:<28}{}", bug.name, bug.about));
         true
+    } else if let Some(missing) = missing_checks() {
+        eprintln!(
+            "this build has no {missing}, so a wrong state could pass; \
+             build it with `cargo build --profile sim -p klamm-sim`"
+        );
+        false
     } else if arguments.plants {
         let fits = |shape| {
             arguments
@@ -136,6 +142,20 @@ fn main() -> ExitCode {
     } else {
         ExitCode::FAILURE
     }
+}
+
+/// Returns the checks that this build was compiled without.
+fn missing_checks() -> Option<&'static str> {
+    if !cfg!(debug_assertions) {
+        return Some("debug assertions");
+    }
+
+    // Stable Rust has no `cfg` for overflow checks, so an addition has to show them.
+    let hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(|_| {}));
+    let sum = std::panic::catch_unwind(|| std::hint::black_box(u8::MAX) + 1);
+    std::panic::set_hook(hook);
+    sum.is_ok().then_some("overflow checks")
 }
 
 impl Arguments {

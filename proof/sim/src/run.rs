@@ -51,6 +51,7 @@ const STORM_DESCRIPTORS_MAX: u64 = 400;
 /// When the runtime cannot be built.
 pub fn simulate(scenario: &Scenario) -> Outcome {
     panics::watch();
+    klamm_invariants::set_mode(klamm_invariants::Mode::Panic);
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder
         .enable_time()

@@ -89,3 +89,22 @@ fn a_failing_run_gets_shorter_and_still_fails() {
     assert!(shorter.without.clients.len() > 2, "{:?}", shorter.without);
     assert_eq!(simulate(&shorter), outcome, "it can be repeated");
 }
+
+#[test]
+fn a_broken_invariant_of_a_machine_fails_the_run() {
+    let plant = klamm_sim::Plant::named("leader-left-out");
+    let description = plant.expect("it is in the table").description();
+    let is_found = |seed| {
+        let scenario = Scenario {
+            plant,
+            suite: description.suite,
+            focus: description.focus,
+            ..Scenario::of_seed(seed, description.shape)
+        };
+        let violations = simulate(&scenario).recorded.violations;
+        violations
+            .iter()
+            .any(|violation| violation.contains("the leader is in sync"))
+    };
+    assert!((0..10).any(is_found));
+}

@@ -6,6 +6,7 @@
 
 mod audit;
 mod clients;
+mod flows;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,9 +14,9 @@ use std::time::Duration;
 
 use klamm_broker::InitialControllers;
 use klamm_broker::environment::Clock;
+use klamm_exact::{Environment, Mirror, MirrorRole, Promotion};
 use klamm_log::disk::simulated::Crash;
-use klamm_mirror::MirrorFile;
-use klamm_mirror::exact::{Environment, Mirror, MirrorRole, Promotion};
+use klamm_records::Compression;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -310,33 +311,20 @@ impl Run {
 
     /// Returns a host's mirror from the first cluster and that from the second.
     fn mirrors(&self, host: &str) -> Result<Vec<Arc<Mirror>>, Failure> {
-        let settings = [
-            ("clusters", "A,B"),
-            ("A.bootstrap.servers", &self.clients.servers(0)),
-            ("B.bootstrap.servers", &self.clients.servers(1)),
-            ("A.admin.request.timeout.ms", "8000"),
-            ("B.admin.request.timeout.ms", "8000"),
-            ("A->B.enabled", "true"),
-            ("replication.factor", "-1"),
-            (
-                "klamm.exact.compression.type",
-                self.dice.pick::<&str>(&["none", "lz4"]),
-            ),
-            ("klamm.exact.offsets.interval.ms", "300"),
-        ];
-        let file = MirrorFile::new(
-            settings
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into(),
-        )?;
+        let servers = [0, 1].map(|side| self.clients.servers(side));
+        let compression = *self.dice.pick(&[Compression::None, Compression::Lz4]);
         let clock = self.clock.clone();
-        Ok(Mirror::of_file(
-            &file,
-            &Environment {
-                network: self.clients.network(host),
-                now_ms: Arc::new(move || clock.now_ms()),
-            },
-        )?)
+        let environment = Environment {
+            network: self.clients.network(host),
+            now_ms: Arc::new(move || clock.now_ms()),
+        };
+
+        let mut mirrors = Vec::new();
+        for source in [0, 1] {
+            let flow = flows::flow_from(source, &servers, compression)?;
+            mirrors.push(Mirror::new(flow, &environment));
+        }
+        Ok(mirrors)
     }
 
     async fn wait_ms(&mut self, ms: u64) -> Result<(), Failure> {

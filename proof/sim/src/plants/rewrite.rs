@@ -81,6 +81,7 @@ readable!(
     WriteTxnMarkersRequest,
     WriteTxnMarkersResponse;
     AlterPartitionRequest,
+    AlterPartitionResponse,
     BrokerHeartbeatRequest
 );
 readable!(@ ReportHealthRequest, ReportHealthRequest, ReportHealthRequest);

@@ -104,6 +104,8 @@ plants! {
         "a broker that lost records stays in the ISR when it returns";
     StaleIsr, "stale-isr", Records, Three, Failover,
         "the ISR keeps replicas that are behind";
+    LeaderLeftOut, "leader-left-out", Records, Three, Failover,
+        "a leader believes in an ISR that lacks it, which breaks an invariant of its machine";
     AbortCommits, "abort-commits", Transactions, One, Mixed,
         "an aborted transaction is committed";
     AbortForgotten, "abort-forgotten", Transactions, One, Mixed,

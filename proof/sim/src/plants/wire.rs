@@ -4,9 +4,10 @@ use std::borrow::Cow;
 
 use klamm_protocol::messages::fetch_response::EpochEndOffset;
 use klamm_protocol::messages::{
-    AlterPartitionRequest, BrokerRegistrationRequest, BrokerRegistrationResponse,
-    DeleteRecordsRequest, FetchRequest, FetchResponse, MetadataResponse, ProduceRequest,
-    ProduceResponse, SyncGroupRequest, SyncGroupResponse, VoteResponse, alter_partition_request,
+    AlterPartitionRequest, AlterPartitionResponse, BrokerRegistrationRequest,
+    BrokerRegistrationResponse, DeleteRecordsRequest, FetchRequest, FetchResponse,
+    MetadataResponse, ProduceRequest, ProduceResponse, SyncGroupRequest, SyncGroupResponse,
+    VoteResponse, alter_partition_request,
 };
 use klamm_protocol::{ApiKey, Decode, Reader, Uuid};
 
@@ -100,6 +101,15 @@ impl Plants {
                     .iter_mut()
                     .flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| partition.vote_granted = true);
+            });
+        }
+        if call.key == ApiKey::AlterPartition && self.is(Plant::LeaderLeftOut) {
+            change::<AlterPartitionResponse>(body, call.version, |response| {
+                for topic in &mut response.topics {
+                    for partition in &mut topic.partitions {
+                        partition.isr.retain(|id| *id != partition.leader_id);
+                    }
+                }
             });
         }
         if call.key == ApiKey::Metadata && self.strikes(Plant::TwoLeaders, 2) {
