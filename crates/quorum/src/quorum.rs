@@ -103,8 +103,12 @@ pub struct Quorum {
     /// Everything below it is committed. It never falls, and the log is never truncated below it.
     pub(crate) high_watermark: i64,
     pub(crate) links: BTreeMap<i32, Link>,
-    /// The last state that was output for the disk. It equals `election_state()` after every step.
+    /// The last state that was output for the disk. After every step it equals
+    /// `election_state(persisted_kraft_version)`.
     persisted: ElectionState,
+    /// The level at which `persisted` was output. A change of the level alone writes nothing: the
+    /// vote is durable already, and only a follower, which grants no other, can have one then.
+    persisted_kraft_version: i16,
     /// The last leadership that the driver was told of.
     announced: Option<Leadership>,
     /// The state of the generator for election timeouts. It comes from the seed, so a run can be
@@ -153,6 +157,7 @@ impl Quorum {
                 .collect(),
             links: BTreeMap::new(),
             persisted: election.clone(),
+            persisted_kraft_version: kraft_version,
             announced: None,
         };
         let mut outputs = Vec::new();
@@ -468,7 +473,7 @@ impl Quorum {
         );
         assert_eq!(
             self.persisted,
-            self.election_state(),
+            self.election_state(self.persisted_kraft_version),
             "the election state was persisted"
         );
         if let Role::Leader(leader) = &self.role {
@@ -636,9 +641,10 @@ impl Quorum {
     /// Outputs the election state and the leadership, each only if it has changed. The state comes
     /// first, so that it is durable before anything acts on it.
     pub(crate) fn settle(&mut self, outputs: &mut Vec<Output>) {
-        let state = self.election_state();
+        let state = self.election_state(self.kraft_version);
         if state != self.persisted {
             self.persisted = state.clone();
+            self.persisted_kraft_version = self.kraft_version;
             drop_superseded_state(outputs);
             outputs.push(Output::PersistElectionState(state));
         }
@@ -670,8 +676,9 @@ impl Quorum {
         }
     }
 
-    fn election_state(&self) -> ElectionState {
-        let voted = self.voted().map(|voted| match self.kraft_version {
+    /// Returns the state as a level stores it. Level 0 has no place for a vote's directory.
+    fn election_state(&self, kraft_version: i16) -> ElectionState {
+        let voted = self.voted().map(|voted| match kraft_version {
             0 => ReplicaKey::of_id(voted.id),
             _ => voted,
         });

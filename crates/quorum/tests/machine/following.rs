@@ -5,9 +5,11 @@ use klamm_metadata::snapshot::SnapshotId;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::KRaftVersionRecord;
 use klamm_quorum::log_state::EpochStart;
-use klamm_quorum::message::{EpochInfo, Fetched, FetchedBatch, FetchedContents, Request};
+use klamm_quorum::message::{
+    BeginEpochRequest, EpochInfo, Fetched, FetchedBatch, FetchedContents, Request,
+};
 use klamm_quorum::{
-    ElectionState, LogState, OffsetAndEpoch, Output, Quorum, QuorumStart, VoterSet,
+    ElectionState, LogState, OffsetAndEpoch, Output, Quorum, QuorumStart, ReplicaKey, VoterSet,
 };
 
 use crate::machine::network::{config, voter};
@@ -19,17 +21,20 @@ const LEADER: i32 = 1;
 /// Node 3, which follows node 1 in epoch 5; its log has epoch 1 up to 30, 2 up to 55 and 4 up to 70, and 30
 /// is committed.
 fn following() -> Quorum {
+    opened(ElectionState {
+        epoch: EPOCH,
+        leader_id: Some(LEADER),
+        voted: None,
+    })
+}
+
+fn opened(election: ElectionState) -> Quorum {
     let epochs = [(1, 0), (2, 30), (4, 55)].map(|(epoch, offset)| EpochStart { epoch, offset });
     let log = LogState {
         end_offset: 70,
         flushed_offset: 70,
         epochs: epochs.to_vec(),
         ..LogState::default()
-    };
-    let election = ElectionState {
-        epoch: EPOCH,
-        leader_id: Some(LEADER),
-        voted: None,
     };
     let voters = VoterSet::new([1, 2, 3].map(voter));
     let start = QuorumStart {
@@ -156,4 +161,36 @@ fn a_level_that_was_not_committed_is_taken_back() {
     );
     answer(&mut quorum, 100, diverging(60, 3));
     assert_eq!(quorum.kraft_version(), 0);
+}
+
+#[test]
+fn a_vote_of_level_0_stays_stored_as_it_is_when_the_level_rises() {
+    let leader = voter(LEADER).key;
+    assert!(leader.directory_id.is_some());
+    let mut quorum = opened(ElectionState {
+        epoch: EPOCH,
+        leader_id: None,
+        voted: Some(leader),
+    });
+
+    let request = BeginEpochRequest {
+        voter: voter(3).key,
+        leader_id: LEADER,
+        epoch: EPOCH,
+    };
+    let (_, outputs) = quorum.handle_begin_epoch(NOW_MS, &request);
+    let stored = ElectionState {
+        epoch: EPOCH,
+        leader_id: Some(LEADER),
+        voted: Some(ReplicaKey::of_id(LEADER)),
+    };
+    assert_eq!(outputs[0], Output::PersistElectionState(stored));
+
+    let level = KRaftVersionRecord {
+        version: 0,
+        kraft_version: 1,
+    };
+    quorum.on_control_record(69, &ControlRecord::KRaftVersion(level));
+    assert_eq!(quorum.kraft_version(), 1);
+    quorum.check_invariants();
 }
