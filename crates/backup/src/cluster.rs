@@ -15,11 +15,11 @@ use klamm_protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest};
 use klamm_records::{AnyBatch, any_batches};
 use tokio::time::{Instant, sleep};
 
-use crate::Error;
 use crate::limits::{
     COMMIT_TIMEOUT_MS, FETCH_BYTES, FETCH_WAIT_MS, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, SENTENCES_MAX,
     TOPICS_PER_REQUEST_MAX,
 };
+use crate::{ClusterError, Error};
 
 /// DescribeConfigs' codes for a topic, and for a value that a topic sets itself.
 const TOPIC_RESOURCE: i8 = 2;
@@ -96,7 +96,10 @@ pub(crate) async fn configs<T>(
 
 /// Returns the offsets from the log start to the high watermark of each partition, or the reason why not.
 /// It asks each leader once, all at the same time.
-pub(crate) async fn ranges(admin: &Admin, partitions: &[&Led]) -> Vec<Result<Range<i64>, String>> {
+pub(crate) async fn ranges(
+    admin: &Admin,
+    partitions: &[&Led],
+) -> Vec<Result<Range<i64>, ClusterError>> {
     let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (at, led) in partitions.iter().enumerate() {
         led.leader
@@ -107,30 +110,26 @@ pub(crate) async fn ranges(admin: &Admin, partitions: &[&Led]) -> Vec<Result<Ran
         let led: Vec<_> = led.iter().map(|at| partitions[*at]).collect();
         // A start that was read after the end could lie beyond it.
         let starts = list_offsets(admin, *leader, &led, EARLIEST).await?;
-        Ok::<_, Error>(
+        Ok::<_, ClusterError>(
             starts
                 .into_iter()
                 .zip(list_offsets(admin, *leader, &led, LATEST).await?),
         )
     });
-    let mut ranges = vec![Err("it has no leader".to_owned()); partitions.len()];
+    let mut ranges = vec![Err(ClusterError::not_ready("it has no leader")); partitions.len()];
     for (led, answers) in by_leader.values().zip(join_all(asked).await) {
         match answers {
             Ok(answers) => {
                 for (at, (start, end)) in led.iter().zip(answers) {
-                    ranges[*at] = start.and_then(|start| Ok(start..end?)).map_err(answered);
+                    ranges[*at] = start
+                        .and_then(|start| Ok(start..end?))
+                        .map_err(ClusterError::of_leader);
                 }
             }
-            Err(error) => led
-                .iter()
-                .for_each(|at| ranges[*at] = Err(error.to_string())),
+            Err(error) => led.iter().for_each(|at| ranges[*at] = Err(error.clone())),
         }
     }
     ranges
-}
-
-pub(crate) fn answered(code: ErrorCode) -> String {
-    format!("its leader answers {code}")
 }
 
 async fn list_offsets(
@@ -138,7 +137,7 @@ async fn list_offsets(
     leader: i32,
     partitions: &[&Led],
     timestamp: i64,
-) -> Result<Vec<Result<i64, ErrorCode>>, Error> {
+) -> Result<Vec<Result<i64, ErrorCode>>, ClusterError> {
     let topics = partitions
         .chunk_by(|a, b| a.name.topic == b.name.topic)
         .map(|run| {
@@ -208,10 +207,11 @@ pub(crate) async fn read(
     mut offsets: Range<i64>,
     mut take: impl FnMut(&AnyBatch<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let failed = |reason: String| Error::Cluster(format!("{} cannot be read: {reason}", led.name));
+    let failed =
+        |error: ClusterError| Error::from(error.after(format!("{} cannot be read: ", led.name)));
     let leader = led
         .leader
-        .ok_or_else(|| failed("it has no leader".to_owned()))?;
+        .ok_or_else(|| failed(ClusterError::not_ready("it has no leader")))?;
     let (connection, mut buffer) = (admin.dedicated_connection(leader).await?, Vec::new());
     while !offsets.is_empty() {
         let fetched = fetch([(led, offsets.start)].into_iter(), FETCH_BYTES)
@@ -220,30 +220,30 @@ pub(crate) async fn read(
         let answer = fetched
             .partitions
             .first()
-            .ok_or_else(|| failed(answered(fetched.error_code)))?;
+            .ok_or_else(|| failed(ClusterError::of_leader(fetched.error_code)))?;
         answer
             .error_code
             .check()
-            .map_err(|code| failed(answered(code)))?;
+            .map_err(|code| failed(ClusterError::of_leader(code)))?;
         let before = offsets.start;
         for batch in any_batches(fetched.batches(answer)) {
-            let batch = batch.map_err(|error| failed(error.to_string()))?;
+            let batch = batch.map_err(|error| failed(ClusterError::not_ready(error)))?;
             if !offsets.is_empty() {
                 take(&batch)?;
                 offsets.start = batch.last_offset().saturating_add(1);
             }
         }
         if offsets.start <= before {
-            return Err(failed(format!(
+            return Err(failed(ClusterError::not_ready(format!(
                 "its leader sends nothing for offset {before}"
-            )));
+            ))));
         }
         buffer = fetched.into_frame();
     }
     Ok(())
 }
 
-/// Repeats an attempt while the cluster fails it, for at most `patience`.
+/// Repeats an attempt while the cluster fails it in a way that may pass, for at most `patience`.
 pub(crate) async fn retry<T>(
     patience: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, Error>,
@@ -251,7 +251,9 @@ pub(crate) async fn retry<T>(
     let began = Instant::now();
     loop {
         match attempt().await {
-            Err(Error::Cluster(_)) if began.elapsed() < patience => pause_after(began).await,
+            Err(Error::Cluster(error)) if error.is_retriable() && began.elapsed() < patience => {
+                pause_after(began).await
+            }
             outcome => return outcome,
         }
     }
@@ -269,4 +271,35 @@ pub(crate) fn abridged(mut sentences: Vec<String>) -> Vec<String> {
         sentences.push(format!("and {more} more"));
     }
     sentences
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of attempts at a request that is refused twice with this code, and whether it succeeded.
+    async fn attempts(code: ErrorCode) -> (usize, bool) {
+        let mut count = 0;
+        let attempt = async || {
+            count += 1;
+            match count {
+                1 | 2 => Err(ClusterError::of_leader(code)
+                    .after("AUTHORIZATION-0: ")
+                    .into()),
+                _ => Ok(()),
+            }
+        };
+        let outcome = retry(Duration::MAX, attempt).await;
+        (count, outcome.is_ok())
+    }
+
+    #[tokio::test]
+    async fn only_a_refusal_that_may_pass_is_tried_again() {
+        assert_eq!(attempts(ErrorCode::NOT_ENOUGH_REPLICAS).await, (3, true));
+        assert_eq!(attempts(ErrorCode::MESSAGE_TOO_LARGE).await, (1, false));
+        assert_eq!(
+            attempts(ErrorCode::GROUP_AUTHORIZATION_FAILED).await,
+            (1, false)
+        );
+    }
 }

@@ -15,6 +15,7 @@
 
 mod cluster;
 mod damage;
+mod drill;
 mod encryption;
 mod error;
 mod format;
@@ -32,8 +33,9 @@ mod verify;
 mod write;
 
 pub use self::damage::note_damage;
+pub use self::drill::{Drill, DrillError, DrillOutcome};
 pub use self::encryption::Key;
-pub use self::error::Error;
+pub use self::error::{ClusterError, Error};
 pub use self::gaps::accept_gaps;
 pub use self::points::{Moment, Point, points};
 pub use self::restore::{Comparison, Outcome, Plan, Restore, RestoreOptions, Step, TopicPlan};

@@ -356,16 +356,13 @@ impl Store {
                 klamm_remote::describe(&error)
             );
             // The client gives refusals of credentials for a listing no kind of their own.
-            let is_refusal = [
-                "400 Bad Request",
-                "401 Unauthorized",
-                "403 Forbidden",
-                "404 Not Found",
-                "416 Range",
-            ];
+            let is_refusal = matches!(
+                klamm_remote::http_status(&error),
+                Some(400 | 401 | 403 | 404 | 416)
+            );
             let may_pass = matches!(error, object_store::Error::Generic { .. })
                 && self.place.folder().is_none()
-                && !is_refusal.iter().any(|status| text.contains(status));
+                && !is_refusal;
             if !may_pass
                 || first_failure.get_or_insert_with(Instant::now).elapsed() > STORE_PATIENCE
             {

@@ -16,7 +16,8 @@ pub fn examine_manifest(input: &[u8]) -> bool {
     if let Ok(manifest) = decode::<Manifest>(KEY, object) {
         std::hint::black_box((manifest.lacks(), manifest.bytes(), manifest.newest_point()));
         let written = encode(&manifest).expect("what was read can be written");
-        assert_eq!(decode(KEY, &written), Ok(manifest));
+        let reread: Manifest = decode(KEY, &written).expect("what was written can be read");
+        assert_eq!(reread, manifest);
         return true;
     }
     let Ok(catalog) = decode::<Catalog>(KEY, object) else {

@@ -12,7 +12,7 @@ use klamm_protocol::extensions::alter_scram_keys_request::UpsertedKeys;
 use klamm_protocol::extensions::describe_scram_keys_response::DescribedKeys;
 use serde::{Deserialize, Serialize};
 
-use crate::Error;
+use crate::{ClusterError, Error};
 
 /// A user's password for one mechanism. The names of the fields are a stored format.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,12 +101,8 @@ impl Credential {
             .iter()
             .try_for_each(|it| it.error_code.check())
             .map_err(|code| {
-                let text = format!("the cluster refuses user {}: {code}", self.user);
-                if code.is_retriable() {
-                    Error::Cluster(text)
-                } else {
-                    Error::Refused(text)
-                }
+                let words = format!("the cluster refuses user {}: ", self.user);
+                ClusterError::from(code).after(words).into()
             })
     }
 

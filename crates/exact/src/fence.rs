@@ -6,7 +6,7 @@ use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 use super::Mirror;
 use super::error::Error;
 use super::plan::{Pair, Surveys};
-use super::site::{TopicView, describe_one, lacks_exact_mirrors, set, unset};
+use super::site::{TopicView, describe_one, set, unset};
 use super::topic_configs::{FENCE, has_fence};
 
 impl TopicView {
@@ -23,7 +23,7 @@ impl Mirror {
         validate_only: bool,
     ) -> Result<(), Error> {
         match self.fence_by_role(surveys, pair, validate_only).await {
-            Err(error) if lacks_exact_mirrors(&error) => {
+            Err(error) if error.is_lack_of_exact_mirrors() => {
                 let changes = FENCE.map(|(name, value)| set(name, value));
                 self.source
                     .alter(pair.source.name(), changes.into(), validate_only)

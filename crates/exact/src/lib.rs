@@ -3,7 +3,7 @@
 //! A [`Mirror`] keeps nothing of its own. A topic's role is a setting of the topic, and the place to resume
 //! is the end of the copy. So a mirror may be killed at any time, and several may run at once.
 //!
-//! `klamm mirror --exact` and `klamm migrate` run mirrors, and a restore writes its topics as a mirror does.
+//! `klamm mirror --exact` and a [`migration`] run mirrors, and a restore writes its topics as a mirror does.
 //!
 //! Invariants:
 //! - Every append names the copy's end and the epoch of its role. The target refuses it if either is stale.
@@ -29,6 +29,7 @@ mod lane;
 mod leftovers;
 mod limits;
 mod metrics;
+pub mod migration;
 mod offsets;
 mod plan;
 mod progress;
@@ -58,7 +59,7 @@ pub use self::bandwidth::Bandwidth;
 pub use self::batches::{bridge, resets};
 pub use self::configs::PINNED;
 use self::deletion::Witnesses;
-pub use self::error::Error;
+pub use self::error::{Error, lacks_exact_mirrors};
 pub use self::filter::Filter;
 pub use self::metrics::Meter;
 use self::plan::Removals;

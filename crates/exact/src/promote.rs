@@ -23,8 +23,7 @@ use super::error::{Context, Error};
 use super::limits::{CONCURRENCY_MAX, MARKERS_MAX, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use super::offsets::Ends;
 use super::plan::Surveys;
-use super::report::AHEAD;
-use super::site::{Place, Survey, TopicView, lacks_exact_mirrors};
+use super::site::{Place, Survey, TopicView};
 use super::{Mirror, Report};
 
 /// The options of a promotion.
@@ -113,17 +112,7 @@ impl Mirror {
                 MirrorRole::Promoted
             };
             retry(timeout, async || self.release(role).await).await?;
-            let ahead = report
-                .status
-                .groups
-                .iter()
-                .filter(|group| group.state == AHEAD);
-            problems.extend(ahead.map(|it| {
-                format!(
-                    "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
-                    it.group
-                )
-            }));
+            problems.extend(report.warnings_of_groups_ahead());
             report.status.problems.extend(problems);
             Ok(report)
         })
@@ -139,7 +128,7 @@ impl Mirror {
             return Ok(());
         };
         match self.fence_by_role(surveys, pair, true).await {
-            Err(error) if lacks_exact_mirrors(&error) => Err(Error::new(format!(
+            Err(error) if error.is_lack_of_exact_mirrors() => Err(Error::new(format!(
                 "the direction cannot be reversed: {} has no exact mirrors; leave out --reverse",
                 self.source.name()
             ))),

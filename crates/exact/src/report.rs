@@ -21,6 +21,8 @@ use crate::{FlowStatus, GroupStatus, Skipped, TopicStatus};
 
 /// The state of a group whose offsets are higher on the target than on the source.
 pub const AHEAD: &str = "ahead on the target";
+/// The state of a group that lacks offsets on the target.
+pub(crate) const NOT_COPIED: &str = "not copied yet";
 
 /// The state of a flow's copies.
 #[derive(Debug, Default)]
@@ -42,6 +44,30 @@ pub struct Report {
     pub open_transactions: Vec<OpenTransaction>,
     /// The groups that have members in the source.
     pub active_groups: Vec<String>,
+}
+
+impl Report {
+    /// Returns the problems of a promotion, except its warnings of groups that are [`AHEAD`].
+    pub fn problems_except_groups_ahead(&self) -> Vec<String> {
+        let warnings = self.warnings_of_groups_ahead();
+        let mut problems = self.status.problems.clone();
+        problems.retain(|problem| !warnings.contains(problem));
+        problems
+    }
+
+    pub(super) fn warnings_of_groups_ahead(&self) -> Vec<String> {
+        let warning = |group: &GroupStatus| {
+            format!(
+                "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
+                group.group
+            )
+        };
+        let groups = self.status.groups.iter();
+        groups
+            .filter(|group| group.state == AHEAD)
+            .map(warning)
+            .collect()
+    }
 }
 
 /// A transaction that is open in one partition of a copy.
@@ -216,7 +242,7 @@ impl Mirror {
             place,
             offsets,
         };
-        if has_records(&rest).await == Ok(false) {
+        if matches!(has_records(&rest).await, Ok(false)) {
             readings
                 .source_ends
                 .insert(place.name.clone(), Ok(rest.offsets.start));
@@ -521,7 +547,7 @@ impl Readings {
         }
         let state = match () {
             () if copy.is_some_and(|group| group.has_members) => "active on the target",
-            () if lacks_offsets => "not copied yet",
+            () if lacks_offsets => NOT_COPIED,
             () if is_ahead => AHEAD,
             () => "copied",
         };
@@ -536,4 +562,25 @@ impl Readings {
 
 fn known(answers: &Answers<i64>, name: &TopicPartition) -> Option<i64> {
     answers.get(name)?.as_ref().ok().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_is_kept_even_if_its_group_is_named_like_a_state() {
+        let failure = format!("the offsets of group `{AHEAD}` cannot be copied");
+        let mut report = Report::default();
+        report.status.groups.push(GroupStatus {
+            group: "billing".to_owned(),
+            state: AHEAD.to_owned(),
+            ..GroupStatus::default()
+        });
+        report.status.problems = report.warnings_of_groups_ahead();
+        report.status.problems.push(failure.clone());
+
+        assert_eq!(report.status.problems.len(), 2);
+        assert_eq!(report.problems_except_groups_ahead(), [failure]);
+    }
 }

@@ -305,13 +305,6 @@ pub(super) fn all_of<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, 
         .collect()
 }
 
-/// Whether a cluster refused the mirror state as a setting that it does not know, as Apache Kafka does.
-pub(super) fn lacks_exact_mirrors(error: &Error) -> bool {
-    error
-        .to_string()
-        .contains(&format!("Unknown topic config name: {MIRROR_STATE}"))
-}
-
 /// Reads all settings of topics, or those named.
 pub(super) async fn describe(
     site: &Site,

@@ -15,7 +15,7 @@ use super::lane::Lanes;
 use super::limits::SURVEY_PAUSE_MIN;
 use super::plan::Removals;
 use super::plan::{Pair, Step, Surveys};
-use super::site::{Survey, TopicView, lacks_exact_mirrors};
+use super::site::{Survey, TopicView};
 
 /// Replicas of a copy where the source has fewer and the target has the brokers.
 const REPLICAS_MIN: usize = 3;
@@ -252,7 +252,7 @@ impl Mirror {
             .map_or(Ok(()), Err)
             .context(format!("{site} refuses to create {name}"))
         {
-            Err(error) if lacks_exact_mirrors(&error) => Err(Error::new(format!(
+            Err(error) if error.is_lack_of_exact_mirrors() => Err(Error::new(format!(
                 "{site} has no exact mirrors; the target must be Klamm"
             ))),
             outcome => outcome,

@@ -148,7 +148,7 @@ mod tests {
             oldest_ms: 0,
             newest_ms: 0,
         };
-        assert_eq!(extent.check("key", &bytes), Ok(()));
+        extent.check("key", &bytes).unwrap();
         for at in 0..bytes.len() {
             assert!(extent.check("key", &bytes[..at]).is_err(), "cut at {at}");
             for bit in 0..8 {

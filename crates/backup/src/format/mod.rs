@@ -93,7 +93,7 @@ mod tests {
             ..Manifest::default()
         };
         let bytes = encode(&manifest).unwrap();
-        assert_eq!(decode("key", &bytes), Ok(manifest.clone()));
+        assert_eq!(decode::<Manifest>("key", &bytes).unwrap(), manifest);
         for at in 0..bytes.len() {
             assert!(
                 decode::<Manifest>("key", &bytes[..at]).is_err(),

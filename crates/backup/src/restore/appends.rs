@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use futures_util::{StreamExt, TryStreamExt};
 use klamm_client::unstable::{SentWrites, Write, send_mirror_writes};
-use klamm_client::{Admin, BrokerConnection};
+use klamm_client::{Admin, BrokerConnection, ErrorCode};
 use klamm_exact::bridge;
 use klamm_records::{
     AnyBatch, BatchBuilder, BatchHeader, Compression, DecompressLimits, EndTxnMarker, MirrorAction,
@@ -18,11 +18,11 @@ use super::batches::Batches;
 use super::moment::Cut;
 use super::source::{self, Piece, Span};
 use super::{Restore, tier};
-use crate::Error;
 use crate::cluster::Led;
 use crate::limits::{
     APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS, CONNECTIONS_PER_LEADER, WRITE_BYTES,
 };
+use crate::{ClusterError, Error};
 
 /// A leader, and a number below [`CONNECTIONS_PER_LEADER`].
 type Route = (i32, usize);
@@ -94,7 +94,7 @@ impl<'a> Appends<'a> {
             let led = &self.partitions[at];
             let leader = led
                 .leader
-                .ok_or_else(|| Error::Cluster(format!("{} has no leader", led.name)))?;
+                .ok_or_else(|| Error::not_ready(format!("{} has no leader", led.name)))?;
             let route = (leader, at % CONNECTIONS_PER_LEADER);
             let (size, writes) = (
                 sizes.entry(route).or_default(),
@@ -148,8 +148,12 @@ impl<'a> Appends<'a> {
         for (sent, numbers) in due.into_iter().flatten() {
             for (at, outcome) in numbers.into_iter().zip(sent.outcomes().await?) {
                 let name = &self.partitions[at].name;
-                let offsets = outcome
-                    .map_err(|code| Error::Cluster(format!("{name}: its leader answers {code}")))?;
+                // The log ends elsewhere after a lost answer or an election, and the next probe finds that end.
+                let offsets = outcome.map_err(|code| {
+                    ClusterError::of_leader(code)
+                        .retriable_on(ErrorCode::OFFSET_OUT_OF_RANGE)
+                        .after(format!("{name}: "))
+                })?;
                 self.ends[at] = offsets.end;
             }
         }

@@ -22,7 +22,7 @@ use super::appends::Appends;
 use super::{Outcome, Restore, Step, Target};
 use crate::cluster::{self, Led, retry};
 use crate::limits::{MARKERS_MAX, RESTORE_PATIENCE, TOPICS_PER_REQUEST_MAX};
-use crate::{Error, Work};
+use crate::{ClusterError, Error, Work};
 
 impl Restore {
     /// Restores. `progress` gets the bytes of batches so far. Dropping the future is safe.
@@ -87,8 +87,13 @@ impl Restore {
             cluster::configs(&self.admin, &names, Some(&PINNED), |configs| configs).await?;
         for target in targets {
             let name = &target.topic.name;
-            let Some(Ok(present)) = present.get(name) else {
-                return Err(not_shown(name));
+            let present = match present.get(name) {
+                Some(Ok(present)) => present,
+                Some(Err(code)) if !code.is_retriable() => {
+                    let words = format!("the settings of topic {name} cannot be read: ");
+                    return Err(ClusterError::from(*code).after(words).into());
+                }
+                Some(Err(_)) | None => return Err(not_shown(name)),
             };
             let has = |name: &str, value: &str| {
                 present
@@ -142,11 +147,10 @@ impl Restore {
             let result = attempt.await;
             let first_failure = *since.get_or_insert_with(Instant::now);
             match result {
-                Err(Error::Cluster(reason))
-                    if first_failure.elapsed() < RESTORE_PATIENCE
-                        && !reason.contains("AUTHORIZATION") =>
+                Err(Error::Cluster(error))
+                    if error.is_retriable() && first_failure.elapsed() < RESTORE_PATIENCE =>
                 {
-                    tracing::info!("the restore tries again: {reason}");
+                    tracing::info!("the restore tries again: {error}");
                     cluster::pause_after(first_failure).await;
                 }
                 result => {
@@ -206,10 +210,8 @@ impl Restore {
                     true => self.admin.alter_share_group_offsets(name, &starts).await?,
                     false => self.admin.alter_group_offsets(name, &offsets).await?,
                 };
-                all(
-                    &format!("the offsets of group {name}, which must have no members, for"),
-                    outcomes,
-                )
+                let what = format!("the offsets of group {name}, which must have no members, for");
+                Ok(all(&what, outcomes)?)
             };
             if !offsets.is_empty() {
                 retry(RESTORE_PATIENCE, commit).await?;
@@ -237,7 +239,7 @@ impl Restore {
             if !changes.is_empty() {
                 // A broker that is behind makes this a repeat, which the controller refuses.
                 all("", self.admin.alter_configs(&changes, false).await?)
-                    .map_err(|it| Error::Cluster(it.to_string()))?;
+                    .map_err(|error| error.retriable_on(ErrorCode::INVALID_CONFIG))?;
             }
         }
         let Some(epoch) = targets.first().map(|it| it.state(role).epoch) else {
@@ -269,8 +271,9 @@ impl Restore {
             .describe_producers(&numbers.keys().cloned().collect::<Vec<_>>())
             .await?
         {
-            let mut described =
-                described.map_err(|it| Error::Cluster(format!("the producers of {name}: {it}")))?;
+            let mut described = described.map_err(|refusal| {
+                ClusterError::from(refusal).after(format!("the producers of {name}: "))
+            })?;
             described.retain(|producer| producer.producer_epoch >= 0);
             let open = described
                 .iter()
@@ -314,22 +317,16 @@ fn set(name: &str, value: &str) -> AlterConfig {
 }
 
 fn not_shown(topic: &str) -> Error {
-    Error::Cluster(format!(
+    Error::not_ready(format!(
         "the cluster does not show topic {topic} as this restore has created it"
     ))
 }
 
 /// Returns the first refusal as an error.
-fn all<K: std::fmt::Debug, T>(what: &str, outcomes: Outcomes<K, T>) -> Result<(), Error> {
+fn all<K: std::fmt::Debug, T>(what: &str, outcomes: Outcomes<K, T>) -> Result<(), ClusterError> {
     let Some((item, Err(refusal))) = outcomes.into_iter().find(|(_, outcome)| outcome.is_err())
     else {
         return Ok(());
     };
-    let text = format!("the cluster refuses {what} {item:?}: {refusal}");
-    let may_pass = refusal.code.is_retriable() || refusal.code == ErrorCode::UNKNOWN_TOPIC_ID;
-    Err(if may_pass {
-        Error::Cluster(text)
-    } else {
-        Error::Refused(text)
-    })
+    Err(ClusterError::from(refusal).after(format!("the cluster refuses {what} {item:?}: ")))
 }

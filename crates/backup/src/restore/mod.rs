@@ -425,10 +425,10 @@ impl Restore {
             .collect();
         for topics in new.chunks(TOPICS_PER_REQUEST_MAX) {
             for (name, outcome) in self.admin.create_topics(topics, true).await? {
-                let Err(refusal) = outcome.map_err(|it| it.to_string()) else {
+                let Err(refusal) = outcome else {
                     continue;
                 };
-                if refusal.contains(&format!("Unknown topic config name: {MIRROR_STATE}")) {
+                if klamm_exact::lacks_exact_mirrors(&refusal) {
                     return Err(Error::Refused(
                         "this cluster cannot take records at their offsets; restore into Klamm"
                             .to_owned(),

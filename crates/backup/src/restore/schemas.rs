@@ -73,11 +73,15 @@ pub(super) async fn plan(
             .unwrap_or_default()
         }
         (None, Some(partitions)) => {
-            as_schemas(&of_cluster(admin, &partitions).await.map_err(|error| {
-                Error::Cluster(format!(
-                    "the schema ids cannot be compared; add --registry or --no-schemas: {error}"
-                ))
-            })?)
+            const ADVICE: &str =
+                "the schema ids cannot be compared; add --registry or --no-schemas: ";
+            let versions = of_cluster(admin, &partitions)
+                .await
+                .map_err(|error| match error {
+                    Error::Cluster(error) => Error::Cluster(error.after(ADVICE)),
+                    other => Error::Refused(format!("{ADVICE}{other}")),
+                })?;
+            as_schemas(&versions)
         }
         (None, None) if options.selection.clone().with_schemas().has(SCHEMAS_TOPIC) => {
             return Ok(Arrival::WithTopic);
@@ -249,8 +253,7 @@ async fn of_cluster(admin: &Admin, partitions: &[Led]) -> Result<Vec<StoredVersi
         Replayed::default(),
     );
     for (led, offsets) in partitions.iter().zip(ranges) {
-        let offsets =
-            offsets.map_err(|reason| Error::Cluster(format!("{}: {reason}", led.name)))?;
+        let offsets = offsets.map_err(|error| error.after(format!("{}: ", led.name)))?;
         cluster::read(admin, led, offsets, |batch| replay(&mut replayed, batch)).await?;
     }
     Ok(replayed.versions())

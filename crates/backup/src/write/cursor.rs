@@ -375,7 +375,7 @@ mod tests {
             let at = random.below(bytes.len() as u64) as usize;
             bytes[at] = random.below(256) as u8;
             if let Ok(Taken::Extent(extent, new)) = cursor.take(&bytes, &ids) {
-                assert_eq!(extent.check("key", &bytes[new]), Ok(()));
+                extent.check("key", &bytes[new]).unwrap();
             }
         }
     }

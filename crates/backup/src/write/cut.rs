@@ -21,7 +21,7 @@ use crate::format::{Group, Manifest, SCHEMAS_TOPIC};
 use crate::limits::{
     CONCURRENCY_MAX, HOLD_AFTER, HOLD_MAX, SETTLING_PATIENCE, SETTLING_PATIENCE_IF_ALLOWED,
 };
-use crate::{Error, cluster};
+use crate::{ClusterError, Error, cluster};
 
 /// The state, epoch and start time of each transactional id.
 type Transactions = BTreeMap<String, (String, i16, i64)>;
@@ -217,10 +217,8 @@ async fn transactions(admin: &Admin) -> Result<Transactions, Error> {
             .transaction_states
         {
             if it.error_code.is_error() && it.error_code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
-                return Err(Error::Cluster(format!(
-                    "{}: {}",
-                    it.transactional_id, it.error_code
-                )));
+                let error = ClusterError::from(it.error_code);
+                return Err(error.after(format!("{}: ", it.transactional_id)).into());
             }
             let state = (
                 it.transaction_state.into_owned(),

@@ -76,7 +76,7 @@ impl Manifest {
                 cursor.is_compacted = is_compacted;
                 match offsets {
                     Ok(offsets) => cursor.aim(offsets, ids),
-                    Err(problem) => cursor.log.problem = Some(problem),
+                    Err(error) => cursor.log.problem = Some(error.to_string()),
                 }
                 let is_stale =
                     trust == Trust::None || is_compacted && self.is_stale(&topic, &cursor.log);

@@ -23,7 +23,7 @@ use crate::limits::{
     FETCHES_IN_MEMORY_MAX, FOLLOWER_PATIENCE, LEADER_PATIENCE, RECORDS_PATIENCE, RETRY_PAUSE_MIN,
 };
 use crate::store::{Store, joined};
-use crate::{Error, cluster};
+use crate::{ClusterError, Error, cluster};
 
 /// Room in a frame for the answer's own fields.
 const FRAME_HEAD_BYTES: usize = 256 << 10;
@@ -207,7 +207,7 @@ impl Slice<'_> {
         fetched
             .error_code
             .check()
-            .map_err(|code| Error::Cluster(cluster::answered(code)))?;
+            .map_err(ClusterError::of_leader)?;
         let answers = fetched.in_order_of(&fetch);
         let (taken, has_moved) = self.take(&fetched, answers, tasks);
         if !has_moved {
@@ -262,9 +262,9 @@ impl Slice<'_> {
                         Some(format!("its leader sends a damaged batch: {error}"))
                 }
                 Err(code @ ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
-                    task.cursor.log.problem = Some(cluster::answered(code))
+                    task.cursor.log.problem = Some(ClusterError::of_leader(code).to_string())
                 }
-                Err(code) => task.fail(cluster::answered(code)),
+                Err(code) => task.fail(ClusterError::of_leader(code).to_string()),
             }
             has_moved = true;
         }

@@ -155,7 +155,8 @@ impl Backup {
         })
     }
 
-    /// Begins a round in every interval. Failures of the cluster and the store are logged and outlasted.
+    /// Begins a round in every interval. Failures of the store and outages of the cluster are logged and outlasted.
+    /// A failure of the cluster that no retry fixes, such as a refused login, ends it.
     pub fn run<'a>(&'a mut self, done: &'a mut dyn FnMut(&Round)) -> Work<'a, Infallible> {
         Box::pin(async move {
             let interval_ms = *self.policy.interval_ms.get_or_insert(INTERVAL_MS_DEFAULT);

@@ -135,7 +135,7 @@ impl Manifest {
     ) -> Result<(), Error> {
         let wrong = |ms: i64, relation: &str| {
             let by = shown_duration(ms);
-            Err(Error::Cluster(format!(
+            Err(Error::not_ready(format!(
                 "the clock of this machine is {by} {relation}; correct the wrong clock"
             )))
         };
@@ -278,7 +278,7 @@ mod tests {
         assert!(draft.check_clock(466 * DAY, Some(100 * DAY)).is_err());
         assert!(draft.check_clock(100 * DAY, Some(466 * DAY)).is_err());
         assert_eq!(draft.time_of(&ahead), 465 * DAY);
-        assert_eq!(draft.check_clock(100 * DAY, Some(100 * DAY)), Ok(()));
+        draft.check_clock(100 * DAY, Some(100 * DAY)).unwrap();
         let before = Manifest {
             number: 1,
             taken_ms: 99 * DAY,

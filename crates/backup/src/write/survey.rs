@@ -16,7 +16,7 @@ use super::cut;
 use crate::cluster::{self, Configs, Led, TOPIC_SOURCE};
 use crate::format::{Manifest, TopicState};
 use crate::limits::LEADER_PATIENCE;
-use crate::{Error, Selection, users};
+use crate::{ClusterError, Error, Selection, users};
 
 /// Topics and groups that describe one cluster's own workings.
 const OWN_PREFIXES: [&str; 3] = ["__klamm", "__remote_log_metadata", backups::TOPIC];
@@ -42,7 +42,7 @@ pub(super) struct Surveyed {
     pub(super) state: Result<TopicState, ErrorCode>,
     /// Whether a mirror or a restore has created it.
     pub(super) is_copy: bool,
-    pub(super) partitions: Vec<(Led, Result<Range<i64>, String>)>,
+    pub(super) partitions: Vec<(Led, Result<Range<i64>, ClusterError>)>,
 }
 
 /// Returns the topics, and puts all other parts into the draft. A part that fails stays as the draft has it.
@@ -67,11 +67,8 @@ pub(super) async fn take(
         let mut topics = read_topics(admin, selection).await?;
         let problems = cut::read(admin, &mut topics, draft).await;
         let mut partitions = topics.values().flat_map(|topic| &topic.partitions);
-        let is_waiting = partitions.any(|(_, range)| {
-            range
-                .as_ref()
-                .is_err_and(|it| !it.contains("AUTHORIZATION"))
-        });
+        let is_waiting =
+            partitions.any(|(_, range)| range.as_ref().is_err_and(ClusterError::is_retriable));
         if !is_waiting || began.elapsed() > LEADER_PATIENCE {
             let unmatched = selection.unmatched(topics.keys().map(String::as_str));
             draft.problems.extend(
@@ -160,7 +157,7 @@ async fn read_topics(
             .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
         let unread = match &state {
             Ok(_) => Ok(0..0),
-            Err(code) => Err(format!("its settings cannot be read: {code}")),
+            Err(code) => Err(ClusterError::from(*code).after("its settings cannot be read: ")),
         };
         let partitions = cluster::partitions_of(topic)
             .into_iter()
@@ -194,7 +191,8 @@ async fn check_rights(
         .iter()
         .map(|node| timeout(LEADER_PATIENCE, admin.describe_log_dirs(node.broker.id)));
     let mut unlisted = BTreeSet::new();
-    let (mut has_answer, mut failure) = (false, Error::Cluster("no broker answers".to_owned()));
+    let mut has_answer = false;
+    let mut failure = Error::not_ready("no broker answers");
     for answer in join_all(asked).await.into_iter().flatten() {
         match answer {
             Ok(directories) => {

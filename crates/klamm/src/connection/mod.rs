@@ -92,13 +92,10 @@ impl Connection {
         self.admin_of(&properties)
     }
 
-    /// Returns the settings of the admin client as they were given, for a program that makes its own.
-    pub(crate) fn admin_settings(&self) -> Result<Vec<(String, String)>, Failure> {
-        Ok(self
-            .properties(&AdminConfig::names(), &[])?
-            .into_iter()
-            .map(|it| (it.name, it.value))
-            .collect())
+    /// Returns a client, and its settings for further ones that keep trying while all addresses refuse.
+    pub(crate) fn admin_with_config(&self) -> Result<(Admin, AdminConfig), Failure> {
+        let properties = self.properties(&AdminConfig::names(), &[])?;
+        Ok((self.admin_of(&properties)?, admin_config(&properties)?))
     }
 
     /// Returns the settings of all kinds of client as they were given, for a server, which waits as long as Kafka's
@@ -193,8 +190,7 @@ impl Connection {
     }
 
     fn admin_of(&self, properties: &Properties) -> Result<Admin, Failure> {
-        let config = AdminConfig::from_properties(pairs(properties));
-        let mut config = config.map_err(|error| wrong_setting(error, properties))?;
+        let mut config = admin_config(properties)?;
         config.client.refusal_timeout_ms = self.refusal_timeout_ms(properties);
         Ok(Admin::new(config))
     }
@@ -206,6 +202,11 @@ impl Connection {
         };
         (!self.is_patient && !properties.iter().any(is_own)).then_some(REFUSAL_TIMEOUT_MS)
     }
+}
+
+fn admin_config(properties: &Properties) -> Result<AdminConfig, Failure> {
+    AdminConfig::from_properties(pairs(properties))
+        .map_err(|error| wrong_setting(error, properties))
 }
 
 fn pairs(properties: &Properties) -> impl Iterator<Item = (&str, &str)> {

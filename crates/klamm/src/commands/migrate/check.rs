@@ -1,8 +1,8 @@
 //! `klamm migrate check`.
 
 use clap::Args;
+use klamm_exact::migration::check_movable;
 use klamm_operations::definitions::{Options, Plan};
-use klamm_operations::doctor::{Report, Severity};
 use klamm_operations::migration::{Inventory, Way};
 use klamm_operations::units::shown_bytes;
 use serde_json::json;
@@ -12,7 +12,6 @@ use crate::commands::doctor;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::listed;
 
 /// Show which parts of a Kafka cluster would not work on Klamm, and how to move it
 #[derive(Args, Debug)]
@@ -34,11 +33,13 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let (old, mut obstacles) = (self.clusters.old()?.inventory().await?, Vec::new());
+        let failure = |error| self.clusters.failure(error);
+        let old = self.clusters.old()?.inventory().await.map_err(failure)?;
+        let mut obstacles = Vec::new();
         let report = match self.clusters.new_if_named()? {
             None => old.check(None),
             Some(side) => {
-                let new = side.inventory().await?;
+                let new = side.inventory().await.map_err(failure)?;
                 obstacles = Plan::make(
                     side.cluster(),
                     &old.definitions_for(&new),
@@ -61,7 +62,7 @@ impl Check {
             doctor::print(output, &report)?;
             output.line(advice)?;
         }
-        refuse_if_forbidden(&report, &obstacles)
+        check_movable(&report, &obstacles).map_err(failure)
     }
 }
 
@@ -114,21 +115,4 @@ pub(super) fn summary(old: &Inventory) -> String {
         shown_bytes(bytes),
         counts.join(", ")
     )
-}
-
-pub(super) fn refuse_if_forbidden(report: &Report, obstacles: &[String]) -> Result<(), Failure> {
-    let critical = report
-        .findings
-        .iter()
-        .filter(|it| it.severity == Severity::Critical)
-        .map(|it| &it.what);
-    let reasons: Vec<_> = critical.chain(obstacles).collect();
-    if reasons.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::new(format!(
-            "the cluster cannot be moved as it is:{}",
-            listed(reasons)
-        )))
-    }
 }

@@ -1,7 +1,8 @@
 //! `klamm migrate`: the move from Apache Kafka by an exact mirror, in steps that can each be repeated.
 //!
-//! The command keeps no state. The roles of the target's topics say how far a move is.
+//! The steps are in [`klamm_exact::migration`].
 
+mod advice;
 mod check;
 mod copy;
 mod finish;

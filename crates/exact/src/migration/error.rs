@@ -1,0 +1,57 @@
+//! Why a step of a move failed. The texts name no command or flag; the caller adds its own advice.
+
+/// The failure of a step of a move.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// One of the clusters cannot be examined.
+    #[error("the {alias} cluster: {source}")]
+    Cluster {
+        /// `old` or `new`.
+        alias: &'static str,
+        /// The failure.
+        source: klamm_operations::Error,
+    },
+    /// The new cluster has not taken all definitions.
+    #[error("the definitions are not copied: {0}")]
+    Definitions(#[source] klamm_operations::Error),
+    /// A step of the mirror failed.
+    #[error(transparent)]
+    Mirror(#[from] crate::Error),
+    /// These reasons forbid the move.
+    #[error("the cluster cannot be moved as it is: {}", .0.join("; "))]
+    Forbidden(Vec<String>),
+    /// There is nothing left to copy, because the new cluster takes the writes.
+    #[error("the move is finished already")]
+    AlreadyFinished,
+    /// The old cluster must stay fenced, because the new one takes the writes.
+    #[error("the move is finished, and the new cluster may have records that the old one lacks")]
+    TooLateToCancel,
+    /// The new cluster has copies of these topics, which were deleted. A copy may be the last one, so a person
+    /// deletes it.
+    #[error("these topics were deleted in the old cluster after they were copied: {}", .0.join(", "))]
+    OutdatedCopies(Vec<String>),
+    /// The mirror has had these problems for too long.
+    #[error("the copies do not catch up: {}", .0.join("; "))]
+    NotCatchingUp(Vec<String>),
+    /// A switch was asked for before the copying.
+    #[error("nothing is copied yet")]
+    NothingCopied,
+    /// These groups have members in the old cluster.
+    #[error("these groups have members: {}", .0.join(", "))]
+    ActiveGroups(Vec<String>),
+    /// The two sides differ in so many things.
+    #[error("the comparison found {0} difference{plural}", plural = if *.0 == 1 { "" } else { "s" })]
+    Differences(usize),
+    /// The switch has stopped on its way, and the old cluster may be fenced. It can be continued.
+    #[error("the switch gave up: {0}")]
+    GaveUp(#[source] Box<Error>),
+    /// The new cluster takes the writes, but has these problems.
+    #[error("the new cluster takes the writes, but its clients must not start yet: {}", .0.join("; "))]
+    Unsettled(Vec<String>),
+}
+
+impl Error {
+    pub(super) fn gave_up(reason: impl Into<Self>) -> Self {
+        Self::GaveUp(Box::new(reason.into()))
+    }
+}
