@@ -6,6 +6,7 @@
 mod broker_folders;
 mod builds;
 mod circles;
+mod error_texts;
 mod files;
 mod groups;
 mod imports;
