@@ -36,12 +36,12 @@ fn main() -> ExitCode {
         .into_iter()
         .for_each(klamm_broker::set_commit);
     klamm_node::notices::show_with(note);
+    spare_users_the_invariants();
     let result = match kafka_tools::invocation(std::env::args_os().collect()) {
         Invocation::Own(arguments) => {
             let cli = Cli::read(translation::translate(arguments));
             logging::start(cli.verbose);
             note_unoptimised_build(&cli.command);
-            spare_dev_the_invariants(&cli.command);
             run(&cli.command, cli.verbose)
         }
         Invocation::Tool(tool, arguments) => {
@@ -75,11 +75,10 @@ fn note_unoptimised_build(command: &Command) {
     }
 }
 
-/// `cargo run` builds the binary of the tests, which checks invariants. `klamm dev` is what people try it with,
-/// so that command does without the checks unless a test asks for them.
-fn spare_dev_the_invariants(command: &Command) {
-    let is_asked = std::env::var_os("KLAMM_CHECK_INVARIANTS").is_some();
-    if matches!(command, Command::Dev(_)) && !is_asked {
+/// `cargo run` builds the same binary as the tests do, which can check invariants. People try Klamm
+/// with it, so it does without the checks unless a test asks for them.
+fn spare_users_the_invariants() {
+    if std::env::var_os("KLAMM_CHECK_INVARIANTS").is_none() {
         klamm_invariants::set_mode(klamm_invariants::Mode::Off);
     }
 }

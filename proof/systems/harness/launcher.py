@@ -31,7 +31,7 @@ START_SECONDS_MAX = 300
 # Python runs its exit handlers after SIGINT, but not after SIGTERM.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
-# A debug build of the workspace checks its invariants, and with this variable it does so in `klamm dev` too.
+# A debug build of the workspace checks its invariants if it has this variable.
 CHECK_INVARIANTS = {"KLAMM_CHECK_INVARIANTS": "1"}
 os.environ.update(CHECK_INVARIANTS)
 # What the processes that aborted at a broken invariant have said.

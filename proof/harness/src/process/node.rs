@@ -154,6 +154,6 @@ fn command(words: &[OsString]) -> io::Result<Command> {
         return Err(io::Error::other("a node's command is empty"));
     };
     let mut command = Command::new(program);
-    command.args(arguments);
+    command.args(arguments).env("KLAMM_CHECK_INVARIANTS", "1");
     Ok(command)
 }
