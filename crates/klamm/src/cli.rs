@@ -75,6 +75,9 @@ impl Cli {
     /// Parses the arguments. Prints the help or the usage error and exits, if that is the result.
     pub(crate) fn read(arguments: Vec<OsString>) -> Self {
         let mut matches = help::arrange(Self::command()).get_matches_from(arguments);
+        if help::asks_for_change(&matches) {
+            crate::terminal::output::outlive_reader();
+        }
         Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit())
     }
 }

@@ -6,6 +6,7 @@
 
 use std::io::{self, BufWriter, IsTerminal, LineWriter, Write};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::Value;
 use tokio::io::Interest;
@@ -15,6 +16,40 @@ use crate::terminal::failure::Failure;
 use crate::terminal::printable::{printable_json, printable_lines};
 
 const PIPE_BUFFER_BYTES: usize = 256 * 1024;
+
+static OUTLIVES_READER: AtomicBool = AtomicBool::new(false);
+
+/// Lets the command go on after its reader has closed standard output, and drops what it prints
+/// from then on.
+///
+/// A closed pipe otherwise ends a command with the status 0. That is right for `consume | head`. A
+/// command that changes something would report a success between two of its steps.
+pub(crate) fn outlive_reader() {
+    OUTLIVES_READER.store(true, Ordering::Relaxed);
+}
+
+/// Standard output without a buffer of ours.
+struct Stdout(io::Stdout);
+
+impl Stdout {
+    fn unless_outlived<T>(result: io::Result<T>, dropped: T) -> io::Result<T> {
+        let is_closed = matches!(&result, Err(error) if error.kind() == io::ErrorKind::BrokenPipe);
+        if is_closed && OUTLIVES_READER.load(Ordering::Relaxed) {
+            return Ok(dropped);
+        }
+        result
+    }
+}
+
+impl Write for Stdout {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Self::unless_outlived(self.0.write(bytes), bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Self::unless_outlived(self.0.flush(), ())
+    }
+}
 
 /// Buffered standard output whose errors are already [`Failure`]s.
 pub(crate) struct Output {
@@ -29,7 +64,7 @@ impl Output {
         let writer: Box<dyn Write> = if stdout.is_terminal() {
             Box::new(LineWriter::new(stdout))
         } else {
-            Box::new(BufWriter::with_capacity(PIPE_BUFFER_BYTES, stdout))
+            Box::new(BufWriter::with_capacity(PIPE_BUFFER_BYTES, Stdout(stdout)))
         };
         Self { writer }
     }

@@ -2,6 +2,7 @@
 
 mod access;
 mod advice;
+mod closed_pipe;
 mod connect;
 mod container;
 mod decommission;

@@ -10,7 +10,7 @@ mod tests;
 
 use std::fmt::Write;
 
-use clap::Command;
+use clap::{ArgMatches, Command};
 
 use self::table::{EFFECTS, HEADINGS};
 
@@ -74,6 +74,23 @@ pub(crate) fn arrange(root: Command) -> Command {
     );
     root.help_template(template)
         .mut_subcommands(|command| with_effects(command, ""))
+}
+
+/// Returns whether this command line asks for a change that has an end, and not only for output.
+pub(crate) fn asks_for_change(mut matches: &ArgMatches) -> bool {
+    let mut words = Vec::new();
+    while let Some((word, below)) = matches.subcommand() {
+        words.push(word);
+        matches = below;
+    }
+
+    match effect_of(&words.join(" ")) {
+        Some(Effect::Acts | Effect::ActsUnlessDryRun) => true,
+        Some(Effect::Plans | Effect::PlansExcept(_)) => {
+            matches!(matches.try_get_one("execute"), Ok(Some(&true)))
+        }
+        _ => false,
+    }
 }
 
 /// Adds the effect to the help of a command and of all commands below it. `parents` is as `topic `.
