@@ -17,6 +17,8 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ),
     ("streams", "serdes", "streams-serdes joins the two"),
     ("connectors", "iceberg", "the binary composes the plug-ins"),
+    ("capture", "connectors", "the binary composes the plug-ins"),
+    ("iceberg", "capture", "the binary composes the plug-ins"),
     ("iceberg", "connectors", "the binary composes the plug-ins"),
 ];
 
