@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use klamm_invariants::Checker;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::messages::produce_response::PartitionProduceResponse;
 use klamm_protocol::messages::{InitProducerIdRequest, ProduceRequest};
@@ -22,9 +23,9 @@ use klamm_records::Compression;
 use tokio::task::JoinSet;
 
 use super::Shared;
-use super::accumulator::{Answer, Drained, Settled};
+use super::accumulator::{Accumulator, Answer, Drained, Settled};
 use super::batch::Batch;
-use super::delivery::BatchAck;
+use super::delivery::{BatchAck, no_id_reason};
 use super::sequence::ProducerIdentity;
 use super::transactions::{TransactionError, Transactions};
 use crate::clock::now_ms;
@@ -100,6 +101,7 @@ struct Sender {
     /// When all its topics were last looked up. Other answers in the cluster's metadata may not cover them.
     refreshed_at_ms: i64,
     is_identifying: bool,
+    checker: Checker,
 }
 
 /// Closes the accumulator when the task ends in any way, also with its runtime, so that nothing waits for it.
@@ -133,6 +135,7 @@ async fn send_all(shared: Arc<Shared>) {
         refresh_not_before_ms: 0,
         refreshed_at_ms: 0,
         is_identifying: false,
+        checker: Checker::default(),
     };
     while !sender.is_done() {
         let now = now_ms();
@@ -173,16 +176,26 @@ impl Sender {
             state.is_some_and(|node| node.is_ready(in_flight_max))
         };
         let mut accumulator = self.shared.accumulator.lock();
+        // Records were appended and batches were settled since the last round.
+        self.check_invariants(&accumulator);
         let drained = accumulator.drain(
             now,
             |topic, partition| metadata.leader(topic, partition),
             can_take,
         );
+        self.check_invariants(&accumulator);
         drop(accumulator);
         Round {
             drained,
             unconnected: unconnected.into_inner(),
         }
+    }
+
+    fn check_invariants(&self, accumulator: &Accumulator) {
+        self.checker.after_step(|| {
+            accumulator.check_invariants();
+            accumulator.entry_count()
+        });
     }
 
     /// Carries out what the drain asked for and says when to look again.
@@ -414,7 +427,7 @@ impl Sender {
                 let mut accumulator = self.shared.accumulator.lock();
                 match result {
                     Ok(identity) => accumulator.set_identity(identity),
-                    Err(error) => accumulator.give_up_waiting(&error.to_string()),
+                    Err(error) => accumulator.give_up_waiting(&no_id_reason(&error)),
                 }
                 self.shared.settled.notify_waiters();
             }
