@@ -44,4 +44,3 @@ async fn noting_delay_erased<T>(
         }
     }
 }
-

@@ -30,4 +30,3 @@ impl CheckpointLine for EpochStart {
         out.push_str(&format!("{} {}", self.epoch, self.start_offset));
     }
 }
-
