@@ -377,7 +377,12 @@ impl Log {
                     ..error
                 })
             }
-            replaced => replaced.map_err(|e| self.failed(e)),
+            Err(error) => Err(self.failed(error)),
+            Ok(()) => {
+                // The tier may have been disabled while `start` was read from the store.
+                self.leave_tier_if_disabled(&mut state);
+                Ok(())
+            }
         }
     }
 

@@ -587,3 +587,19 @@ fn a_tiered_log_postpones_what_it_has_no_room_for() {
     log.start_from_tier(&start, 0).unwrap();
     assert_eq!((log.log_end_offset(), log.epochs()), (20, start.epochs));
 }
+
+#[test]
+fn a_start_from_a_tier_that_was_disabled_meanwhile_leaves_no_remote_records() {
+    let (_disk, log) = new_log(small());
+    log.begin_epoch(7, false);
+    let start = klamm_log::TierStart {
+        offset: 20,
+        log_start_offset: 0,
+        epochs: Vec::new(),
+        producers: Vec::new(),
+    };
+
+    log.start_from_tier(&start, 0).unwrap();
+    assert_eq!(log.log_start_offset(), 20);
+    log.check_invariants();
+}

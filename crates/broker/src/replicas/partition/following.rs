@@ -28,7 +28,7 @@ pub(crate) struct FetchedRecords<'a> {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FollowError {
     /// Since the request was sent, the leader epoch or the log has changed, or this broker has
-    /// become the leader.
+    /// become the leader or given up its replica.
     #[error("the replica changed meanwhile")]
     Outdated,
     /// The log does not take the records.
@@ -313,7 +313,7 @@ impl Partition {
     fn check_following(&self, asked: Position) -> Result<Leadership, FollowError> {
         let leadership = self.leadership();
         let is_same = self.position() == Some(asked);
-        if is_same {
+        if is_same && !leadership.is_retired {
             Ok(leadership)
         } else {
             Err(FollowError::Outdated)

@@ -586,3 +586,21 @@ fn a_hand_over_names_the_followers_that_lack_acknowledged_records_and_holds_new_
     );
     assert_eq!(outlast(), Some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)));
 }
+
+#[test]
+fn a_replica_that_was_given_up_does_not_start_from_the_tier() {
+    let partition = partition("t");
+    partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
+    let asked = partition.position().unwrap();
+    let start = klamm_log::TierStart {
+        offset: 20,
+        log_start_offset: 0,
+        epochs: Vec::new(),
+        producers: Vec::new(),
+    };
+
+    partition.retire();
+    let started = partition.start_from_tier(asked, &start);
+    assert!(matches!(started, Err(FollowError::Outdated)), "{started:?}");
+    assert_eq!(partition.log().log_end_offset(), 0);
+}
