@@ -6,47 +6,44 @@ verdicts=${KLAMM_VERDICTS:-proof/verdicts.md}
 # Prints what is tested, as `0.3.0 (fd11d00f)`. The table itself does not count as a change.
 tested_version() {
   local number commit
-  if [[ -n ${KLAMM_BINARY:-} ]]; then
-    "$KLAMM_BINARY" --version | sed 's/^klamm //'
-    return
-  fi
   number=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
   commit=$(git rev-parse --short=8 HEAD)
   [[ -z $(git status --porcelain -- . ':!proof/verdicts.md') ]] || commit+=', changed'
-  echo "$number ($commit)"
+  # Some parts check the binary and others the sources, so both are named.
+  echo "$number ($commit)${KLAMM_BINARY:+ with $("$KLAMM_BINARY" --version)}"
 }
 
 # run_part PART: stores its verdict at once, so that a run that is interrupted keeps those that it has.
 run_part() {
-  local began=$SECONDS verdict=passed status
+  local began=$SECONDS verdict=passed
   printf '\n==== %s\n' "$1"
 
-  # Bash ignores `set -e` in all that runs before `||`, so a part would go on after a failed step and could pass.
-  set +e
-  (
-    set -e
-    "$1"
-  )
-  status=$?
-  set -e
-  ((status == 0)) || verdict=FAILED failures=$((failures + 1))
+  # A part that hangs until the run is killed must not keep its last pass, nor be the first of every later run.
+  .ci/verdicts "$verdicts" store "$1" unfinished "$version" ''
+
+  # Bash ignores `set -e` in all that runs before `||`, so the part is a job of its own. Job control gives it a
+  # process group, so that all it has started ends with this script.
+  set -m
+  "$1" </dev/null &
+  running=$!
+  set +m
+  wait "$running" || verdict=FAILED failures=$((failures + 1))
+  running=
 
   .ci/verdicts "$verdicts" store "$1" $verdict "$version" $((SECONDS - began))
   printf '%-18s %-7s %7d\n' "$1" $verdict $((SECONDS - began)) >>"$this_run/verdicts"
 }
 
 # run_oldest MINUTES: runs the parts that have waited longest, until the next one would not end in time.
-# The first one always runs, and none is passed over, so a long part has its turn too.
+# The first one always runs, and none is passed over, so a long part has its turn too. A part whose time is not known
+# starts only in the first half of the run.
 run_oldest() {
   local deadline=$((SECONDS + $1 * 60)) queue entries entry part seconds
   queue=$(.ci/verdicts "$verdicts" queue)
   mapfile -t entries <<<"$queue"
   for entry in "${entries[@]}"; do
     read -r part seconds <<<"$entry"
-    [[ $entry == "${entries[0]}" ]] || ((SECONDS + seconds < deadline)) || break
-
-    # A part that hangs until the run is killed must not be the first of every later run.
-    .ci/verdicts "$verdicts" store "$part" unfinished "$version" "$seconds"
+    [[ $entry == "${entries[0]}" ]] || ((SECONDS + ${seconds:-$1 * 30} < deadline)) || break
     run_part "$part"
   done
 }
@@ -80,9 +77,13 @@ run_parts() {
     shift
   done
   [[ -z $minutes || ${#chosen[@]} == 0 ]] || refuse '--oldest chooses the parts itself'
+  [[ $commits == false || -z ${KLAMM_VERDICTS:-} ]] || refuse '--commit is for proof/verdicts.md, and not for KLAMM_VERDICTS'
 
   this_run=$(mktemp -d)
-  trap 'rm -r "$this_run"' EXIT
+  running=
+  trap '[[ -z $running ]] || kill -- "-$running"; rm -r "$this_run"' EXIT
+  trap 'exit 130' INT
+  trap 'exit 143' TERM HUP
   version=$(tested_version)
   failures=0
   .ci/verdicts "$verdicts" keep "${parts[@]}"

@@ -26,7 +26,7 @@ class Habits(unittest.TestCase):
 
     def found(self, code):
         self.write("crates/a/src/lib.rs", code)
-        listed = self.habits("--list", "crates/a")
+        listed = self.habits("--list", "crates")
         self.assertEqual(listed.stderr, "")
         return [line.split()[-1] for line in listed.stdout.splitlines()]
 
@@ -60,6 +60,7 @@ class Habits(unittest.TestCase):
     def test_tests_do_not_count_and_code_behind_them_does(self):
         self.write("crates/a/src/scripts/deep.rs", "fn f() { v.map(|it| it); }")
         tests = "#[cfg(test)]\nmod scripts;\n#[cfg(test)]\nmod tests { fn f() { v.map(|it| it); } }\n"
+        tests += "#[cfg(all(test, unix))]\nfn h<A, B>() -> Result<u8, String> {}\n"
         self.assertEqual(self.found(tests), [])
         self.assertEqual(self.found(tests + "fn g() -> Result<(), String> {}"), ["string-error"])
 

@@ -13,7 +13,7 @@ set -euo pipefail
 source .ci/parts.sh
 good() { echo ran good; }
 bad() { false; echo ran on after a failure; }
-other() { echo ran other; [[ -z ${DIES:-} ]] || kill -KILL $$; }
+other() { [[ -z ${SIGNAL:-} ]] || kill "-$SIGNAL" $$; [[ ${SIGNAL:-KILL} == KILL ]] || { sleep 60; echo ran on; }; }
 parts=(good bad other)
 run_parts "$@"
 """
@@ -85,9 +85,15 @@ class Parts(unittest.TestCase):
 
     def test_a_part_that_kills_the_run_goes_to_the_end_of_the_queue(self):
         self.earlier_runs(("good", 1, "2001-01-02"), ("bad", 1, "2001-01-03"), ("other", 1, "2001-01-01"))
-        self.assertEqual(self.started("--oldest", "60", DIES="1"), ["other"])
+        self.assertEqual(self.started("--oldest", "60", SIGNAL="KILL"), ["other"])
         self.assertEqual(self.table()["other"], ("unfinished", self.version))
         self.assertEqual(self.started("--oldest", "60"), ["good", "bad", "other"])
+
+    def test_a_run_that_is_stopped_ends_its_part_and_leaves_no_verdict(self):
+        self.long("other")
+        done = self.long("other", "good", SIGNAL="TERM")
+        self.assertEqual((done.returncode, done.stdout.split()), (143, ["====", "other"]))
+        self.assertEqual(self.table()["other"], ("unfinished", self.version))
 
     def test_only_the_table_is_committed_also_after_a_failure(self):
         (self.root / "new.rs").touch()

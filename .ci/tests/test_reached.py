@@ -30,7 +30,11 @@ class Reached(unittest.TestCase):
         self.assertEqual(reached("crates/log/tests/main.rs"), {"log", "rules"})
 
     def test_a_page_reaches_the_crates_that_read_it(self):
-        self.assertEqual(reached("docs/settings.md", "docs/streams.md"), {"config", "streams", "rules"})
+        crates = reached("docs/settings.md", "docs/streams.md")
+        self.assertEqual(crates, {"config", "streams", "operations", "klamm", "rules"})
+
+    def test_a_file_of_one_crates_tests_reaches_the_others_that_read_it(self):
+        self.assertLessEqual({"net", "broker", "klamm"}, reached("crates/net/tests/tls/java/chains/a.pem"))
 
     def test_the_lock_file_reaches_all(self):
         self.assertLessEqual({"protocol", "system", "klamm"}, reached("Cargo.lock"))

@@ -28,8 +28,10 @@ jobs:
       - uses: ./.github/actions/prepare
         with:
           cache: long
+      - name: Fetch Strimzi, whose operators one part builds
+        run: git clone --quiet --filter=blob:none https://github.com/strimzi/strimzi-kafka-operator "$RUNNER_TEMP/strimzi"
       # The step ends before the job does, so that the verdicts are committed after a part that hangs, too.
-      - run: .ci/long --oldest 150
+      - run: STRIMZI_SOURCE=$RUNNER_TEMP/strimzi .ci/long --oldest 150
         timeout-minutes: 335
       - if: always()
         shell: bash
