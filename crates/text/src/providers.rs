@@ -295,7 +295,7 @@ mod tests {
                 format!("${{directory:{path}:secrets}}"),
                 Some("user=bob\r\npassword = ü\\=1\n"),
             ),
-            ("${env:CARGO_PKG_NAME}".to_owned(), Some("klamm-config")),
+            ("${env:CARGO_PKG_NAME}".to_owned(), Some("klamm-text")),
         ];
         for (value, expected) in table {
             assert_eq!(

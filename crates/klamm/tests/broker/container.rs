@@ -1,13 +1,14 @@
 //! Nodes that are started as an image starts them: from variables, under a script's name, with a health check.
 
-use std::io::{BufRead, BufReader};
+use std::fs::File;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use klamm_harness::process::{Server, free_ports_from};
+use klamm_harness::process::{Process, Server, free_ports_from};
+use klamm_harness::waiting::until;
 
 use crate::binary::{Broker, Run, command};
 
@@ -98,12 +99,21 @@ fn a_file_for_zookeeper_starts_in_confluents_steps_and_says_so_on_standard_outpu
             .into();
         assert_eq!((done.code, done.err.as_str()), (0, ""));
     }
-    let (reader, writer) = std::io::pipe().unwrap();
+
+    // A `Server` would put both outputs into one log.
+    let out = root.path().join("out");
+    let err = root.path().join("err");
     let mut launch = entry(root.path(), variables);
-    launch.args(["--step", "launch"]).stdout(writer);
-    let (_broker, said) = start(launch);
+    launch.args(["--step", "launch"]);
+    launch.stdout(File::create(&out).unwrap());
+    launch.stderr(File::create(&err).unwrap());
+    let _broker = Process::spawn(&mut launch).unwrap();
+
+    let read = |file: &Path| std::fs::read_to_string(file).unwrap();
+    until("a line on standard output", || read(&out).contains('\n'));
+    let said = read(&err);
     assert!(said.contains("runs as a cluster of its own"), "{said}");
-    let line = BufReader::new(reader).lines().next().unwrap().unwrap();
+    let line = read(&out);
     assert!(
         line.starts_with("[KafkaServer id=0] started: Kafka Server started"),
         "{line}"

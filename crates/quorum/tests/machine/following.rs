@@ -2,8 +2,8 @@
 
 use klamm_metadata::ControlRecord;
 use klamm_metadata::snapshot::SnapshotId;
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::KRaftVersionRecord;
+use klamm_protocol::{ErrorCode, Uuid};
 use klamm_quorum::log_state::EpochStart;
 use klamm_quorum::message::{
     BeginEpochRequest, EpochInfo, Fetched, FetchedBatch, FetchedContents, Request,
@@ -165,8 +165,10 @@ fn a_level_that_was_not_committed_is_taken_back() {
 
 #[test]
 fn a_vote_of_level_0_stays_stored_as_it_is_when_the_level_rises() {
-    let leader = voter(LEADER).key;
-    assert!(leader.directory_id.is_some());
+    let leader = ReplicaKey {
+        id: LEADER,
+        directory_id: Some(Uuid::from_u128(7)),
+    };
     let mut quorum = opened(ElectionState {
         epoch: EPOCH,
         leader_id: None,
