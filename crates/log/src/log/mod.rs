@@ -430,6 +430,12 @@ impl Log {
     /// Panics if what must always hold does not.
     pub fn check_invariants(&self) {
         let state = self.state.lock();
+        // An I/O error stops an append or a truncation halfway. The log then refuses all changes,
+        // and the next start rebuilds its state from the disk.
+        if self.is_failed() {
+            return;
+        }
+
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         let high_watermark = self.high_watermark();
         assert!(
