@@ -174,11 +174,12 @@ impl Trial {
             true => score.early_seconds,
             false => score.served_seconds,
         };
+        let counted_seconds = TRIAL_SECONDS - self.usual_wait_seconds() as usize;
         let faults = [
             (
                 is_lone_disk
                     && with.served_seconds
-                        < (TRIAL_SECONDS - LONE_DISK_SECONDS) * PARTITIONS as usize,
+                        < (counted_seconds - LONE_DISK_SECONDS) * PARTITIONS as usize,
                 "one sick disk stops writes for too long",
             ),
             (

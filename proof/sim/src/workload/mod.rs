@@ -173,6 +173,8 @@ fn clients(suite: Suite) -> &'static [Kind] {
         Suite::Mirrors | Suite::Remedies => &[],
         Suite::Queues => &[
             Producer(0),
+            // Only a reader can tell whether a producer with `acks=0` makes progress.
+            Reader,
             JobSender,
             JobReader,
             Scheduler,

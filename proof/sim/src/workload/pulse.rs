@@ -119,14 +119,18 @@ impl Pulse {
     }
 
     /// Counts the seconds in which a partition of [`SAFE`] has acknowledged a record, over all of them. An
-    /// acknowledgement also counts for so many `earlier` seconds.
+    /// acknowledgement also counts for so many `earlier` seconds. As many of the last seconds are left out, since
+    /// the acknowledgement that would count for them may be on its way.
     pub(crate) fn served_seconds(&self, since_ms: u64, earlier: u64) -> usize {
+        let elapsed_seconds = (self.workload.trace.now_ms() - since_ms).div_ceil(1000);
+        let decided_seconds = elapsed_seconds.saturating_sub(earlier);
         let acknowledged = self.acknowledged.borrow();
         let seconds = |partition| {
             let times = acknowledged.get(&partition).into_iter().flatten();
             let seconds = times.filter_map(|(_, at_ms)| Some(at_ms.checked_sub(since_ms)? / 1000));
             let served: BTreeSet<_> = seconds
                 .flat_map(|second| second.saturating_sub(earlier)..=second)
+                .filter(|second| *second < decided_seconds)
                 .collect();
             self.workload.trace.detail(format_args!(
                 "{partition} took writes in the seconds {served:?}"
