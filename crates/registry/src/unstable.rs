@@ -1,6 +1,9 @@
-//! The routes of the REST API, the content of the topic for restores, and the unstable items of `klamm-serdes`.
-//! They may change in any release.
+//! The routes of the REST API, the content of the topic for restores, the logins of callers, and the unstable
+//! items of `klamm-serdes`. They may change in any release.
 
+pub use klamm_callers::{
+    Audit, Caller, Callers, Deed, NoCaller, PASSWORD_MECHANISMS, Remembered, challenge, host_of,
+};
 pub use klamm_serdes::unstable::*;
 
 pub use crate::api::routes;

@@ -34,6 +34,10 @@ const LIBRARIES: [(&str, &[&str]); 8] = [
     ("klamm_streams_serdes", &[]),
 ];
 
+/// A library, and a crate whose types it exports from a hidden module. Rustdoc's JSON leaves such a module out, so
+/// only the shapes of these types are checked.
+const HIDDEN: [(&str, &str); 1] = [("klamm_registry", "klamm_callers")];
+
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result<ExitCode> {
@@ -88,6 +92,9 @@ fn describe(docs: &Path, library: &str, inner: &[&str]) -> Result<BTreeSet<Strin
     for name in inner {
         let reached = reexports::reached((library, &lines), (name, &lines_of(name)?));
         lines.extend(reached);
+    }
+    for (_, hidden) in HIDDEN.iter().filter(|(name, _)| *name == library) {
+        lines.extend(shapes::list(&json(hidden))?);
     }
     Ok(lines)
 }
