@@ -14,8 +14,10 @@ use klamm_protocol::Uuid;
 use klamm_protocol::messages::{PartitionRecord, TopicRecord};
 use tracing::level_filters::LevelFilter;
 
+use super::format::{FormatOptions, InitialControllers};
 use crate::environment::{Environment, Place, SystemClock, SystemRandom};
-use crate::{FormatOptions, InitialControllers, LogLevel, WorkerThreads};
+use crate::log_level::LogLevel;
+use crate::worker_threads::WorkerThreads;
 
 /// Tells the test that it is the child process, and where its node keeps its data.
 const FOLDER_VARIABLE: &str = "KLAMM_TEST_BROKEN_FOLDER";
@@ -65,14 +67,14 @@ fn start_with_leader_outside_isr(folder: &Path) {
         features: BTreeMap::new(),
         ignore_formatted: false,
     };
-    crate::format(&environment, &loaded.node, &format).unwrap();
+    super::format::format(&environment, &loaded.node, &format).unwrap();
     let metadata_folder = loaded.node.metadata_log_dir.join("__cluster_metadata-0");
     add_broken_partition(&metadata_folder.join(SnapshotId::BOOTSTRAP.to_string()));
 
     let (started, outcome) = mpsc::channel();
     let spawner = environment.clone();
     spawner.spawn(Place::Control, move || async move {
-        let _ = started.send(crate::start(loaded, environment).await.map(drop));
+        let _ = started.send(super::start(loaded, environment).await.map(drop));
     });
     outcome.recv().unwrap().unwrap();
 }
