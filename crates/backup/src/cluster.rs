@@ -212,7 +212,8 @@ pub(crate) async fn read(
     let leader = led
         .leader
         .ok_or_else(|| failed(ClusterError::not_ready("it has no leader")))?;
-    let (connection, mut buffer) = (admin.dedicated_connection(leader).await?, Vec::new());
+    let connection = admin.dedicated_connection(leader).await?;
+    let mut buffer = Vec::new();
     while !offsets.is_empty() {
         let fetched = fetch([(led, offsets.start)].into_iter(), FETCH_BYTES)
             .send(&connection, buffer)

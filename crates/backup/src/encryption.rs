@@ -100,10 +100,8 @@ impl Key {
     }
 
     fn of_object(&self, name: &str, salt: &[u8]) -> Option<LessSafeKey> {
-        let (secret, name) = (
-            Salt::new(HKDF_SHA256, salt).extract(&self.0),
-            [name.as_bytes()],
-        );
+        let secret = Salt::new(HKDF_SHA256, salt).extract(&self.0);
+        let name = [name.as_bytes()];
         Some(LessSafeKey::new(UnboundKey::from(
             secret.expand(&name, &AES_256_GCM).ok()?,
         )))

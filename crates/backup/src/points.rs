@@ -49,7 +49,8 @@ pub struct Point {
 pub fn points(store: Store, count: usize) -> Work<'static, Vec<Point>> {
     Box::pin(async move {
         required_cluster_id(&store).await?;
-        let (numbers, mut points) = (store.checked_numbers().await?, Vec::new());
+        let numbers = store.checked_numbers().await?;
+        let mut points = Vec::new();
         let mut next = numbers.last().copied();
         while let Some(number) = next.filter(|number| points.len() < count && *number >= numbers[0])
         {
@@ -138,7 +139,9 @@ pub(crate) async fn around(
     };
     let newest = store.manifest(last).await?;
     // Searching by number, and not in the list, lets a lost manifest fail the search instead of changing it.
-    let (mut low, mut high, mut point) = (first, last + 1, None);
+    let mut low = first;
+    let mut high = last + 1;
+    let mut point = None;
     while low < high {
         let middle = store.manifest(low.midpoint(high)).await?;
         match newest.time_of(&middle) <= time_ms {

@@ -54,7 +54,8 @@ impl Store {
     }
 
     pub(crate) async fn put(&self, key: &str, content: PutPayload) -> Result<(), Error> {
-        let (path, content) = (path(key)?, self.sealed(key, content).await?);
+        let path = path(key)?;
+        let content = self.sealed(key, content).await?;
         let put = self
             .request("write", key, || {
                 self.place.objects().put(&path, content.clone())
@@ -65,7 +66,8 @@ impl Store {
 
     /// Writes an object unless it exists. `false` may also mean that an attempt's answer was lost.
     pub(crate) async fn create(&self, key: &str, content: Bytes) -> Result<bool, Error> {
-        let (path, content) = (path(key)?, self.sealed(key, content.into()).await?);
+        let path = path(key)?;
+        let content = self.sealed(key, content.into()).await?;
         let create = || async {
             match self
                 .place
@@ -343,7 +345,8 @@ impl Store {
         key: &str,
         attempt: impl Fn() -> F,
     ) -> Result<Option<T>, Error> {
-        let (mut first_failure, mut pause) = (None, RETRY_PAUSE_MIN);
+        let mut first_failure = None;
+        let mut pause = RETRY_PAUSE_MIN;
         loop {
             let error = match attempt().await {
                 Ok(answer) => return Ok(Some(answer)),

@@ -35,7 +35,9 @@ pub struct Verdict {
 pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'static, Verdict> {
     Box::pin(async move {
         points::required_cluster_id(&store).await?;
-        let (seen, hasher, verdict) = (HashSet::new(), RandomState::new(), Verdict::default());
+        let seen = HashSet::new();
+        let hasher = RandomState::new();
+        let verdict = Verdict::default();
         let mut check = Check {
             store: &store,
             reads_batches,
@@ -133,7 +135,8 @@ impl Check<'_> {
         packs.retain(|pack| self.is_new(&pack.key));
         self.verdict.objects += packs.len() as u64;
         self.verdict.bytes += packs.iter().map(Pack::bytes).sum::<u64>();
-        let (store, reads_batches) = (self.store, self.reads_batches);
+        let store = self.store;
+        let reads_batches = self.reads_batches;
         let checks = stream::iter(packs).map(|pack| check_pack(store, pack, reads_batches));
         let mut checks = checks.buffer_unordered(if reads_batches {
             READS_AHEAD_MAX

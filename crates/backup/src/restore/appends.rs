@@ -45,8 +45,9 @@ impl<'a> Appends<'a> {
         partitions: &'a [Led],
         mirror_epoch: i32,
     ) -> Result<Self, Error> {
-        let (connections, in_flight, ends) =
-            (BTreeMap::new(), VecDeque::new(), vec![0; partitions.len()]);
+        let connections = BTreeMap::new();
+        let in_flight = VecDeque::new();
+        let ends = vec![0; partitions.len()];
         let mut appends = Self {
             admin,
             partitions,
@@ -88,7 +89,8 @@ impl<'a> Appends<'a> {
     }
 
     async fn send_encoded(&mut self, writes: Vec<(usize, Vec<u8>)>) -> Result<(), Error> {
-        let (mut unsent, mut requests) = (BTreeMap::<Route, Vec<_>>::new(), Vec::new());
+        let mut unsent = BTreeMap::<Route, Vec<_>>::new();
+        let mut requests = Vec::new();
         let mut sizes = BTreeMap::<Route, usize>::new();
         for (at, bytes) in writes {
             let led = &self.partitions[at];
@@ -96,10 +98,8 @@ impl<'a> Appends<'a> {
                 .leader
                 .ok_or_else(|| Error::not_ready(format!("{} has no leader", led.name)))?;
             let route = (leader, at % CONNECTIONS_PER_LEADER);
-            let (size, writes) = (
-                sizes.entry(route).or_default(),
-                unsent.entry(route).or_default(),
-            );
+            let size = sizes.entry(route).or_default();
+            let writes = unsent.entry(route).or_default();
             *size += bytes.len();
             writes.push((at, bytes));
             if *size >= WRITE_BYTES {
@@ -178,12 +178,15 @@ impl Restore {
         let mut pieces = source::pieces(&self.store, &self.stages, spans, &needed)
             .chain(tier::pieces(&self.store, spans, &needed));
         while let Some(pieces) = pieces.try_next().await? {
-            let (mut writes, mut bytes) = (Vec::new(), 0);
+            let mut writes = Vec::new();
+            let mut bytes = 0;
             for piece in pieces
                 .into_iter()
                 .filter(|piece| needed[piece.span].get() < i64::MAX)
             {
-                let (at, span, end_offset) = (piece.span, spans[piece.span], ends[piece.span]);
+                let at = piece.span;
+                let span = spans[piece.span];
+                let end_offset = ends[piece.span];
                 let unreadable = |error| {
                     Error::Refused(format!(
                         "a batch after offset {end_offset} cannot be cut at the time: {error}"
@@ -242,7 +245,9 @@ fn take(
     at: Cut,
 ) -> Result<(Batches, i64, bool), RecordError> {
     let time_ms = at.time_ms;
-    let (mut new, mut end, mut cut) = (0..0, log_end, None);
+    let mut new = 0..0;
+    let mut end = log_end;
+    let mut cut = None;
     for batch in any_batches(&piece.bytes).flatten() {
         if batch.last_offset() < log_end.max(span.offsets.start) {
             new = new.end + batch.bytes().len()..new.end + batch.bytes().len();
@@ -302,7 +307,8 @@ fn cut_at(
     let AnyBatch::V2(batch) = batch else {
         return Ok(Some(Vec::new()));
     };
-    let (header, mut records) = (batch.header(), batch.records(DecompressLimits::default())?);
+    let header = batch.header();
+    let mut records = batch.records(DecompressLimits::default())?;
     let cut = loop {
         match records.next_record()? {
             Some(record) if record.offset >= floor && record.timestamp > time_ms => {

@@ -27,7 +27,8 @@ impl Batches {
     }
 
     fn part(source: &mut Take<impl Read>) -> io::Result<Self> {
-        let (mut part, mut end) = (Self(vec![0; ROOM]), 0);
+        let mut part = Self(vec![0; ROOM]);
+        let mut end = 0;
         while end < WRITE_BYTES {
             part.read_up_to(end + BatchHeader::LOG_OVERHEAD, source)?;
             let Some(length) = part

@@ -51,8 +51,8 @@ impl Restore {
                     own.for_each(|batch| expected[piece.span].add(&batch));
                 }
             }
-            let (partitions, mut comparison) =
-                (self.partitions(&targets).await?, Comparison::default());
+            let partitions = self.partitions(&targets).await?;
+            let mut comparison = Comparison::default();
             for ((led, span), expected) in partitions.iter().zip(&spans).zip(expected) {
                 let mut found = Digest::default();
                 let add = |batch: &AnyBatch<'_>| {

@@ -31,13 +31,11 @@ impl Restore {
             if !self.plan.obstacles.is_empty() {
                 return Err(Error::Refused(self.plan.obstacles.join("\n")));
             }
-            let (cluster, mut outcome) = (
-                Cluster {
-                    admin: &self.admin,
-                    registry: self.registry.as_ref(),
-                },
-                Outcome::default(),
-            );
+            let cluster = Cluster {
+                admin: &self.admin,
+                registry: self.registry.as_ref(),
+            };
+            let mut outcome = Outcome::default();
             for user in &self.users {
                 retry(RESTORE_PATIENCE, async || user.write(&self.admin).await).await?;
             }
@@ -126,7 +124,9 @@ impl Restore {
         progress: &dyn Fn(u64),
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let spans: Vec<_> = targets.iter().flat_map(|it| &it.spans).collect();
-        let (bytes, mut furthest, mut since) = (Cell::new(0), 0, None);
+        let bytes = Cell::new(0);
+        let mut furthest = 0;
+        let mut since = None;
         loop {
             let attempt = async {
                 let partitions = self.partitions(targets).await?;
@@ -165,7 +165,8 @@ impl Restore {
     pub(super) async fn partitions(&self, targets: &[&Target]) -> Result<Vec<Led>, Error> {
         let topics = cluster::topics(&self.admin).await?;
         let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
-        let (states, mut partitions) = (super::states(&self.admin, &names).await?, Vec::new());
+        let states = super::states(&self.admin, &names).await?;
+        let mut partitions = Vec::new();
         for (target, name) in targets.iter().zip(names) {
             let is_own = states
                 .get(name)

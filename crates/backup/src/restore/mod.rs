@@ -162,10 +162,8 @@ impl Restore {
             )
             .await?;
             let (mut source, moment) = open(&store, options, &states).await?;
-            let (cut, life) = (
-                Cut::of(&source, moment, options),
-                Life::of_cluster(&admin).await?,
-            );
+            let cut = Cut::of(&source, moment, options);
+            let life = Life::of_cluster(&admin).await?;
             let goes_on = source
                 .life
                 .as_ref()
@@ -221,8 +219,8 @@ impl Restore {
                 stages,
                 ..
             } = source;
-            let (registry, (targets, groups, users, changes)) =
-                (options.registry.clone(), Default::default());
+            let registry = options.registry.clone();
+            let (targets, groups, users, changes) = Default::default();
             let mut restore = Self {
                 admin,
                 store,
@@ -257,10 +255,8 @@ impl Restore {
             }
             for (name, (state, spans)) in topics {
                 let target = restore.target(&name, state, spans, moment, brokers, options);
-                let (state, exists) = (
-                    states.get(&target.topic.name),
-                    present.contains_key(&*target.topic.name),
-                );
+                let state = states.get(&target.topic.name);
+                let exists = present.contains_key(&*target.topic.name);
                 restore.add_target(name, target, state, exists);
             }
             restore
@@ -272,10 +268,8 @@ impl Restore {
                 .changes
                 .extend(imports.iter().map(ToString::to_string));
             restore.changes[0].changes.extend(imports);
-            let (is_whole, keeps_rights) = (
-                selection.is_whole_cluster(),
-                goes_on && !options.revives_rights,
-            );
+            let is_whole = selection.is_whole_cluster();
+            let keeps_rights = goes_on && !options.revives_rights;
             if is_whole && !options.is_only_topics {
                 restore.plan_users(&manifest, keeps_rights).await?;
             }
@@ -308,10 +302,8 @@ impl Restore {
             )),
             None => {}
         }
-        let (partitions, bytes) = (
-            target.spans.len(),
-            target.spans.iter().map(|span| span.bytes).sum(),
-        );
+        let partitions = target.spans.len();
+        let bytes = target.spans.iter().map(|span| span.bytes).sum();
         self.plan.topics.push(TopicPlan {
             name,
             source,
@@ -349,7 +341,8 @@ impl Restore {
                 )),
             }
         }
-        let (mut configs, mut inherited) = (state.settings, state.inherited);
+        let mut configs = state.settings;
+        let mut inherited = state.inherited;
         configs.extend(options.settings.clone());
         inherited.retain(|name, _| !configs.contains_key(name));
         let is_unknown = |it: &String| {
@@ -387,10 +380,8 @@ impl Restore {
         let replication_factor = options
             .replication_factor
             .or(Some(state.replicas.min(brokers)).filter(|it| *it > 0));
-        let (peer_topic_id, peer_alias) = (
-            state.id.parse().unwrap_or_default(),
-            format!("backup-{moment}"),
-        );
+        let peer_topic_id = state.id.parse().unwrap_or_default();
+        let peer_alias = format!("backup-{moment}");
         let copy = MirrorState {
             role: MirrorRole::Copy,
             epoch: 0,

@@ -45,7 +45,9 @@ impl Plan {
                 .offsets
                 .map(|offsets| format!(" with {offsets} offsets"))
                 .unwrap_or_default();
-            let (name, time, point) = (&gone.topic, format_time(gone.at_ms), gone.point);
+            let name = &gone.topic;
+            let time = format_time(gone.at_ms);
+            let point = gone.point;
             self.warnings.push(format!(
                 "an earlier topic {name}{size} was deleted by {time}; --point {point} has it"
             ));
@@ -84,7 +86,8 @@ impl Plan {
 
     /// Adds what a cut at a time cannot give. The spans must have been measured.
     pub(super) fn judge_time(&mut self, source: &Source, cut: Cut) {
-        let (point, taken_ms) = (source.manifest.number, source.manifest.taken_ms);
+        let point = source.manifest.number;
+        let taken_ms = source.manifest.taken_ms;
         if cut.is_before_commits {
             self.warnings.push(format!(
                 "transactions, the offsets of groups and the positions of connectors are those of restore point \

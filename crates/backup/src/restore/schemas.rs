@@ -158,7 +158,8 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
             ))
         }));
     }
-    let (mut missing, mut obstacles) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut obstacles = Vec::new();
     for version in needed {
         match ids.get(&(subject::context(&version.subject), version.id)) {
             None => missing.push(version),
@@ -232,10 +233,8 @@ async fn of_backup(store: &Store, source: &Source) -> Result<Vec<StoredVersion>,
         .iter()
         .map(|span| Cell::new(span.offsets.start))
         .collect();
-    let (mut pieces, mut replayed) = (
-        source::pieces(store, &source.stages, &spans, &needed),
-        Replayed::default(),
-    );
+    let mut pieces = source::pieces(store, &source.stages, &spans, &needed);
+    let mut replayed = Replayed::default();
     while let Some(pieces) = pieces.try_next().await? {
         for piece in pieces {
             let mut batches = any_batches(&piece.bytes)
@@ -248,10 +247,8 @@ async fn of_backup(store: &Store, source: &Source) -> Result<Vec<StoredVersion>,
 }
 
 async fn of_cluster(admin: &Admin, partitions: &[Led]) -> Result<Vec<StoredVersion>, Error> {
-    let (ranges, mut replayed) = (
-        cluster::ranges(admin, &Vec::from_iter(partitions)).await,
-        Replayed::default(),
-    );
+    let ranges = cluster::ranges(admin, &Vec::from_iter(partitions)).await;
+    let mut replayed = Replayed::default();
     for (led, offsets) in partitions.iter().zip(ranges) {
         let offsets = offsets.map_err(|error| error.after(format!("{}: ", led.name)))?;
         cluster::read(admin, led, offsets, |batch| replay(&mut replayed, batch)).await?;

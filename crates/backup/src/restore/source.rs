@@ -91,11 +91,10 @@ impl Source {
 
     /// Without `is_past` the point is later than the chosen time.
     fn of_point(mut manifest: Manifest, is_past: bool) -> Self {
-        let (life, is_whole) = (
-            Some(Life::of_manifest(&manifest)),
-            manifest.is_whole_point(),
-        );
-        let (key, mut topics) = (format::manifest_key(manifest.number), BTreeMap::new());
+        let life = Some(Life::of_manifest(&manifest));
+        let is_whole = manifest.is_whole_point();
+        let key = format::manifest_key(manifest.number);
+        let mut topics = BTreeMap::new();
         for (name, mut state) in std::mem::take(&mut manifest.topics) {
             let spans = state
                 .partitions
@@ -169,10 +168,8 @@ impl Source {
             }
         }
         if !ending.is_empty() {
-            let (taken, names) = (
-                format_time(self.manifest.taken_ms),
-                crate::cluster::abridged(ending).join(", "),
-            );
+            let taken = format_time(self.manifest.taken_ms);
+            let names = crate::cluster::abridged(ending).join(", ");
             self.warnings.push(format!(
                 "the next point does not continue these, so they end at {taken}: {names}"
             ));
@@ -335,7 +332,8 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
     let Some((first, last)) = wanted.first().zip(wanted.last()) else {
         return Ok(Vec::new());
     };
-    let (from, file) = (first.position.start, store.file(&key).await?);
+    let from = first.position.start;
+    let file = store.file(&key).await?;
     let fetched = match file {
         Some(_) => Bytes::new(),
         None => store.get_range(&key, from..last.position.end).await?,
@@ -364,7 +362,8 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
 impl Wanted {
     /// Returns no piece unless the whole extent is intact, since only its checksum covers the offsets.
     fn read(&self, store: &Store, key: &str, source: impl Read) -> Result<Vec<Piece>, Error> {
-        let (mut pieces, mut crc) = (Vec::new(), Ok(0));
+        let mut pieces = Vec::new();
+        let mut crc = Ok(0);
         for part in Batches::parts(source.take(self.extent.bytes.into())) {
             let bytes = part.map_err(|error| unreadable(store, key, &error))?;
             crc = crc.and_then(|crc| checksum_after(crc, &bytes));

@@ -165,7 +165,8 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
     };
     for segment in whole {
         if segment.offsets.start > span.offsets.end {
-            let (first, last) = (span.offsets.end, segment.offsets.start - 1);
+            let first = span.offsets.end;
+            let last = segment.offsets.start - 1;
             span.lack = Some(format!(
                 "{folder} has no whole segment for offsets {first} to {last}"
             ));
@@ -223,10 +224,8 @@ async fn segment(
             .collect::<Option<_>>()
             .unwrap_or_default()
     };
-    let (parts, mut small) = (
-        file(format!("{:020}.log", offsets.start)),
-        [Vec::new(), Vec::new()],
-    );
+    let parts = file(format!("{:020}.log", offsets.start));
+    let mut small = [Vec::new(), Vec::new()];
     let names = [
         "leader-epoch-checkpoint".to_owned(),
         format!("{:020}.snapshot", offsets.end),
@@ -255,7 +254,8 @@ async fn segment(
         epochs,
     };
     if is_doubtful {
-        let (mut pieces, mut last) = (segment.pieces(store, 0), None);
+        let mut pieces = segment.pieces(store, 0);
+        let mut last = None;
         while let Some(read) = pieces.next().await {
             match read {
                 Err(Error::Damaged { .. }) => return Ok(None),

@@ -90,7 +90,9 @@ impl Cursor {
             .max(offsets.start);
         if offsets.start > self.log.end {
             if !self.is_fresh {
-                let (name, first, last) = (&self.led.name, self.log.end, offsets.start - 1);
+                let name = &self.led.name;
+                let first = self.log.end;
+                let last = offsets.start - 1;
                 // Kafka Streams deletes the records of these topics as soon as it has read them.
                 let list = if name.topic.ends_with("-repartition") {
                     &mut self.notices
@@ -138,8 +140,12 @@ impl Cursor {
 
     /// Takes the answer to a fetch from [`Self::fetch_offset`].
     pub(super) fn take(&mut self, bytes: &[u8], ids: &Ids) -> Result<Taken, BatchError> {
-        let (mut new, mut moved, mut oldest_ms, mut newest_ms) = (0..0, false, i64::MAX, 0);
-        let (mut end, mut last) = (self.log.end, self.log.last);
+        let mut new = 0..0;
+        let mut moved = false;
+        let mut oldest_ms = i64::MAX;
+        let mut newest_ms = 0;
+        let mut end = self.log.end;
+        let mut last = self.log.last;
         for batch in any_batches(bytes) {
             let batch = batch?;
             let (base_offset, first_ms, mark) = describe(&batch);
@@ -170,7 +176,9 @@ impl Cursor {
         if new.is_empty() && end == self.log.end {
             return Ok(if moved { Taken::Moved } else { Taken::Nothing });
         }
-        let (log, start, crc) = (self.log.id, self.log.end, checksum(&bytes[new.clone()])?);
+        let log = self.log.id;
+        let start = self.log.end;
+        let crc = checksum(&bytes[new.clone()])?;
         self.log.bytes += new.len() as u64;
         (self.log.end, self.log.last, self.log.leader_epoch) = (end, last, self.led.leader_epoch);
         Ok(Taken::Extent(
@@ -215,7 +223,8 @@ impl Cursor {
     }
 
     fn diverge(&mut self, evidence: &str, ids: &Ids) {
-        let (name, end) = (&self.led.name, self.log.end);
+        let name = &self.led.name;
+        let end = self.log.end;
         self.notices.push(format!(
             "{name} was truncated: the backup has it up to offset {end}, and {evidence}. It is copied again; earlier \
              restore points keep the lost records"

@@ -46,14 +46,16 @@ pub(super) async fn read(
     topics: &mut BTreeMap<String, Surveyed>,
     draft: &mut Manifest,
 ) -> Vec<String> {
-    let (began, listed) = (Instant::now(), admin.list_groups(&[], &[]).await);
+    let began = Instant::now();
+    let listed = admin.list_groups(&[], &[]).await;
     let may_hold = !draft.allows_torn_transactions();
     let patience = if may_hold {
         SETTLING_PATIENCE
     } else {
         SETTLING_PATIENCE_IF_ALLOWED
     };
-    let (mut before, mut hold) = (transactions(admin).await, None::<Hold>);
+    let mut before = transactions(admin).await;
+    let mut hold = None::<Hold>;
     loop {
         let mut problems = match &listed {
             Ok(listed) => read_groups(admin, listed, &mut draft.groups).await,
@@ -237,7 +239,8 @@ async fn read_groups(
     listed: &[GroupListing],
     groups: &mut BTreeMap<String, Group>,
 ) -> Vec<String> {
-    let (mut earlier, mut problems) = (std::mem::take(groups), Vec::new());
+    let mut earlier = std::mem::take(groups);
+    let mut problems = Vec::new();
     let listed = stream::iter(listed.iter().filter(|group| !is_own(&group.id)));
     let mut read = listed
         .map(async |it| (&it.id, read_group(admin, it).await))

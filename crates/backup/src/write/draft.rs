@@ -41,7 +41,8 @@ impl Manifest {
         for name in gone.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.remove_topic(&name, survey.topics.contains_key(&name));
         }
-        let (mut tasks, mut classes) = (Vec::new(), BTreeMap::new());
+        let mut tasks = Vec::new();
+        let mut classes = BTreeMap::new();
         for (
             name,
             Surveyed {
@@ -63,7 +64,8 @@ impl Manifest {
                 since_number: earlier.since_number,
                 ..state.unwrap_or(earlier)
             };
-            let (is_compacted, count) = (topic.is_compacted(), classes.len() + 1);
+            let is_compacted = topic.is_compacted();
+            let count = classes.len() + 1;
             let class = *classes
                 .entry(topic.setting("retention.ms").map(str::to_owned))
                 .or_insert(count);

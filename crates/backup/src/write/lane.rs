@@ -123,7 +123,8 @@ impl Slice<'_> {
         source: Source,
         mut tasks: VecDeque<&mut Task>,
     ) -> Result<Vec<Pack>, Error> {
-        let (mut packs, mut uploads) = (Vec::new(), JoinSet::new());
+        let mut packs = Vec::new();
+        let mut uploads = JoinSet::new();
         let connection = self.admin.dedicated_connection(source.broker_id).await;
         // The first fetch is made in any case, so that every slice makes progress.
         let mut has_time = true;
@@ -136,7 +137,8 @@ impl Slice<'_> {
             match fetched {
                 Ok((extents, _)) if extents.is_empty() => {}
                 Ok((extents, parts)) => {
-                    let (store, key) = (self.store.clone(), (self.next_key)(".batches"));
+                    let store = self.store.clone();
+                    let key = (self.next_key)(".batches");
                     self.extents.set(self.extents.get() + extents.len());
                     packs.push(Pack {
                         key: key.clone(),
@@ -241,7 +243,8 @@ impl Slice<'_> {
         answers: Vec<Option<&FetchedPartition>>,
         tasks: &mut [&mut Task],
     ) -> (Vec<Placed>, bool) {
-        let (mut taken, mut has_moved) = (Vec::new(), false);
+        let mut taken = Vec::new();
+        let mut has_moved = false;
         for (task, answer) in tasks.iter_mut().zip(answers) {
             let Some(data) = answer else { continue };
             let records = fetched.batches(data);
@@ -276,7 +279,8 @@ type Placed = (Extent, Range<usize>);
 
 /// Takes the partitions of the next fetch from the front. The broker fills its answer in their order.
 fn list<'t>(tasks: &mut VecDeque<&'t mut Task>) -> Vec<&'t mut Task> {
-    let (mut listed, mut offsets): (Vec<&mut Task>, i64) = (Vec::new(), 0);
+    let mut listed: Vec<&mut Task> = Vec::new();
+    let mut offsets: i64 = 0;
     while listed.len() < FETCH_PARTITIONS_MAX && offsets < FETCH_OFFSETS_MAX {
         let class = listed.first().map(|first| first.class);
         let Some(task) = tasks.pop_front_if(|task| class.is_none_or(|class| class == task.class))

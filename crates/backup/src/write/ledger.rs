@@ -26,7 +26,8 @@ impl Ledger {
     /// Marks an empty place as this cluster's, or goes on with the backup that it holds. Only a backup that
     /// copies everything again goes on after its newest manifest was lost.
     pub(super) async fn open(store: Store, cluster_id: &str, is_anew: bool) -> Result<Self, Error> {
-        let (place, marker) = (&store.place, store.marker(cluster_id));
+        let place = &store.place;
+        let marker = store.marker(cluster_id);
         // The marker goes first, so that a wrong key is named as such and not as damage.
         let owner = store.cluster_id().await?;
         let numbers = if is_anew {
@@ -104,7 +105,8 @@ impl Ledger {
         if manifest.writer.starts_with(&self.process) {
             return Ok(());
         }
-        let (place, key) = (&self.store.place, format::manifest_key(manifest.number));
+        let place = &self.store.place;
+        let key = format::manifest_key(manifest.number);
         Err(Error::Refused(format!(
             "another backup writes to {place}: it has written {key}; this one stops"
         )))
@@ -147,10 +149,8 @@ impl Ledger {
                 .catalogs
                 .push(self.write_catalog(Catalog { packs }, 0).await?);
         }
-        let (key, bytes) = (
-            format::manifest_key(draft.number),
-            Bytes::from(format::encode(&draft)?),
-        );
+        let key = format::manifest_key(draft.number);
+        let bytes = Bytes::from(format::encode(&draft)?);
         // An empty mount point takes writes too, and retention frees the numbers of old manifests.
         if self.last.number > 0
             && self
@@ -220,10 +220,8 @@ impl Ledger {
         catalog: Catalog,
         level: u8,
     ) -> Result<CatalogRef, Error> {
-        let (key, bytes) = (
-            self.next_key(format::JSON_SUFFIX),
-            format::encode(&catalog)?,
-        );
+        let key = self.next_key(format::JSON_SUFFIX);
+        let bytes = format::encode(&catalog)?;
         let crc = crc32c::crc32c(&bytes);
         self.store.put(&key, bytes.into()).await?;
         let extents = catalog.packs.iter().map(|pack| pack.extents.len()).sum();
@@ -243,7 +241,8 @@ impl Ledger {
                 && run.iter().map(|it| it.extents).sum::<usize>() <= CATALOG_EXTENTS_MAX
         };
         while let Some(at) = draft.catalogs.windows(CATALOGS_MERGED).position(is_due) {
-            let (run, mut merged) = (at..at + CATALOGS_MERGED, Catalog::default());
+            let run = at..at + CATALOGS_MERGED;
+            let mut merged = Catalog::default();
             for catalog in &draft.catalogs[run.clone()] {
                 merged
                     .packs

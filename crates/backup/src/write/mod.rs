@@ -183,7 +183,8 @@ impl Backup {
 
     async fn round(&mut self, progress: &dyn Fn(u64)) -> Result<Round, Error> {
         self.ledger.check_alone().await?;
-        let (mut draft, life) = (self.ledger.draft(), Life::of_cluster(&self.admin).await?);
+        let mut draft = self.ledger.draft();
+        let life = Life::of_cluster(&self.admin).await?;
         self.check_cluster_id(&life.cluster_id)?;
         draft.check_clock(now_ms(), life.controller_ms)?;
         // The gaps of an unfinished round belong to the point that this round makes, even if they are accepted.
@@ -199,8 +200,9 @@ impl Backup {
             .transpose()?;
         let survey = survey::take(&self.admin, &self.selection, &mut draft).await?;
         self.check_cluster().await?;
-        let (ids, before_ms, surveyed_ms) =
-            (Ids::new(draft.last_log_id), draft.taken_ms, survey.taken_ms);
+        let ids = Ids::new(draft.last_log_id);
+        let before_ms = draft.taken_ms;
+        let surveyed_ms = survey.taken_ms;
         draft.check_life(&life, surveyed_ms);
         let mut tasks = draft.adopt(survey, &ids, self.trust, watched.as_ref());
         let is_intact = self.check_objects(&mut draft).await?;
@@ -217,7 +219,9 @@ impl Backup {
             draft.notices.retain(|notice| notice.at_ms >= horizon_ms);
             draft.gone.retain(|gone| gone.at_ms >= horizon_ms);
         }
-        let (buffers, mut length, mut copied_bytes) = (Buffers::new(), SLICE_MIN, 0);
+        let buffers = Buffers::new();
+        let mut length = SLICE_MIN;
+        let mut copied_bytes = 0;
         loop {
             let began = Instant::now();
             let packs = self
@@ -311,9 +315,9 @@ impl Backup {
                 None => task.fail("it has no leader".to_owned()),
             }
         }
-        let (admin, store, next_key) = (&self.admin, &self.ledger.store, &|suffix: &str| {
-            self.ledger.next_key(suffix)
-        });
+        let admin = &self.admin;
+        let store = &self.ledger.store;
+        let next_key = &|suffix: &str| self.ledger.next_key(suffix);
         let slice = Slice {
             admin,
             store,

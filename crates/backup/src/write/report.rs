@@ -68,7 +68,8 @@ impl Backup {
         if !self.options.reports {
             return;
         }
-        let (last, mut report) = (&self.ledger.last, backups::Backup::default());
+        let last = &self.ledger.last;
+        let mut report = backups::Backup::default();
         (report.place, report.reported_ms) = (self.ledger.store.place.to_string(), now_ms());
         report.interval_ms = self.policy.interval_ms;
         report.whole_point_ms = last.newest_whole_point().map(|(_, taken_ms)| taken_ms);

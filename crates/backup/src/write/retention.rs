@@ -118,7 +118,8 @@ impl Ledger {
     /// Writes the batches of a pack that the logs still have as a new one.
     async fn rewrite(&self, pack: &Pack, logs: &Logs) -> Result<Pack, Error> {
         let object = self.store.get_range(&pack.key, 0..pack.bytes()).await?;
-        let (mut extents, mut parts) = (Vec::new(), Vec::new());
+        let mut extents = Vec::new();
+        let mut parts = Vec::new();
         for (extent, position) in pack.positions() {
             let Some(log) = logs.get(&extent.log).filter(|log| extent.overlaps(log)) else {
                 continue;
@@ -152,7 +153,8 @@ impl Ledger {
     /// a check.
     pub(super) async fn lost_objects(&self, draft: &Manifest) -> Result<Vec<String>, Error> {
         let logs = offsets_of_logs(draft);
-        let (mut sentences, damaged) = (Vec::new(), crate::damage::listed(&self.store).await?);
+        let mut sentences = Vec::new();
+        let damaged = crate::damage::listed(&self.store).await?;
         let mut note = |outcome: Result<(), Error>| match outcome {
             Err(Error::Damaged { object, fault }) => {
                 sentences.push(lost(&object, &fault));
