@@ -256,7 +256,8 @@ impl Node {
     /// The sizes of sockets' buffers, where the settings name them. Kafka's default, 100 KiB, is not applied:
     /// the kernel does better when it is left alone.
     pub(crate) fn socket_buffers(&self) -> SocketBuffers {
-        let (layers, config) = (self.layers(), self.config());
+        let layers = self.layers();
+        let config = self.config();
         let named = |name, bytes: i32| layers.text(name).and_then(|_| usize::try_from(bytes).ok());
         SocketBuffers {
             send: named("socket.send.buffer.bytes", config.socket_send_buffer_bytes),

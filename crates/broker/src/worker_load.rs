@@ -48,7 +48,8 @@ struct Judge {
 
 impl WorkerLoad {
     pub(crate) fn new(workers: Vec<RuntimeMetrics>) -> Self {
-        let (origin, next_look_ms) = (Instant::now(), AtomicU64::new(WINDOW_MS));
+        let origin = Instant::now();
+        let next_look_ms = AtomicU64::new(WINDOW_MS);
         Self {
             workers,
             origin,

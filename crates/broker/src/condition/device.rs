@@ -52,7 +52,8 @@ impl Device {
             .metadata()
             .ok()?
             .dev();
-        let (major, minor) = (number >> 8 & 0xfff, number & 0xff | number >> 12 & 0xf_ff00);
+        let major = number >> 8 & 0xfff;
+        let minor = number & 0xff | number >> 12 & 0xf_ff00;
         let device = Self(format!("/sys/dev/block/{major}:{minor}/stat").into());
         device
             .work()

@@ -25,7 +25,8 @@ pub(crate) fn keep(
     bytes_max: u64,
     access: Access,
 ) -> io::Result<bool> {
-    let (path, wanted) = (dir.join(FILE_NAME), bytes_max.min(space.total_bytes / 50));
+    let path = dir.join(FILE_NAME);
+    let wanted = bytes_max.min(space.total_bytes / 50);
     let size = disk.metadata(&path).map_or(0, |found| found.size);
     // A volume whose size follows its use, as with ZFS, must not make each call a write.
     if size > wanted + wanted / 8 {

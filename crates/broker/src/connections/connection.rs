@@ -72,7 +72,8 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         unread,
         mut hang_ups,
     } = client;
-    let (resetter, role) = (Resetter::of(&stream), peer.role);
+    let resetter = Resetter::of(&stream);
+    let role = peer.role;
     let mut connection = Connection::new(broker.clone(), seat, stream, peer, unread);
     let ended = {
         let mut hung_up = pin!(hang_up(&broker, &mut hang_ups, role));
@@ -191,7 +192,8 @@ impl Connection {
         peer: Arc<Peer>,
         unread: Vec<u8>,
     ) -> Self {
-        let (config, bounds) = (broker.config(), broker.environment().bounds());
+        let config = broker.config();
+        let bounds = broker.environment().bounds();
         let idle_limit =
             u64::try_from(config.connections_max_idle_ms).map_or(NEVER, Duration::from_millis);
         let awaits_login = peer.session.awaits_login();

@@ -21,7 +21,8 @@ pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> 
     let idle_ms = u64::try_from(broker.config().connections_max_idle_ms).unwrap_or(u64::MAX);
     let limit = Duration::from_millis(AUTHENTICATION_MS_MAX.min(idle_ms));
     let accepted = tokio::time::timeout(limit, Box::pin(tls.acceptor.accept(stream))).await;
-    let (address, audit) = (peer.address, broker.security().audit());
+    let address = peer.address;
+    let audit = broker.security().audit();
     let (stream, subject) = (accepted.unwrap_or_else(|late| Err(late.into())))
         .inspect_err(|error| match TlsFailure::within(error) {
             Some(failure) => audit.failed_login(peer, "TLS", None, failure),

@@ -85,7 +85,8 @@ pub(crate) async fn accept_all(
 
 /// Returns `max.connections`. Unless it is set, clients get the descriptors that the logs and the node leave.
 fn connections_max(broker: &Broker) -> usize {
-    let (environment, configured) = (broker.environment(), broker.config().max_connections);
+    let environment = broker.environment();
+    let configured = broker.config().max_connections;
     if configured != i32::MAX || !environment.executors.sockets_take_descriptors() {
         return configured.max(0) as usize;
     }
@@ -149,7 +150,8 @@ fn hand_over(
                 Ok(stream) => {
                     note(&broker, &peer, stream.cutter().or(cutter));
                     if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
-                        let (peer, hang_ups) = (Arc::new(peer), broker.hang_ups());
+                        let peer = Arc::new(peer);
+                        let hang_ups = broker.hang_ups();
                         connection::serve(
                             broker,
                             Client {
@@ -201,7 +203,8 @@ pub(crate) async fn open(
     address: SocketAddr,
     backlog: u32,
 ) -> Result<Box<dyn Listener>, ListenError> {
-    let (network, (done, opened)) = (environment.network.clone(), oneshot::channel());
+    let network = environment.network.clone();
+    let (done, opened) = oneshot::channel();
     environment.spawn(Place::Watch, move || async move {
         _ = done.send(network.listen(address, backlog).await)
     });

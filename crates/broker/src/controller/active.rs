@@ -134,7 +134,8 @@ impl Driver {
 
     /// Tells the events that are due.
     pub(super) fn explain(&mut self) {
-        let (high_watermark, now_ms) = (self.parts.quorum.high_watermark(), self.now_ms());
+        let high_watermark = self.parts.quorum.high_watermark();
+        let now_ms = self.now_ms();
         let events = self
             .explanations
             .due(high_watermark, now_ms, self.parts.status.elections());
@@ -195,7 +196,8 @@ impl Driver {
         &mut self,
         records: Vec<MetadataRecord<'static>>,
     ) -> Result<bool, DriverError> {
-        let (now_ms, timestamp_ms) = (self.now_ms(), self.timestamp_ms());
+        let now_ms = self.now_ms();
+        let timestamp_ms = self.timestamp_ms();
         let Some(controller) = &mut self.controller else {
             return Ok(false);
         };

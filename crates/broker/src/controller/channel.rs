@@ -104,7 +104,8 @@ impl ControllerClient {
         let deadline = Instant::now() + timeout;
         let last = Mutex::new(None);
         let attempt = |controller| {
-            let (request, last) = (request.clone(), &last);
+            let request = request.clone();
+            let last = &last;
             async move {
                 let asked = self.ask(&controller, request, deadline).await;
                 asked.map_err(|error| *last.lock() = Some(error)).ok()?
@@ -241,14 +242,12 @@ node_requests! {
 }
 
 fn isr_cause(request: &AlterPartitionRequest) -> Cause {
-    let (broker_id, first) = (
-        request.broker_id,
-        request
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .next(),
-    );
+    let broker_id = request.broker_id;
+    let first = request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .next();
     if first.is_some_and(|proposal| is_leaving(broker_id, proposal)) {
         Cause::Sick { broker_id }
     } else {

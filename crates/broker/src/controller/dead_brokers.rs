@@ -148,7 +148,8 @@ async fn fence_if_dead(client: &ControllerClient, incarnation: Incarnation) {
 /// Whether this controller can dial brokers at all. A firewall lets a node reach itself, so its own broker
 /// counts only if there is no other.
 async fn reaches_another(client: &ControllerClient, suspect_id: i32) -> bool {
-    let (node, limit) = (client.node(), Duration::from_millis(DIAL_MS_MAX));
+    let node = client.node();
+    let limit = Duration::from_millis(DIAL_MS_MAX);
     let image = node.image().clone();
     let alive = image
         .cluster

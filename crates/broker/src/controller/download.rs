@@ -98,7 +98,8 @@ struct Loader {
 
 impl Loader {
     async fn load(self) -> Result<Snapshot, DownloadError> {
-        let (log, id) = (self.log.clone(), self.source.id);
+        let log = self.log.clone();
+        let id = self.source.id;
         let file = self
             .environment
             .blocking(move || log.begin_snapshot(id))
@@ -108,7 +109,8 @@ impl Loader {
         loop {
             let (piece, bytes) = self.piece(position).await?;
             position += piece.length as i64;
-            let (to, at) = (file.clone(), piece.position as u64);
+            let to = file.clone();
+            let at = piece.position as u64;
             let write = move || disk::write_all_at(&*to, &mut [std::io::IoSlice::new(&bytes)], at);
             self.environment
                 .blocking(write)

@@ -239,7 +239,8 @@ impl Driver {
         if let Some(running) = self.snapshot.take() {
             running.await??;
         }
-        let (log, timestamp_ms) = (self.parts.log.clone(), self.timestamp_ms());
+        let log = self.parts.log.clone();
+        let timestamp_ms = self.timestamp_ms();
         let job = self.parts.snapshots.last_job(
             log.clone(),
             &self.parts.quorum,
@@ -406,7 +407,8 @@ impl Driver {
     fn start_flush(&mut self) {
         let log = &self.parts.log;
         if self.flush.is_none() && log.log().recovery_point() < log.log().log_end_offset() {
-            let (environment, log) = (self.parts.environment.clone(), log.clone());
+            let environment = self.parts.environment.clone();
+            let log = log.clone();
             self.flush = Some(Box::pin(async move {
                 environment.blocking(move || log.flush()).await
             }));
@@ -440,7 +442,8 @@ impl Driver {
         if self.snapshot.is_some() {
             return;
         }
-        let (log, times) = (self.parts.log.clone(), (self.now_ms(), self.timestamp_ms()));
+        let log = self.parts.log.clone();
+        let times = (self.now_ms(), self.timestamp_ms());
         let image = self.loader.image();
         let Some(job) = self
             .parts
@@ -471,7 +474,8 @@ impl Driver {
         if !self.outbound.is_current(&answer) {
             return Ok(());
         }
-        let (from, now_ms) = (answer.from, self.now_ms());
+        let from = answer.from;
+        let now_ms = self.now_ms();
         let quorum = &mut self.parts.quorum;
         let outputs = match answer.answer {
             Answered::Vote(response) => quorum.handle_vote_response(now_ms, from, &response),

@@ -75,7 +75,8 @@ pub(super) fn read(
         epoch: leader.leader_epoch,
         leader_id: (leader.leader_id >= 0).then_some(leader.leader_id),
     };
-    let (diverging, snapshot) = (partition.diverging_epoch, partition.snapshot_id);
+    let diverging = partition.diverging_epoch;
+    let snapshot = partition.snapshot_id;
     let mut fetched = FetchedBatches::default();
     let contents = if info.error != ErrorCode::NONE {
         FetchedContents::Batches(Vec::new())

@@ -173,7 +173,8 @@ impl MetadataLog {
 
     /// Whether a snapshot that another node took replaces the log as a whole.
     fn is_behind(&self, snapshot: SnapshotId) -> bool {
-        let (end_offset, epoch) = (self.log.log_end_offset(), self.log.latest_epoch());
+        let end_offset = self.log.log_end_offset();
+        let epoch = self.log.latest_epoch();
         let is_older = epoch.is_some_and(|epoch| epoch < snapshot.epoch);
         // What ends where the snapshot ends and has another epoch there is of a leader whose records were
         // never committed.
@@ -258,7 +259,8 @@ impl MetadataLog {
                     source,
                 })?;
                 if batch.base_offset > next {
-                    let (dir, found) = (self.dir.clone(), batch.base_offset);
+                    let dir = self.dir.clone();
+                    let found = batch.base_offset;
                     return Err(MetadataLogError::Gap {
                         dir,
                         offset: next,

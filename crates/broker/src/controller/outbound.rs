@@ -212,11 +212,9 @@ impl Outbound {
             });
             return;
         };
-        let (peers, config, endpoints) = (
-            self.peers.clone(),
-            self.config.clone(),
-            self.endpoints.clone(),
-        );
+        let peers = self.peers.clone();
+        let config = self.config.clone();
+        let endpoints = self.endpoints.clone();
         self.environment.spawn(Place::Control, move || async move {
             let exchange = Exchange {
                 peers: &peers,

@@ -62,7 +62,8 @@ impl Driver {
         self.uncommitted
             .retain(|batch| batch.last_offset < end_offset);
         self.log_was_cut();
-        let (log, timestamp_ms) = (self.parts.log.clone(), self.timestamp_ms());
+        let log = self.parts.log.clone();
+        let timestamp_ms = self.timestamp_ms();
         self.parts
             .environment
             .blocking(move || log.truncate(end_offset, timestamp_ms))
@@ -157,7 +158,8 @@ impl Driver {
         let image = MetadataImage::from_snapshot(&snapshot.records, provenance)?;
         self.uncommitted.clear();
         self.log_was_cut();
-        let (log, timestamp_ms) = (self.parts.log.clone(), self.timestamp_ms());
+        let log = self.parts.log.clone();
+        let timestamp_ms = self.timestamp_ms();
         self.parts
             .environment
             .blocking(move || log.install_snapshot(id, timestamp_ms))

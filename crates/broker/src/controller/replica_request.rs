@@ -141,7 +141,8 @@ impl Driver {
 
     fn leader_endpoints(&self) -> Option<LeaderEndpoints> {
         let quorum = &self.parts.quorum;
-        let (id, local) = (quorum.leader_id()?, quorum.local());
+        let id = quorum.leader_id()?;
+        let local = quorum.local();
         if id == local.key.id {
             // A leader that has been removed from the voters leads until that is committed.
             return Some(LeaderEndpoints {

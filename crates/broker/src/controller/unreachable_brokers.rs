@@ -26,11 +26,9 @@ const COMPARED_MAX: usize = 2;
 
 /// Runs until the node stops.
 pub(crate) async fn watch(client: Arc<ControllerClient>) {
-    let (node, mut active, mut images) = (
-        client.node(),
-        client.handle().active_controller(),
-        client.node().image_changes(),
-    );
+    let node = client.node();
+    let mut active = client.handle().active_controller();
+    let mut images = client.node().image_changes();
     let mut reached: BTreeMap<i32, Instant> = BTreeMap::new();
     while let Some(predecessor) = become_active(&mut active).await {
         let timeout = Duration::from_millis(node.config().klamm_cut_off_timeout_ms as u64);
@@ -75,7 +73,8 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
 
 /// Looks each broker up when it registers, so that a slow name server does not delay its examination.
 pub(crate) async fn look_up_brokers(client: Arc<ControllerClient>) {
-    let (node, mut known) = (client.node(), BTreeMap::new());
+    let node = client.node();
+    let mut known = BTreeMap::new();
     let mut images = node.image_changes();
     loop {
         let image = node.image().clone();
@@ -118,7 +117,8 @@ impl Predecessor {
 
 /// Waits until this node is the active controller. Returns `None` when the node stops.
 async fn become_active(active: &mut Receiver<Option<ActiveController>>) -> Option<Predecessor> {
-    let (mut former_id, mut lost_at) = (None, None::<Instant>);
+    let mut former_id = None;
+    let mut lost_at = None::<Instant>;
     loop {
         let known = active
             .borrow_and_update()
@@ -172,7 +172,8 @@ async fn examine(
     let heard = heard(client, timeout).await;
     let mut answering = Vec::new();
     for (broker, is_reached) in suspects.iter().zip(&answers) {
-        let (broker_id, epoch) = (broker.id, broker.epoch);
+        let broker_id = broker.id;
+        let epoch = broker.epoch;
         if *is_reached || heard.contains(&broker_id) || !answers.contains(&true) {
             answering.push(broker_id);
             continue;

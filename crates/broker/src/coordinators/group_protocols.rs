@@ -28,7 +28,8 @@ impl GroupProtocol {
                 "the cluster's feature {feature} is at level 0; upgrade it to 1"
             ));
         }
-        let (name, config) = (name?, node.config());
+        let name = name?;
+        let config = node.config();
         let is_served = config
             .group_coordinator_rebalance_protocols
             .iter()

@@ -133,7 +133,8 @@ pub(crate) fn append_record(
     encode_key: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     encode_value: impl FnOnce(&mut Writer) -> Result<bool, EncodeError>,
 ) -> Result<(), EncodeError> {
-    let (mut key, mut value) = (Writer::new(), Writer::new());
+    let mut key = Writer::new();
+    let mut value = Writer::new();
     encode_key(&mut key)?;
     let has_value = encode_value(&mut value)?;
     if has_value && (key.has_long_string() || value.has_long_string()) {
@@ -143,7 +144,8 @@ pub(crate) fn append_record(
             length,
         });
     }
-    let (key, value) = (Some(key.as_bytes()), has_value.then_some(value.as_bytes()));
+    let key = Some(key.as_bytes());
+    let value = has_value.then_some(value.as_bytes());
     builder.append(&NewRecord {
         timestamp: now_ms,
         key,

@@ -106,7 +106,8 @@ impl ProducerIdTakers {
     pub(crate) fn greediest(&self, count_max: usize, now_ms: i64) -> Vec<Taker> {
         let taker = |((user, client_id), taken): (&Name, &Taken)| {
             let taken = taken.at(now_ms);
-            let (user, client_id) = (user.clone(), client_id.clone());
+            let user = user.clone();
+            let client_id = client_id.clone();
             Taker {
                 user,
                 client_id,

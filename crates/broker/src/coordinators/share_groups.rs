@@ -25,15 +25,17 @@ impl Coordinators {
         self: &Arc<Self>,
         start: &ShareStateStart,
     ) -> StateErrors {
-        let (mut errors, mut done, mut failed) =
-            (StateErrors::new(), Partitions::new(), Partitions::new());
+        let mut errors = StateErrors::new();
+        let mut done = Partitions::new();
+        let mut failed = Partitions::new();
         for partition in &start.partitions {
             let key = ShareStateKey {
                 group_id: start.group_id.to_string(),
                 topic_id: partition.topic_id,
                 partition: partition.partition,
             };
-            let (state_epoch, start_offset) = (start.state_epoch, partition.start_offset);
+            let state_epoch = start.state_epoch;
+            let start_offset = partition.start_offset;
             let request = ShareStateRequest::Initialize {
                 state_epoch,
                 start_offset,
@@ -63,12 +65,14 @@ impl Coordinators {
 
     /// Deletes states and tells the group's coordinator of the topics that have none any more.
     pub(crate) async fn end_share_states(self: &Arc<Self>, end: &ShareStateEnd) -> StateErrors {
-        let (mut errors, mut ended) = (StateErrors::new(), Vec::new());
+        let mut errors = StateErrors::new();
+        let mut ended = Vec::new();
         for (topic_id, partitions) in &end.partitions {
             let before = errors.len();
             for partition in partitions {
-                let (group_id, topic_id, partition) =
-                    (end.group_id.to_string(), *topic_id, *partition);
+                let group_id = end.group_id.to_string();
+                let topic_id = *topic_id;
+                let partition = *partition;
                 let key = ShareStateKey {
                     group_id,
                     topic_id,

@@ -15,11 +15,9 @@ const FENCED_SINCE: i16 = 2;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AddOffsetsToTxnRequest<'_> = context.decode(&mut body)?;
-    let (request, broker, version) = (
-        request.into_static(),
-        context.broker.clone(),
-        context.version,
-    );
+    let request = request.into_static();
+    let broker = context.broker.clone();
+    let version = context.version;
     context.respond_after(async move {
         let producer = TransactionalProducer {
             transactional_id: &request.transactional_id,

@@ -54,10 +54,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         (transaction.into_static(), answer)
     });
     let answers: Vec<_> = answers.collect();
-    let (broker, deadline) = (
-        context.broker.clone(),
-        retry_deadline(context.broker.coordinators()),
-    );
+    let broker = context.broker.clone();
+    let deadline = retry_deadline(context.broker.coordinators());
     context.respond_after(async move {
         let mut results = Vec::with_capacity(answers.len());
         for (transaction, answer) in answers {
@@ -67,7 +65,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                     let mut error =
                         error_of(markers::wait(reply).await.ok_or(RequestError::Stopping)?);
                     if error == ErrorCode::CONCURRENT_TRANSACTIONS {
-                        let (producer, added) = (producer(&transaction), partitions(&transaction));
+                        let producer = producer(&transaction);
+                        let added = partitions(&transaction);
                         error = add_here(
                             broker.coordinators(),
                             &producer,

@@ -17,7 +17,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let mut request: AlterConfigsRequest<'_> = context.decode(&mut body)?;
     let mut refused = Vec::new();
     request.resources.retain(|resource| {
-        let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
+        let resource_type = resource.resource_type;
+        let name = &*resource.resource_name;
         let may = access::check_config(context, Operation::AlterConfigs, resource_type, name);
         refused.extend(may.err().map(|error_code| AlterConfigsResourceResponse {
             error_code,
@@ -27,7 +28,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }));
         may.is_ok()
     });
-    let (request, by_broker) = (request.into_static(), context.peer.is_through_broker());
+    let request = request.into_static();
+    let by_broker = context.peer.is_through_broker();
     context.decide(move |controller, _| {
         let mut decision = controller.alter_configs(&request, by_broker);
         decision.response.responses.extend(refused);

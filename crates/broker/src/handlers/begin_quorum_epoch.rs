@@ -23,10 +23,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
     };
     let address = leader_address(&request, context.broker.controller_listener());
-    let (controller, listener) = (
-        context.broker.controller().clone(),
-        context.peer.listener.clone(),
-    );
+    let controller = context.broker.controller().clone();
+    let listener = context.peer.listener.clone();
     context.respond_later(async move {
         let asked = controller
             .ask_replica(|reply| ReplicaRequest::BeginEpoch(begin, address, reply))

@@ -74,7 +74,8 @@ impl Order {
 
 /// Parts what the controller decides from what has its answer.
 pub(crate) fn part<R>(resources: Vec<R>, verdicts: Vec<Verdict>) -> (Vec<R>, Vec<(R, Answer)>) {
-    let (mut left, mut answered) = (Vec::new(), Vec::new());
+    let mut left = Vec::new();
+    let mut answered = Vec::new();
     for (resource, verdict) in resources.into_iter().zip(verdicts) {
         match verdict {
             Verdict::ForController => left.push(resource),
@@ -103,7 +104,8 @@ pub(crate) fn judge(
             let message = format!("'{}' is there twice in one request", asked.resource_name);
             return Verdict::Done(Err((ErrorCode::INVALID_REQUEST, message)));
         }
-        let (kind, name) = (asked.resource_type, asked.resource_name);
+        let kind = asked.resource_type;
+        let name = asked.resource_name;
         if let Err(error_code) = access::check_config(context, Permitted::AlterConfigs, kind, name)
         {
             return Verdict::Done(Err((error_code, access::reason(error_code).to_owned())));

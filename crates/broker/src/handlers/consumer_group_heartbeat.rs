@@ -12,7 +12,8 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     if let Some(reason) = GroupProtocol::Consumer.refusal(context.broker) {
-        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        let error_code = ErrorCode::UNSUPPORTED_VERSION;
+        let error_message = Some(reason.into());
         return context.respond(&ConsumerGroupHeartbeatResponse {
             error_code,
             error_message,

@@ -26,7 +26,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }));
         may.is_ok()
     });
-    let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
+    let request = request.into_static();
+    let mut mutations = context.mutations(STRICT_QUOTA_SINCE);
     context.decide(move |controller, step| {
         let mut decision =
             controller.create_partitions(step, &request, &mut |count| mutations.charge(count));

@@ -26,8 +26,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .topics
         .extract_if(.., |topic| !may_create(&topic.name));
     let refused: Vec<_> = refused.map(|topic| unauthorized(&topic.name)).collect();
-    let (broker, peer) = (context.broker.clone(), context.peer.clone());
-    let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
+    let broker = context.broker.clone();
+    let peer = context.peer.clone();
+    let request = request.into_static();
+    let mut mutations = context.mutations(STRICT_QUOTA_SINCE);
     context.decide(move |controller, step| {
         let may_describe = |name: &str| {
             broker

@@ -104,11 +104,9 @@ pub(crate) fn create(context: &RequestContext<'_>, body: Reader<'_>) -> HandlerR
         Ok(secret) => secret,
         Err(error_code) => return refuse_creation(context, body, error_code),
     };
-    let (request, token_request, version) = (
-        request.into_static(),
-        token_request(context),
-        context.version,
-    );
+    let request = request.into_static();
+    let token_request = token_request(context);
+    let version = context.version;
     context.decide(move |controller, step| {
         let mut decision =
             controller.create_delegation_token(step, &token_request, &request, &|id| {
@@ -124,7 +122,8 @@ fn check_creation(
     context: &RequestContext<'_>,
     request: &CreateDelegationTokenRequest<'_>,
 ) -> Result<(), ErrorCode> {
-    let (owner, client) = (owner(context, request), context.peer.session.client());
+    let owner = owner(context, request);
+    let client = context.peer.session.client();
     // A delegation token has no groups, so its owner would escape an ACL that denies one of them.
     if owner != *client.principal || !client.groups.is_empty() {
         context.check(Operation::CreateTokens, Resource::User(&owner.to_string()))?;
@@ -176,7 +175,8 @@ pub(crate) fn renew(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handl
         Err(error_code) => return refuse_renewal(context, body, error_code),
     };
     let token_id = token_id(context.broker, &secret, &request.hmac);
-    let (request, token_request) = (request.into_static(), token_request(context));
+    let request = request.into_static();
+    let token_request = token_request(context);
     context.decide(move |controller, _| {
         controller.renew_delegation_token(&token_request, &request, token_id.as_deref())
     })
@@ -189,7 +189,8 @@ pub(crate) fn expire(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Err(error_code) => return refuse_expiry(context, body, error_code),
     };
     let token_id = token_id(context.broker, &secret, &request.hmac);
-    let (request, token_request) = (request.into_static(), token_request(context));
+    let request = request.into_static();
+    let token_request = token_request(context);
     context.decide(move |controller, _| {
         controller.expire_delegation_token(&token_request, &request, token_id.as_deref())
     })
@@ -292,10 +293,8 @@ pub(crate) fn refuse_creation(
     mut body: Reader<'_>,
     error_code: ErrorCode,
 ) -> HandlerResult {
-    let (owner, requester) = (
-        owner(context, &context.decode(&mut body)?),
-        context.peer.session.client().principal,
-    );
+    let owner = owner(context, &context.decode(&mut body)?);
+    let requester = context.peer.session.client().principal;
     let timestamp_ms = refusal_timestamp_ms(error_code);
     let response = CreateDelegationTokenResponse {
         error_code,

@@ -35,10 +35,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .iter()
         .filter(|group_id| seen.insert(&***group_id));
     let groups: Vec<_> = once.map(|group_id| ending(group_id)).collect();
-    let (broker, caller) = (
-        context.broker.clone(),
-        group_reply::OwnedCaller::of(context),
-    );
+    let broker = context.broker.clone();
+    let caller = group_reply::OwnedCaller::of(context);
     context.respond_after(async move {
         let mut results = Vec::with_capacity(groups.len());
         for (group_id, ended) in groups {

@@ -34,10 +34,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             (topic.name.to_string(), wishes.collect())
         })
         .collect();
-    let (environment, replicas) = (
-        context.broker.environment().clone(),
-        context.broker.replicas().clone(),
-    );
+    let environment = context.broker.environment().clone();
+    let replicas = context.broker.replicas().clone();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
     context.respond_after(async move {
         let begun = environment

@@ -17,7 +17,8 @@ use crate::security::authorization::Resource;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: DeleteShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
     if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
-        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        let error_code = ErrorCode::UNSUPPORTED_VERSION;
+        let error_message = Some(reason.into());
         return context.respond(&DeleteShareGroupOffsetsResponse {
             error_code,
             error_message,

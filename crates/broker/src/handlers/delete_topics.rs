@@ -38,7 +38,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     request
         .topics
         .retain(|topic| may_delete(topic.name.as_deref(), topic.topic_id));
-    let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
+    let request = request.into_static();
+    let mut mutations = context.mutations(STRICT_QUOTA_SINCE);
     context.decide(move |controller, _| {
         let mut decision = controller.delete_topics(&request, &mut |count| mutations.charge(count));
         decision.response.throttle_time_ms = mutations.wait_ms;

@@ -13,7 +13,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: DescribeGroupsRequest<'_> = context.decode(&mut body)?;
     context.check_repeats(request.groups.iter())?;
     let described = request.groups.iter().map(|group_id| {
-        let (broker, version) = (context.broker, context.version);
+        let broker = context.broker;
+        let version = context.version;
         let resource = Resource::Group(group_id);
         if let Err(error_code) = context.check(Operation::Describe, resource) {
             return DescribedGroup {

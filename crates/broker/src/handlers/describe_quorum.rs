@@ -33,7 +33,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if !asks_for_log {
         return context.respond(&nothing_known_of(topics));
     }
-    let (broker, version) = (context.broker.clone(), context.version);
+    let broker = context.broker.clone();
+    let version = context.version;
     context.respond_later(async move {
         let described = broker
             .controller()

@@ -583,10 +583,8 @@ pub(crate) fn handle(
             other => other,
         });
     }
-    let (version, now_ms) = (
-        header.request_api_version,
-        broker.environment().clock.now_ms(),
-    );
+    let version = header.request_api_version;
+    let now_ms = broker.environment().clock.now_ms();
     if api == ApiKey::ApiVersions && !is_served(broker, api, version) {
         let header = RequestHeader {
             request_api_version: 0,

@@ -383,7 +383,8 @@ impl Fetch {
 
     /// Returns the offset from which the relay withholds a partition's records.
     fn offered_end(&self, partition: &Partition) -> Option<i64> {
-        let (finished_beat, relay) = (self.finished_beat?, self.broker.replicas().relay()?);
+        let finished_beat = self.finished_beat?;
+        let relay = self.broker.replicas().relay()?;
         let Reader::Follower { replica_id, .. } = self.reader else {
             return None;
         };
@@ -607,7 +608,8 @@ impl Fetch {
                 }
             }
         }
-        let (mut slices, mut leaders) = (Vec::new(), BTreeSet::new());
+        let mut slices = Vec::new();
+        let mut leaders = BTreeSet::new();
         let mut responses: Vec<FetchableTopicResponse<'static>> = Vec::new();
         let answers = self
             .plan

@@ -69,7 +69,9 @@ async fn run(
     };
     let (piece, slices) = match found {
         Ok((size, slice)) => {
-            let (id, position, length) = (wanted.id, wanted.position, slice.length);
+            let id = wanted.id;
+            let position = wanted.position;
+            let length = slice.length;
             let slices = Some(slice)
                 .filter(|slice| slice.length > 0)
                 .into_iter()

@@ -47,11 +47,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             None,
         ));
     }
-    let (broker, peer, responder) = (
-        context.broker.clone(),
-        context.peer.clone(),
-        context.responder(),
-    );
+    let broker = context.broker.clone();
+    let peer = context.peer.clone();
+    let responder = context.responder();
     let request = request.into_static();
     let Some(missing) = missing else {
         return Ok(Outcome::Later(Box::pin(async move {

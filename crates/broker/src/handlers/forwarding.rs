@@ -43,7 +43,9 @@ pub(crate) fn forward(
     frame: &[u8],
     received_at: Instant,
 ) -> CarriedOut {
-    let (broker, peer, frame) = (broker.clone(), peer.clone(), frame.to_vec());
+    let broker = broker.clone();
+    let peer = peer.clone();
+    let frame = frame.to_vec();
     let forwarded = Forwarded {
         broker,
         peer,
@@ -71,7 +73,8 @@ pub(crate) fn forward_request<R: Request>(
     request: &R,
 ) -> Result<impl Future<Output = Result<R::Response<'static>, RequestError>> + use<R>, RequestError>
 {
-    let (api, version) = (R::KEY, context.version);
+    let api = R::KEY;
+    let version = context.version;
     let mut writer = Writer::new();
     frame::encode_request(&mut writer, request, version, 0, Some(context.client_id))
         .map_err(|error| RequestError::Answer { api, error })?;
@@ -100,7 +103,9 @@ pub(crate) fn carry_out(
     frame: &[u8],
     received_at: Instant,
 ) -> CarriedOut {
-    let (broker, peer, frame) = (broker.clone(), peer.clone(), frame.to_vec());
+    let broker = broker.clone();
+    let peer = peer.clone();
+    let frame = frame.to_vec();
     Box::pin(async move {
         let (api, _) =
             header::decode_request(&mut Reader::new(&frame)).map_err(RequestError::Header)?;

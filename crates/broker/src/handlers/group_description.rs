@@ -9,10 +9,8 @@ macro_rules! describe_groups {
         let protocol = $crate::coordinators::group_protocols::GroupProtocol::$protocol;
         let is_off = protocol.refusal($context.broker).is_some();
         let describe = |group_id: &str| {
-            let (broker, resource) = (
-                $context.broker,
-                $crate::security::authorization::Resource::Group(group_id),
-            );
+            let broker = $context.broker;
+            let resource = $crate::security::authorization::Resource::Group(group_id);
             let refused = |error_code, message: Option<&'static str>| DescribedGroup {
                 error_code,
                 error_message: message.map(Into::into),

@@ -34,8 +34,11 @@ pub(super) fn is_heavy(broker: &Broker, api: ApiKey, frame_bytes: usize) -> bool
 
 /// Has a copy of the frame handled on the thread for heavy requests.
 pub(super) fn hand_over(context: &RequestContext<'_>, frame: &[u8], handle: Handle) -> Outcome {
-    let (broker, peer, frame) = (context.broker.clone(), context.peer.clone(), frame.to_vec());
-    let (api, received_at) = (context.responder().api, context.received_at());
+    let broker = context.broker.clone();
+    let peer = context.peer.clone();
+    let frame = frame.to_vec();
+    let api = context.responder().api;
+    let received_at = context.received_at();
     let handle = move || handle(&broker, &peer, &frame, received_at);
     Outcome::BlocksConnection(run(context.broker, api, received_at, handle))
 }

@@ -24,11 +24,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if (request.producer_id == -1) != (request.producer_epoch == -1) {
         return context.respond(&refusal(ErrorCode::INVALID_REQUEST));
     }
-    let (broker, version) = (context.broker.clone(), context.version);
-    let (user, client_id) = (
-        context.peer.session.client().principal.name.clone(),
-        context.client_id,
-    );
+    let broker = context.broker.clone();
+    let version = context.version;
+    let user = context.peer.session.client().principal.name.clone();
+    let client_id = context.client_id;
     let taker = [shortened(&user).to_owned(), shortened(client_id).to_owned()];
     if request.transactional_id.is_some() {
         let request = request.into_static();
@@ -58,10 +57,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
 /// Counts a new id for a user and a client id. Refuses one beyond `klamm.producer.ids.per.hour.max`.
 fn count_id(broker: &Broker, [user, client_id]: &[String; 2]) -> Result<(), ErrorCode> {
-    let (limit, now_ms) = (
-        broker.config().klamm_producer_ids_per_hour_max,
-        broker.environment().clock.monotonic_ms(),
-    );
+    let limit = broker.config().klamm_producer_ids_per_hour_max;
+    let now_ms = broker.environment().clock.monotonic_ms();
     broker.coordinators().producer_id_takers().take(user, client_id, limit, now_ms).map_err(|too_many| {
         if too_many.is_first {
             let text = format!(

@@ -114,7 +114,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         version: context.version,
     };
     let duplicates = duplicates(&request);
-    let (mut response, mut searches) = (ListOffsetsResponse::default(), Vec::new());
+    let mut response = ListOffsetsResponse::default();
+    let mut searches = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
@@ -156,7 +157,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if searches.is_empty() {
         return context.respond(&response);
     }
-    let (broker, timeout_ms) = (context.broker.clone(), request.timeout_ms);
+    let broker = context.broker.clone();
+    let timeout_ms = request.timeout_ms;
     context.respond_later(async move {
         let found = join_all(
             searches
@@ -211,7 +213,8 @@ impl TierSearch {
     }
 
     async fn find(&self, tier: &Tier) -> Result<Result<Found, ErrorCode>, TierError> {
-        let (partition, log) = (&self.partition, Arc::clone(&self.partition.log()));
+        let partition = &self.partition;
+        let log = Arc::clone(&self.partition.log());
         Ok(match self.timestamp {
             EARLIEST => Ok(at_offset(&log, tier.log_start_offset(partition).await?)),
             EARLIEST_PENDING_UPLOAD => Ok(at_offset(&log, tier.copied_to(partition).await?)),

@@ -58,11 +58,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             &request,
         ));
     }
-    let (broker, peer, responder) = (
-        context.broker.clone(),
-        context.peer.clone(),
-        context.responder(),
-    );
+    let broker = context.broker.clone();
+    let peer = context.peer.clone();
+    let responder = context.responder();
     let request = request.into_static();
     if missing.is_empty() {
         return Ok(Outcome::Later(Box::pin(async move {
@@ -147,10 +145,8 @@ fn topics_to_create(context: &RequestContext<'_>, request: &MetadataRequest<'_>)
         .filter(may_create);
     let creatable = missing.filter(|name| topic_name::reason_invalid(name).is_none());
     // A client over its mutation quota finds the topic missing, and asks again.
-    let (mut mutations, partitions) = (
-        context.mutations(0),
-        context.broker.config().num_partitions.max(1),
-    );
+    let mut mutations = context.mutations(0);
+    let partitions = context.broker.config().num_partitions.max(1);
     creatable
         .filter(|_| mutations.charge(partitions as usize))
         .map(str::to_owned)
@@ -278,7 +274,8 @@ impl View<'_> {
 
     fn requested_topic(&self, wanted: &MetadataRequestTopic<'_>) -> MetadataResponseTopic<'static> {
         let may_see = |name: &str| {
-            let (security, topic) = (self.broker.security(), Resource::Topic(name));
+            let security = self.broker.security();
+            let topic = Resource::Topic(name);
             // Rights on subjects, connectors and masks are ACLs on names with a `/`, which no topic has. A server
             // that asks for its caller's rights on them attempts nothing, and logs its own refusals.
             match self.operations && name.starts_with('/') {

@@ -88,12 +88,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             shard.offset_fetch(caller, &group, require_stable)
         });
         if may_wait && is_early(context.broker, &reply) {
-            let (broker, peer, version) = (
-                context.broker.clone(),
-                context.peer.clone(),
-                context.version,
-            );
-            let (caller, group) = (OwnedCaller::of(context), group.into_static());
+            let broker = context.broker.clone();
+            let peer = context.peer.clone();
+            let version = context.version;
+            let caller = OwnedCaller::of(context);
+            let group = group.into_static();
             return context.respond_later(async move {
                 let response = ask_again(&broker, &caller, &group, require_stable).await?;
                 let groups = Vec::from_iter(group_of((&broker, &peer), response, unknown));
@@ -228,11 +227,9 @@ fn respond(
     replies: Vec<Pending>,
     asked: Vec<Asked>,
 ) -> HandlerResult {
-    let (broker, peer, version) = (
-        context.broker.clone(),
-        context.peer.clone(),
-        context.version,
-    );
+    let broker = context.broker.clone();
+    let peer = context.peer.clone();
+    let version = context.version;
     if replies
         .iter()
         .all(|(reply, _)| matches!(reply, Reply::Now(_)))

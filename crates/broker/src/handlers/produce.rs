@@ -397,8 +397,8 @@ impl<'p> Produce<'p> {
                     let is_held =
                         self.acks == Ok(Acks::Leader) && !partition.promise(&appended, hand_over);
                     if is_held || !appended.is_settled() {
-                        let (partition, hand_over) =
-                            (partition.clone(), is_held.then(|| hand_over.clone()));
+                        let partition = partition.clone();
+                        let hand_over = is_held.then(|| hand_over.clone());
                         self.waits.push(CommitWait {
                             place,
                             partition,

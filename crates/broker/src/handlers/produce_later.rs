@@ -67,10 +67,8 @@ impl Waiting {
     }
 
     fn attempt(mut self) -> HandlerResult {
-        let (broker, now_ms) = (
-            self.broker.clone(),
-            self.broker.environment().clock.now_ms(),
-        );
+        let broker = self.broker.clone();
+        let now_ms = self.broker.environment().clock.now_ms();
         let context =
             RequestContext::resume(&broker, &self.peer, &self.client_id, self.responder, now_ms);
         let context = if self.is_on_worker {

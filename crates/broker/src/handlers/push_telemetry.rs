@@ -18,10 +18,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Result<(), ErrorCode> {
-    let (clients, instance) = (
-        context.broker.metrics().clients(),
-        request.client_instance_id,
-    );
+    let clients = context.broker.metrics().clients();
+    let instance = request.client_instance_id;
     // Kafka reserves the ids 0 and 1.
     if instance.as_u128() <= 1 {
         return Err(ErrorCode::INVALID_REQUEST);

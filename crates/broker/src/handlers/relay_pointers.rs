@@ -68,7 +68,8 @@ fn to_wire(
         },
     ): (i64, Pointer),
 ) -> RelayPointer<'static> {
-    let (position, length) = (bytes.start as i64, (bytes.end - bytes.start) as i32);
+    let position = bytes.start as i64;
+    let length = (bytes.end - bytes.start) as i32;
     RelayPointer {
         beat,
         key: key.into(),

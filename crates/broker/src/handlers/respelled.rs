@@ -39,7 +39,8 @@ fn serve_as<R: Request + 'static, M: Encode + 'static>(
     handler: fn(&RequestContext<'_>, Reader<'_>) -> HandlerResult,
     read: fn(R::Response<'static>) -> M,
 ) -> HandlerResult {
-    let (api, version) = (R::KEY, R::VERSIONS.max);
+    let api = R::KEY;
+    let version = R::VERSIONS.max;
     let mut body = Writer::new();
     request
         .encode(&mut body, version)

@@ -73,7 +73,8 @@ fn answer(
     session: &ShareSessionKey,
     acknowledged: Acknowledged,
 ) -> ShareAcknowledgeResponse<'static> {
-    let (image, mut leaders) = (broker.image(), BTreeSet::new());
+    let image = broker.image();
+    let mut leaders = BTreeSet::new();
     let mut responses: Vec<ShareAcknowledgeTopicResponse<'static>> = Vec::new();
     for (at, (error_code, message)) in acknowledged {
         let mut data = PartitionData {

@@ -278,7 +278,8 @@ impl ShareFetch {
         woken: &Arc<Notify>,
     ) -> Vec<(SessionPartition, Taken)> {
         let now_ms = self.broker.environment().clock.monotonic_ms();
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         let mut all = Vec::with_capacity(shared.len());
         for (at, shared) in shared {
             let acquisition = Acquisition {
@@ -313,12 +314,14 @@ impl ShareFetch {
         mut taken: Vec<(SessionPartition, Taken)>,
         mut acknowledged: Acknowledged,
     ) -> Result<Response, RequestError> {
-        let (mut slices, mut leaders) = (Vec::new(), BTreeSet::new());
+        let mut slices = Vec::new();
+        let mut leaders = BTreeSet::new();
         let mut responses: Vec<ShareFetchableTopicResponse<'static>> = Vec::new();
         // The answer lists partitions by topic, and the slices have to be in the same order.
         taken.sort_by_key(|(at, _)| at.topic_id);
         for (at, taken) in taken {
-            let (has_records, is_error) = (taken.slice.is_some(), taken.error_code.is_error());
+            let has_records = taken.slice.is_some();
+            let is_error = taken.error_code.is_error();
             let mut sessions = self.broker.shared_partitions().sessions();
             let is_named = sessions.answered(&self.session, self.epoch, at, has_records, is_error);
             drop(sessions);

@@ -16,7 +16,8 @@ use crate::response::{HandlerResult, RequestError};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
-        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        let error_code = ErrorCode::UNSUPPORTED_VERSION;
+        let error_message = Some(reason.into());
         return context.respond(&ShareGroupHeartbeatResponse {
             error_code,
             error_message,

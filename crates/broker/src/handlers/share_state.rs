@@ -34,7 +34,8 @@ pub(crate) fn initialize(context: &RequestContext<'_>, mut body: Reader<'_>) -> 
     let request: InitializeShareGroupStateRequest<'_> = context.decode(&mut body)?;
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter().map(|partition| {
-            let (state_epoch, start_offset) = (partition.state_epoch, partition.start_offset);
+            let state_epoch = partition.state_epoch;
+            let start_offset = partition.start_offset;
             (
                 partition.partition,
                 ShareStateRequest::Initialize {
@@ -241,7 +242,8 @@ fn ask(
     group_id: &str,
     topics: Vec<(Uuid, Vec<Asked>)>,
 ) -> impl Future<Output = Vec<(Uuid, Vec<(i32, ShareStateResult)>)>> + use<> {
-    let (broker, group_id) = (broker.clone(), group_id.to_owned());
+    let broker = broker.clone();
+    let group_id = group_id.to_owned();
     async move {
         let mut results = Vec::with_capacity(topics.len());
         for (topic_id, partitions) in topics {

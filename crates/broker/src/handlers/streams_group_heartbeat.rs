@@ -29,7 +29,8 @@ const REFUSAL_WAIT: Duration = Duration::from_millis(250);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     if let Some(reason) = GroupProtocol::Streams.refusal(context.broker) {
-        let (error_code, error_message) = (ErrorCode::UNSUPPORTED_VERSION, Some(reason.into()));
+        let error_code = ErrorCode::UNSUPPORTED_VERSION;
+        let error_message = Some(reason.into());
         return context.respond(&StreamsGroupHeartbeatResponse {
             error_code,
             error_message,
@@ -57,7 +58,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.streams_group_heartbeat(caller, &request)
     });
-    let (broker, peer) = (context.broker.clone(), context.peer.clone());
+    let broker = context.broker.clone();
+    let peer = context.peer.clone();
     context.respond_later(async move {
         Ok(finish(&broker, &peer, group_reply::wait(reply).await?).await)
     })
@@ -133,7 +135,8 @@ async fn create(
             refused.join(", ")
         ));
     }
-    let (asked, (sender, failures)) = (broker.controller_client().clone(), oneshot::channel());
+    let asked = broker.controller_client().clone();
+    let (sender, failures) = oneshot::channel();
     broker
         .environment()
         .spawn(Place::Control, move || async move {

@@ -38,7 +38,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let mut request: TxnOffsetCommitRequest<'_> = context.decode(&mut body)?;
     let image = context.broker.image().clone();
     let by_id = context.version >= TOPIC_IDS_SINCE;
-    let (mut topics, mut unknown) = (Vec::new(), Vec::new());
+    let mut topics = Vec::new();
+    let mut unknown = Vec::new();
     let right = context
         .check(
             Operation::Write,
@@ -72,12 +73,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         topics,
         ..OffsetCommitRequest::default()
     };
-    let (request, commit) = (request.into_static(), commit.into_static());
-    let (broker, responder, client_id) = (
-        context.broker.clone(),
-        context.responder(),
-        context.client_id.to_owned(),
-    );
+    let request = request.into_static();
+    let commit = commit.into_static();
+    let broker = context.broker.clone();
+    let responder = context.responder();
+    let client_id = context.client_id.to_owned();
     let client_host = format!("/{}", context.peer.address.ip());
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         let version = responder.version;

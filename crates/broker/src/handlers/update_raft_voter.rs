@@ -20,10 +20,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Err(error) => return refuse(context, error),
     };
     let epoch = request.current_leader_epoch;
-    let (controller, listener) = (
-        context.broker.controller().clone(),
-        context.peer.listener.clone(),
-    );
+    let controller = context.broker.controller().clone();
+    let listener = context.peer.listener.clone();
     context.respond_later(async move {
         let asked = controller
             .ask_replica(|reply| ReplicaRequest::UpdateVoter(voter, epoch, reply))

@@ -23,10 +23,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             });
         }
     };
-    let (controller, listener) = (
-        context.broker.controller().clone(),
-        context.peer.listener.clone(),
-    );
+    let controller = context.broker.controller().clone();
+    let listener = context.peer.listener.clone();
     context.respond_later(async move {
         let asked = controller
             .ask_replica(|reply| ReplicaRequest::Vote(vote, reply))

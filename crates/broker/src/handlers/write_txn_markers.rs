@@ -10,7 +10,8 @@ use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: WriteTxnMarkersRequest<'_> = context.decode(&mut body)?;
-    let (request, broker) = (request.into_static(), context.broker.clone());
+    let request = request.into_static();
+    let broker = context.broker.clone();
     context.respond_later(async move {
         Ok(WriteTxnMarkersResponse {
             markers: marker_writes::write_here(broker.coordinators(), &request.markers).await,

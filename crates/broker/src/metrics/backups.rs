@@ -25,7 +25,8 @@ pub(super) struct Reports {
 
 /// Waits for the disk.
 pub(super) fn write(page: &mut Page, metrics: &Metrics) {
-    let (hosted, mut reports) = (metrics.replicas().hosted(), metrics.backup_reports.lock());
+    let hosted = metrics.replicas().hosted();
+    let mut reports = metrics.backup_reports.lock();
     match hosted
         .partition(TOPIC, 0)
         .filter(|partition| partition.check_leader(-1).is_ok())

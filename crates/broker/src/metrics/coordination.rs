@@ -97,7 +97,8 @@ fn write_groups(page: &mut Page, metrics: &Metrics) {
 fn write_transactions(page: &mut Page, metrics: &Metrics) {
     use TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
     let mut counts = BTreeMap::from(TransactionState::ALL.map(|state| (state, 0_usize)));
-    let (now_ms, mut age_ms_max) = (metrics.node().environment().clock.now_ms(), 0);
+    let now_ms = metrics.node().environment().clock.now_ms();
+    let mut age_ms_max = 0;
     let Ok(_) = metrics.coordinators.transactions().read_all(|shard| {
         for transaction in shard.list().into_iter().flatten() {
             *counts.entry(transaction.state).or_default() += 1;

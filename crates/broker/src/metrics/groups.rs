@@ -72,7 +72,8 @@ impl GroupSamples {
         shard.visit_committed_offsets(|group, topic, partition, committed| {
             self.offsets += 1;
             if self.shown.len() < METRICS_GROUP_OFFSETS_MAX {
-                let (group, topic) = (group.to_owned(), topic.into());
+                let group = group.to_owned();
+                let topic = topic.into();
                 self.shown.push(OffsetSample {
                     group,
                     topic,

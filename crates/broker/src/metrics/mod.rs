@@ -89,10 +89,8 @@ impl Metrics {
         security: Arc<Security>,
     ) -> Self {
         let environment = coordinators.node().environment();
-        let (threads, started_ms) = (
-            environment.executors.workers() + 1,
-            environment.clock.now_ms(),
-        );
+        let threads = environment.executors.workers() + 1;
+        let started_ms = environment.clock.now_ms();
         let traffic = (0..threads).map(|_| Traffic::default()).collect();
         let started_monotonic_ms = coordinators.node().environment().clock.monotonic_ms();
         Self {

@@ -60,7 +60,8 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
 }
 
 pub(super) fn fact(metrics: &Metrics) -> Value {
-    let (node, replicas) = (metrics.node(), metrics.replicas());
+    let node = metrics.node();
+    let replicas = metrics.replicas();
     let hosted = replicas.hosted();
     let (present, deleted) = replicas.topic_traffic().samples_and_deleted();
     let topics = present.into_iter().map(|(topic, sample)| {

@@ -17,10 +17,8 @@ use crate::replicas::traffic::TrafficSample;
 
 /// Fills a page. The parts that take as long as there are partitions and offsets run on a helper thread.
 pub(super) async fn fill(metrics: Arc<Metrics>, mut page: Page) -> Stopped<Page> {
-    let (environment, coordinators) = (
-        metrics.node().environment().clone(),
-        metrics.coordinators.clone(),
-    );
+    let environment = metrics.node().environment().clone();
+    let coordinators = metrics.coordinators.clone();
     let mut groups = environment
         .blocking(move || GroupSamples::of(coordinators.groups()))
         .await?;
@@ -33,7 +31,8 @@ pub(super) async fn fill(metrics: Arc<Metrics>, mut page: Page) -> Stopped<Page>
 }
 
 fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
-    let (image, hosted) = (metrics.node().image(), metrics.replicas().hosted());
+    let image = metrics.node().image();
+    let hosted = metrics.replicas().hosted();
     write_process(page, metrics);
     write_broker(page, metrics);
     write_disk_space(page, metrics);

@@ -4,7 +4,8 @@ use super::exposition::{Kind, Page};
 use crate::security::audit::AuditLog;
 
 pub(super) fn write(page: &mut Page, audit: &AuditLog) {
-    let (logins, changes) = (audit.failed_logins.counts(), audit.changes.counts());
+    let logins = audit.failed_logins.counts();
+    let changes = audit.changes.counts();
     let name = "kafka_server_socket_server_metrics_failed_authentication_total";
     page.counter(
         name,

@@ -27,19 +27,19 @@ struct Port {
 /// It runs on the watch, which opened the socket: on another thread it would outlive the socket's runtime when the
 /// node stops. The connections are served on the control thread.
 pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>) {
-    let (guard, scrapes) = (guard(&metrics), Semaphore::new(METRICS_SCRAPES_MAX));
-    let (port, mut places) = (
-        Arc::new(Port {
-            metrics: metrics.clone(),
-            guard,
-            scrapes,
-        }),
-        Places::default(),
-    );
+    let guard = guard(&metrics);
+    let scrapes = Semaphore::new(METRICS_SCRAPES_MAX);
+    let port = Arc::new(Port {
+        metrics: metrics.clone(),
+        guard,
+        scrapes,
+    });
+    let mut places = Places::default();
     loop {
         match listener.accept().await {
             Ok(accepted) => {
-                let (port, place) = (port.clone(), places.take().await);
+                let port = port.clone();
+                let place = places.take().await;
                 metrics
                     .node()
                     .environment()
@@ -71,7 +71,8 @@ async fn exchange(port: Arc<Port>, place: places::Place, accepted: Accepted) {
     let mut turn = None;
     let exchange = async {
         let mut stream = accepted.attach(klamm_net::SocketBuffers::default())?;
-        let (port, turn) = (&*port, &mut turn);
+        let port = &*port;
+        let turn = &mut turn;
         let answer = move |path: String| async move {
             if path == "/metrics" {
                 *turn = port.scrapes.acquire().await.ok();

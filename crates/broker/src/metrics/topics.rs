@@ -91,11 +91,9 @@ const GAUGES: [Gauge; 10] = [
 
 /// Returns how many partitions are left out.
 pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
-    let (image, hosted, own_id) = (
-        replicas.node().image(),
-        replicas.hosted(),
-        replicas.node().node_id(),
-    );
+    let image = replicas.node().image();
+    let hosted = replicas.hosted();
+    let own_id = replicas.node().node_id();
     let is_first = image
         .cluster
         .brokers()
@@ -253,7 +251,8 @@ fn write_held_compactions(page: &mut Page, shown: &[Shown<'_>]) {
 }
 
 fn write_replication(page: &mut Page, replicas: &Replicas) {
-    let (counts, hosted) = (replicas.counts(), replicas.hosted());
+    let counts = replicas.counts();
+    let hosted = replicas.hosted();
     let counters = [
         (
             "kafka_server_replicamanager_isrshrinks_total",

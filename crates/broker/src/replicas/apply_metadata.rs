@@ -221,7 +221,8 @@ impl MetadataPublisher {
 
     /// Names the settings that differ from the published image's. Their values may be secret.
     fn tell_of_settings(&self, image: &MetadataImage) {
-        let (node, mut names) = (self.replicas.node(), BTreeSet::new());
+        let node = self.replicas.node();
+        let mut names = BTreeSet::new();
         let before = node.image();
         for resource in [
             ConfigResource::all_brokers(),
@@ -256,7 +257,8 @@ impl MetadataPublisher {
     }
 
     fn settings_of(&self, image: &MetadataImage, topic: &str) -> Arc<PartitionSettings> {
-        let (layers, config) = (self.replicas.node().layers(), self.replicas.node().config());
+        let layers = self.replicas.node().layers();
+        let config = self.replicas.node().config();
         let (settings, refused) = PartitionSettings::stored(image, topic, &layers, &config);
         for error in refused {
             tracing::warn!("topic {topic}: ignoring a setting: {error}");
@@ -314,17 +316,13 @@ impl MetadataPublisher {
         changed: &BTreeSet<TopicIdPartition>,
         hosted: &mut HostedTopics,
     ) {
-        let (wanted, told) = (
-            self.missing(image, changed, hosted),
-            std::mem::take(&mut self.unopened),
-        );
+        let wanted = self.missing(image, changed, hosted);
+        let told = std::mem::take(&mut self.unopened);
         if wanted.is_empty() {
             return;
         }
-        let (dirs, clock) = (
-            self.replicas.log_dirs().clone(),
-            self.replicas.node().environment().clock.clone(),
-        );
+        let dirs = self.replicas.log_dirs().clone();
+        let clock = self.replicas.node().environment().clock.clone();
         let opened = self
             .replicas
             .node()
@@ -340,7 +338,8 @@ impl MetadataPublisher {
             } = wanted;
             let environment = self.replicas.node().environment().clone();
             let dirs = self.replicas.log_dirs().clone();
-            let (topic_id, index) = (id.topic_id, id.partition);
+            let topic_id = id.topic_id;
+            let index = id.partition;
             let queues = self.replicas.flush_queues.clone();
             let partition = Partition::new(
                 name.clone(),
@@ -384,7 +383,8 @@ impl MetadataPublisher {
             let settings = settings
                 .entry(id.topic_id)
                 .or_insert_with(|| self.settings_of(image, &topic.name));
-            let (name, is_alone) = (topic.name.clone(), partition.replicas.len() == 1);
+            let name = topic.name.clone();
+            let is_alone = partition.replicas.len() == 1;
             wanted.push(Wanted {
                 name,
                 id,
@@ -412,7 +412,8 @@ impl MetadataPublisher {
             self.is_registered = false;
             return coordinating;
         }
-        let (mut expects_followers, mut announced) = (false, Vec::new());
+        let mut expects_followers = false;
+        let mut announced = Vec::new();
         let all = (!self.is_registered).then(|| everything(image).changed_partitions);
         self.is_registered = true;
         for (id, topic, local) in with_topics(image, hosted, all.as_ref().unwrap_or(changed)) {
@@ -485,10 +486,8 @@ impl MetadataPublisher {
         if gone.is_empty() {
             return;
         }
-        let (dirs, clock) = (
-            self.replicas.log_dirs().clone(),
-            self.replicas.node().environment().clock.clone(),
-        );
+        let dirs = self.replicas.log_dirs().clone();
+        let clock = self.replicas.node().environment().clock.clone();
         let gone: BTreeSet<TopicPartition> = gone.into_iter().collect();
         let removed = self.replicas.node().environment().blocking(move || {
             for error in dirs.delete_all(&gone, clock.now_ms()) {
@@ -505,7 +504,9 @@ fn with_topics<'a>(
     hosted: &'a HostedTopics,
     ids: &'a BTreeSet<TopicIdPartition>,
 ) -> impl Iterator<Item = (TopicIdPartition, &'a Arc<Topic>, Option<&'a Arc<Partition>>)> {
-    let (mut topic_id, mut topic, mut here) = (None, None, None);
+    let mut topic_id = None;
+    let mut topic = None;
+    let mut here = None;
     ids.iter().filter_map(move |&id| {
         if topic_id.replace(id.topic_id) != Some(id.topic_id) {
             topic = image.topics.by_id(id.topic_id);
@@ -560,7 +561,8 @@ fn name_of(topic: &Arc<str>, partition: i32) -> TopicPartition {
 /// Renames the folders of replicas that the metadata does not have on this broker. Their topics
 /// were deleted while it was down, or belong to another cluster. No data is removed.
 pub(crate) fn set_strays_aside(replicas: &Replicas) {
-    let (dirs, image) = (replicas.log_dirs(), replicas.node().image());
+    let dirs = replicas.log_dirs();
+    let image = replicas.node().image();
     for (name, replica) in dirs.replicas() {
         let topic = image.topics.by_name(&name.topic);
         let partition = topic.and_then(|topic| Some((topic.id, topic.partition(name.partition)?)));
@@ -592,7 +594,8 @@ fn open_all(
     told: &Unopened,
     now_ms: i64,
 ) -> (Vec<(Wanted, Replica)>, Unopened) {
-    let (mut opened, mut unopened) = (Vec::with_capacity(wanted.len()), Unopened::new());
+    let mut opened = Vec::with_capacity(wanted.len());
+    let mut unopened = Unopened::new();
     let mut attempts_left = dirs.directories().len();
     for wanted in wanted {
         let mut outcome = open(dirs, &wanted, now_ms);
@@ -615,7 +618,8 @@ fn open_all(
             }
             Err(CreateError::Storage(error)) if error.is_full() || error.is_shortage() => {
                 if !told.contains_key(&wanted.id) {
-                    let (name, index) = (&wanted.name, wanted.id.partition);
+                    let name = &wanted.name;
+                    let index = wanted.id.partition;
                     tracing::error!(
                         "{name}-{index} cannot be opened, and is tried again each second: {error}"
                     );

@@ -106,7 +106,8 @@ pub(super) fn prepare_announced_hand_over(
 
 /// Prepares the hand-over that follows if a proposal completes a reassignment, and takes this broker's replica away.
 pub(super) async fn prepare_completion(replicas: &Arc<Replicas>, proposed: Vec<Arc<Partition>>) {
-    let (node, mut leaving) = (replicas.node(), proposed);
+    let node = replicas.node();
+    let mut leaving = proposed;
     leaving.retain(|partition| {
         let image = node.image();
         let state = image

@@ -93,11 +93,9 @@ async fn tell_all(replicas: &Replicas) {
         .bounds()
         .assignments_per_request_max;
     while let Some(ids) = replicas.directory_assignments.take(count_max) {
-        let (image, dirs, broker_id) = (
-            replicas.node().image(),
-            replicas.log_dirs(),
-            replicas.node().node_id(),
-        );
+        let image = replicas.node().image();
+        let dirs = replicas.log_dirs();
+        let broker_id = replicas.node().node_id();
         let directory =
             |id: &TopicIdPartition| Some((*id, untold_directory(&image, dirs, broker_id, *id)?));
         let directories = by_directory(ids.iter().filter_map(directory));
@@ -109,7 +107,8 @@ async fn tell_all(replicas: &Replicas) {
 }
 
 async fn is_told(replicas: &Replicas, directories: Vec<DirectoryData>) -> bool {
-    let (broker_id, broker_epoch) = (replicas.node().node_id(), replicas.node().epoch());
+    let broker_id = replicas.node().node_id();
+    let broker_epoch = replicas.node().epoch();
     let request = AssignReplicasToDirsRequest {
         broker_id,
         broker_epoch,

@@ -226,10 +226,8 @@ async fn run(context: MaintenanceContext, task: &'static PeriodicTask) {
 /// Recovery points and log starts are written together, as often as the more frequent of the two is wanted.
 fn checkpoint_interval_ms(replicas: &Replicas) -> i64 {
     let config = replicas.node().config();
-    let (recovery_points, log_starts) = (
-        config.log_flush_offset_checkpoint_interval_ms,
-        config.log_flush_start_offset_checkpoint_interval_ms,
-    );
+    let recovery_points = config.log_flush_offset_checkpoint_interval_ms;
+    let log_starts = config.log_flush_start_offset_checkpoint_interval_ms;
     i64::from(recovery_points.min(log_starts))
 }
 
@@ -311,7 +309,8 @@ fn due_compaction(
 }
 
 fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cleanable) {
-    let (topic, index) = (partition.topic(), partition.index());
+    let topic = partition.topic();
+    let index = partition.index();
     let map_bytes = replicas
         .node()
         .config()
@@ -448,10 +447,8 @@ fn flush_period_ms(replicas: &Replicas) -> i64 {
 }
 
 fn flush_by_time(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
-    let (now_ms, period_ms) = (
-        replicas.node().environment().clock.monotonic_ms(),
-        flush_period_ms(replicas),
-    );
+    let now_ms = replicas.node().environment().clock.monotonic_ms();
+    let period_ms = flush_period_ms(replicas);
     for partition in replicas
         .hosted()
         .partitions_of_topics(Partition::flushes_by_time)

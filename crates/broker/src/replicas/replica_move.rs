@@ -65,10 +65,8 @@ pub(crate) fn start(replicas: &Arc<Replicas>, partition: Arc<Partition>, target:
 
 /// Goes on with the moves that the last stop interrupted.
 pub(crate) fn resume(replicas: &Arc<Replicas>) {
-    let (dirs, now_ms) = (
-        replicas.log_dirs(),
-        replicas.node().environment().clock.now_ms(),
-    );
+    let dirs = replicas.log_dirs();
+    let now_ms = replicas.node().environment().clock.now_ms();
     for (name, future) in dirs.futures() {
         let hosted = replicas.hosted();
         let current = hosted.partition(&name.topic, name.partition);
@@ -98,7 +96,8 @@ async fn move_one(replicas: &Arc<Replicas>, partition: Arc<Partition>) {
     let name = partition.name();
     loop {
         wait_for_bound(replicas).await;
-        let (worker, moving) = (replicas.clone(), partition.clone());
+        let worker = replicas.clone();
+        let moving = partition.clone();
         match replicas
             .node()
             .environment()
@@ -140,10 +139,8 @@ async fn wait_for_bound(replicas: &Replicas) {
 /// One step; the new directory when it was the last. The partition gets the copy at once: until then it takes
 /// no appends.
 fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, MoveError> {
-    let (dirs, now_ms) = (
-        replicas.log_dirs(),
-        replicas.node().environment().clock.now_ms(),
-    );
+    let dirs = replicas.log_dirs();
+    let now_ms = replicas.node().environment().clock.now_ms();
     let bound = &replicas.throttles().moves;
     let allowed = bound.bytes_per_second().map_or(STEP_BYTES, |bytes| {
         bytes.clamp(1, STEP_BYTES as u64) as usize

@@ -28,10 +28,8 @@ pub(crate) fn audited(
         return handler(context, body);
     }
     let outcome = handler(context, body)?;
-    let (security, principal) = (
-        context.broker.security().clone(),
-        context.peer.session.client().principal,
-    );
+    let security = context.broker.security().clone();
+    let principal = context.peer.session.client().principal;
     let is_minor = security.authorizer().is_none() && *principal == Principal::anonymous();
     let change = Change {
         principal,

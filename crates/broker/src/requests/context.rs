@@ -185,10 +185,8 @@ impl<'c> RequestContext<'c> {
         &self,
         decide: impl FnOnce(&Controller, &mut Step<'_>) -> Decision<M> + Send + 'static,
     ) -> HandlerResult {
-        let (controller, cause) = (
-            self.broker.controller().clone(),
-            Cause::Request(self.responder.api),
-        );
+        let controller = self.broker.controller().clone();
+        let cause = Cause::Request(self.responder.api);
         self.respond_after(async move {
             let decided =
                 controller.decide_because(cause, move |controller, step| decide(controller, step));
@@ -201,10 +199,8 @@ impl<'c> RequestContext<'c> {
         &self,
         decide: impl Fn(&Controller) -> Decision<M> + Send + Sync + 'static,
     ) -> HandlerResult {
-        let (controller, cause) = (
-            self.broker.controller().clone(),
-            Cause::Request(self.responder.api),
-        );
+        let controller = self.broker.controller().clone();
+        let cause = Cause::Request(self.responder.api);
         let decide = Arc::new(decide);
         let plan = decide.clone();
         let announce = move |controller: &mut Controller, _: &mut Step<'_>| {

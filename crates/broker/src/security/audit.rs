@@ -103,10 +103,12 @@ impl AuditLog {
         user: Option<&str>,
         reason: &dyn Display,
     ) {
-        let (host, listener) = (peer.address.ip(), &*peer.listener);
+        let host = peer.address.ip();
+        let listener = &*peer.listener;
         self.failed_logins.add(listener, host);
         if self.has_room(&self.logins, "failed logins") {
-            let (user, reason) = (cut(user.unwrap_or_default()), cut(reason));
+            let user = cut(user.unwrap_or_default());
+            let reason = cut(reason);
             tracing::info!(
                 target: TARGET,
                 "login failed user={user:?} host={host} listener={listener} mechanism={mechanism} reason={reason:?}"
@@ -151,7 +153,8 @@ impl AuditLog {
 
 impl Tally {
     fn add(&self, name: &str, address: IpAddr) {
-        let (mut counts, mut key) = (self.0.lock(), (name.to_owned(), Some(address)));
+        let mut counts = self.0.lock();
+        let mut key = (name.to_owned(), Some(address));
         if counts.len() >= AUDIT_SERIES_MAX && !counts.contains_key(&key) {
             key.1 = None;
         }

@@ -132,7 +132,8 @@ impl Security {
             return true;
         };
         let client = peer.session.client();
-        let (principal, host) = (&*client.principal, peer.address.ip());
+        let principal = &*client.principal;
+        let host = peer.address.ip();
         let mut decision = authorizer.decide_with_groups(
             principal,
             &client.groups,

@@ -51,7 +51,8 @@ impl Security {
     }
 
     fn is_balancer(&self, peer: &Peer) -> bool {
-        let (config, client) = (self.node().config(), peer.session.client());
+        let config = self.node().config();
+        let client = peer.session.client();
         let has_work = config.klamm_balance_enable
             || !config.klamm_balance_in_flight.is_empty()
             || !config.klamm_balance_draining_brokers.is_empty();

@@ -91,7 +91,8 @@ impl ClientQuotas {
                 Some((_, None)) => Level::Default,
                 Some((_, Some(name))) => Level::Named(name.clone()),
             };
-            let (user, client_id) = (level("user"), level("client-id"));
+            let user = level("user");
+            let client_id = level("client-id");
             if (&user, &client_id) == (&Level::Any, &Level::Any) {
                 continue;
             }
@@ -129,7 +130,8 @@ impl Security {
         let table = Some(&tables[quota as usize]).filter(|table| !table.is_empty())?;
         let Applied { limit, shared_by } =
             table.find(&peer.session.client().principal.name, client_id);
-        let (limit, key) = (limit?, quotas.hasher.hash_one(shared_by));
+        let limit = limit?;
+        let key = quotas.hasher.hash_one(shared_by);
         Some(Account {
             security: self.clone(),
             peer: peer.clone(),
@@ -174,10 +176,8 @@ impl Account {
     }
 
     fn record(&self, amount: f64) -> i32 {
-        let (quotas, now_ms) = (
-            &self.security.quotas,
-            self.security.node().environment().clock.monotonic_ms(),
-        );
+        let quotas = &self.security.quotas;
+        let now_ms = self.security.node().environment().clock.monotonic_ms();
         // A pause of the whole process looks like thread time, and must not stop a client for long.
         let wait_ms_max = if self.quota == Quota::Request {
             quotas.windows.length_ms
@@ -225,11 +225,10 @@ impl Mutations {
         else {
             return true;
         };
-        let (quotas, now_ms) = (
-            &security.quotas,
-            security.node().environment().clock.monotonic_ms(),
-        );
-        let (amount, windows) = (partitions as f64, quotas.mutation_windows);
+        let quotas = &security.quotas;
+        let now_ms = security.node().environment().clock.monotonic_ms();
+        let amount = partitions as f64;
+        let windows = quotas.mutation_windows;
         let mut taken = Ok(0);
         quotas.buckets.lock().charge(*key, now_ms, |bucket| {
             taken = match self.is_strict {

@@ -104,10 +104,8 @@ impl Pacer {
         count: &ConnectionCount,
         accepted: Accepted,
     ) -> Option<Accepted> {
-        let (rates, now_ms) = (
-            &security.quotas.connections,
-            security.node().environment().clock.monotonic_ms(),
-        );
+        let rates = &security.quotas.connections;
+        let now_ms = security.node().environment().clock.monotonic_ms();
         let mut wait_ms = 0;
         if self.is_for_clients {
             if let hold_ms @ 1.. = rates.count_address(accepted.peer.ip().to_canonical(), now_ms) {

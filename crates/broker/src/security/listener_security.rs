@@ -144,7 +144,8 @@ impl ListenerSecurity {
         listener: &ListenerUse,
         before: Option<&Self>,
     ) -> Result<Self, SettingError> {
-        let (protocol, own) = (listener.protocol, listener.own_settings(layers)?);
+        let protocol = listener.protocol;
+        let own = listener.own_settings(layers)?;
         if protocol != SecurityProtocol::Plaintext {
             klamm_login::built_in_class(&own, "principal.builder.class")?;
         }
@@ -226,7 +227,8 @@ impl ListenerSecurity {
         let (Some(tls), Some(before)) = (&self.tls, &before.tls) else {
             return Ok(());
         };
-        let (new, old) = (tls.acceptor.names(), before.acceptor.names());
+        let new = tls.acceptor.names();
+        let old = before.acceptor.names();
         let refuse = |reason: String| Err(SettingError::new(KEY_STORE, reason));
         if new != old && new.expires_ms < now_ms {
             return refuse("the new certificate has expired".to_owned());
@@ -235,7 +237,8 @@ impl ListenerSecurity {
             return refuse("the new certificate is not valid yet".to_owned());
         }
         if new.subject != old.subject && !tls.settings.is_true("ssl.allow.dn.changes") {
-            let (new, old) = (&new.subject, &old.subject);
+            let new = &new.subject;
+            let old = &old.subject;
             return refuse(format!(
                 "the new certificate is for {new}, not {old}; ssl.allow.dn.changes permits that"
             ));

@@ -103,7 +103,8 @@ impl SigningKeys {
     }
 
     pub(super) async fn fetch(&self) -> Result<(), SettingError> {
-        let (start, mut pause) = (Instant::now(), self.backoff);
+        let start = Instant::now();
+        let mut pause = self.backoff;
         let text = loop {
             match self.endpoint.get().await {
                 Err(LoginError::Unavailable(_)) if start.elapsed() + pause < self.patience => {

@@ -76,7 +76,8 @@ impl Transport {
                 dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>),
             ))
         };
-        let (to_brokers, to_controllers) = (dialer(BROKER_MECHANISM), dialer(CONTROLLER_MECHANISM));
+        let to_brokers = dialer(BROKER_MECHANISM);
+        let to_controllers = dialer(CONTROLLER_MECHANISM);
         Ok(Self {
             listeners,
             to_brokers,
@@ -176,7 +177,8 @@ impl Transport {
 /// Starts the tasks that keep certificates and signing keys current. A node without secured listeners has
 /// none.
 pub(crate) fn watch(security: &Arc<Security>) {
-    let (environment, transport) = (security.node().environment(), &security.transport);
+    let environment = security.node().environment();
+    let transport = &security.transport;
     for secured in transport.secured() {
         let current = secured.current.load();
         if current
@@ -200,7 +202,9 @@ pub(crate) fn watch(security: &Arc<Security>) {
 }
 
 async fn keep_current(security: Arc<Security>) {
-    let (node, transport, mut has_counted_users) = (security.node(), &security.transport, false);
+    let node = security.node();
+    let transport = &security.transport;
+    let mut has_counted_users = false;
     while !node.is_stopping() {
         let had_metadata = node.image().features.metadata_version_if_set().is_some();
         let changed = transport.settings_changed.notified();
@@ -209,7 +213,8 @@ async fn keep_current(security: Arc<Security>) {
             .is_err();
         let is_asked = transport.is_reload_asked.swap(false, Ordering::SeqCst);
         for secured in transport.secured() {
-            let (secured, layers) = (secured.clone(), node.layers().clone());
+            let secured = secured.clone();
+            let layers = node.layers().clone();
             let now_ms = node.environment().clock.now_ms();
             let reloaded = node
                 .environment()
@@ -271,7 +276,9 @@ impl Reloadable {
 
     /// Returns the event, if there is anything to tell.
     fn reload(&self, layers: &Layers, now_ms: i64, is_asked: bool) -> Option<Event> {
-        let (mut loaded, name, mut reason) = (self.loaded.lock(), &self.listener.name, None);
+        let mut loaded = self.loaded.lock();
+        let name = &self.listener.name;
+        let mut reason = None;
         let reloaded = self
             .listener
             .with_current_secrets(layers)
@@ -354,10 +361,8 @@ fn uses(node: &NodeConfig) -> Vec<ListenerUse> {
         .map(|name| name.to_uppercase())
         .unwrap_or_default();
     let of_brokers = node.broker_listeners.iter().map(|listener| {
-        let (name, dials) = (
-            listener.name.clone(),
-            listener.name == node.inter_broker_listener,
-        );
+        let name = listener.name.clone();
+        let dials = listener.name == node.inter_broker_listener;
         let mechanism_setting = dials.then_some(BROKER_MECHANISM);
         ListenerUse {
             name,

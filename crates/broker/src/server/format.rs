@@ -452,7 +452,8 @@ fn check_owner(
         };
         let path = directory.path().to_owned();
         if meta.node_id != node.node_id || meta.cluster_id != options.cluster_id {
-            let (node_id, cluster_id) = (meta.node_id, meta.cluster_id);
+            let node_id = meta.node_id;
+            let cluster_id = meta.cluster_id;
             return Err(FormatError::OtherOwner {
                 path,
                 node_id,

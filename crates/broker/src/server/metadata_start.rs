@@ -129,7 +129,8 @@ pub(crate) fn open(
         .for_each(|batch| note_control_records(batch, &mut start));
     let local = local_voter(environment, node, ports, directory_id);
     if !start.voters.contains(local.key) && !finds_others(node, ports, &start.voters) {
-        let (path, node_id) = (log.log().dir(), node.node_id);
+        let path = log.log().dir();
+        let node_id = node.node_id;
         return Err(DirectoryError::NoVoter {
             path,
             node_id,
@@ -185,7 +186,8 @@ pub(crate) fn stands_alone(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> 
 /// be any one server with its port, and never several.
 fn other_servers(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> (usize, usize) {
     let is_loopback = |host: &str| matches!(host, "localhost" | "127.0.0.1" | "::1");
-    let (mut foreign, mut doubtful) = (0, 0);
+    let mut foreign = 0;
+    let mut doubtful = 0;
     for HostPort { host, port } in &node.bootstrap_servers {
         let listeners = node
             .controller_listeners
@@ -225,7 +227,8 @@ fn quorum_config(
 
 /// Checks that no record is missing between the newest snapshot and the log.
 fn check_contiguous(log: &MetadataLog, latest: SnapshotId) -> Result<(), DirectoryError> {
-    let (log_start_offset, snapshot_end_offset) = (log.log().log_start_offset(), latest.end_offset);
+    let log_start_offset = log.log().log_start_offset();
+    let snapshot_end_offset = latest.end_offset;
     if log_start_offset > snapshot_end_offset {
         let path = log.log().dir();
         return Err(DirectoryError::MetadataGap {

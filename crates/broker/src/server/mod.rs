@@ -160,12 +160,11 @@ pub async fn start_with_progress(
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;
     let opened = {
-        let (opening, node, settings) = (
-            environment.clone(),
-            node.clone(),
-            (layers.clone(), config.clone()),
-        );
-        let (ports, progress) = (sockets::ports(&sockets), progress.clone());
+        let opening = environment.clone();
+        let node = node.clone();
+        let settings = (layers.clone(), config.clone());
+        let ports = sockets::ports(&sockets);
+        let progress = progress.clone();
         let open = move || {
             storage::open(
                 &opening,
@@ -490,7 +489,9 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
     broker
         .environment()
         .spawn(Place::Control, move || locking.run_timers());
-    let (alive, watching, (answered, answers)) = (broker.clone(), broker.clone(), channel(()));
+    let alive = broker.clone();
+    let watching = broker.clone();
+    let (answered, answers) = channel(());
     broker.environment().spawn(Place::Control, move || {
         registration.keep_alive(alive, answered)
     });

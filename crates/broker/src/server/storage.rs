@@ -266,10 +266,8 @@ fn identify(
         }
         .into());
     }
-    let (cluster_id, directory_id) = (
-        random_uuid(environment).to_string(),
-        random_uuid(environment),
-    );
+    let cluster_id = random_uuid(environment).to_string();
+    let directory_id = random_uuid(environment);
     // The voter in the snapshot is this node's metadata directory, so the snapshot must know the id that it
     // will get. And the snapshot comes first: a directory counts as formatted once it has its
     // meta.properties.
@@ -336,7 +334,8 @@ fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), 
         let path = directory.path().to_owned();
         match (directory.meta(), folders.first()) {
             (Some(meta), _) if meta.node_id != node.node_id => {
-                let (found, expected) = (meta.node_id, node.node_id);
+                let found = meta.node_id;
+                let expected = node.node_id;
                 return Err(DirectoryError::OtherNode {
                     path,
                     found,
@@ -461,10 +460,8 @@ impl StoredSettings {
                 .map(|settings| values(settings.iter()))
                 .unwrap_or_default()
         };
-        let (cluster, own) = (
-            dynamic(ConfigResource::all_brokers()),
-            dynamic(ConfigResource::broker(node_id)),
-        );
+        let cluster = dynamic(ConfigResource::all_brokers());
+        let own = dynamic(ConfigResource::broker(node_id));
         let (layers, _) = layers.with_dynamic(&cluster, &own);
         let config = BrokerConfig::new(&layers).unwrap_or_else(|_| config.clone());
         Self {

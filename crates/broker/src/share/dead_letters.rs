@@ -63,7 +63,8 @@ impl SharedPartition {
         if letters.is_empty() {
             return;
         }
-        let (shared, shares) = (self.clone(), shares.clone());
+        let shared = self.clone();
+        let shares = shares.clone();
         shares
             .clone()
             .node()
@@ -120,7 +121,8 @@ impl SharedPartition {
             return;
         }
         *warned_ms = Some(now_ms);
-        let (topic, index) = (self.partition.topic(), self.partition.index());
+        let topic = self.partition.topic();
+        let index = self.partition.index();
         let DeadLetter {
             first_offset,
             last_offset,
@@ -194,7 +196,8 @@ impl SharedPartition {
         size_max: usize,
         now_ms: i64,
     ) -> Vec<Letters> {
-        let (mut batches, mut builder) = (Vec::new(), BatchBuilder::new(0));
+        let mut batches = Vec::new();
+        let mut builder = BatchBuilder::new(0);
         for offset in letter.first_offset..=originals.last_offset {
             let place = originals
                 .records

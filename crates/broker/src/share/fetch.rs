@@ -114,10 +114,8 @@ impl SharedPartition {
             .fetch(&wanted, wish.bytes_max, wish.min_one_batch, reader);
         if fetched.is_remote {
             let wanted = self.wanted(fetch_offset, wish.request_bytes_max);
-            let (room, woken) = (
-                (!wish.min_one_batch).then_some(wish.bytes_max),
-                Some(wish.woken),
-            );
+            let room = (!wish.min_one_batch).then_some(wish.bytes_max);
+            let woken = Some(wish.woken);
             RemoteWish {
                 wanted,
                 reader,
@@ -157,7 +155,8 @@ impl SharedPartition {
         let mut batches = match log_batches(&mut slice, reach) {
             Ok(batches) => batches,
             Err(error) => {
-                let (topic, index) = (self.partition.topic(), self.partition.index());
+                let topic = self.partition.topic();
+                let index = self.partition.index();
                 tracing::error!("{topic}-{index} cannot be read for a share group: {error}");
                 return Taken::failed(ErrorCode::CORRUPT_MESSAGE);
             }

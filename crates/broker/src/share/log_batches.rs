@@ -28,8 +28,12 @@ pub(super) struct Reach {
 
 /// Returns the batches within reach and cuts the slice off behind them.
 pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec<LogBatch>> {
-    let (mut batches, mut window, mut window_start) = (Vec::new(), Vec::new(), 0);
-    let (mut position, mut offset, mut wanted) = (0, reach.fetch_offset, reach.records_max);
+    let mut batches = Vec::new();
+    let mut window = Vec::new();
+    let mut window_start = 0;
+    let mut position = 0;
+    let mut offset = reach.fetch_offset;
+    let mut wanted = reach.records_max;
     while position < slice.length && wanted > 0 && offset <= reach.last_offset {
         if window_start + window.len() < slice.length.min(position + HEAD_BYTES) {
             (window, window_start) = (read_part(slice, position, WINDOW_BYTES)?, position);

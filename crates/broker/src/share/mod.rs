@@ -130,7 +130,8 @@ impl SharedPartitions {
             earlier.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         drop(partitions);
-        let (shares, loading) = (self.clone(), shared.clone());
+        let shares = self.clone();
+        let loading = shared.clone();
         self.node()
             .environment()
             .spawn(Place::Control, move || loading.load(shares));
@@ -162,7 +163,8 @@ impl SharedPartitions {
         let stored: Vec<_> = held
             .filter_map(|shared| shared.release(self, &session.member_id))
             .collect();
-        let (all, group_id) = (self.clone(), session.group_id.clone());
+        let all = self.clone();
+        let group_id = session.group_id.clone();
         self.node()
             .environment()
             .spawn(Place::Control, move || async move {

@@ -61,7 +61,8 @@ impl SharedPartition {
             });
         }
         let bytes = self.read_batches(shares, first_offset).await?;
-        let (mut records, mut read_up_to) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut read_up_to = None;
         for batch in any_batches(&bytes).map_while(Result::ok) {
             let is_marker = BatchHeader::parse(batch.bytes())
                 .is_ok_and(|header| header.attributes.is_control());
@@ -95,7 +96,8 @@ impl SharedPartition {
             isolation: Isolation::ReadUncommitted,
             from_follower: false,
         };
-        let (wanted, woken) = (self.wanted(offset, READ_BYTES), Arc::new(Notify::new()));
+        let wanted = self.wanted(offset, READ_BYTES);
+        let woken = Arc::new(Notify::new());
         let fetched = loop {
             let mut fetched = self.partition.fetch(&wanted, READ_BYTES, true, reader);
             if fetched.is_remote {

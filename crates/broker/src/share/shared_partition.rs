@@ -149,7 +149,8 @@ impl SharedPartition {
             SharePartition::load(settings.records, epochs, start_offset, &batches).ok()
         });
         let Some((mut machine, letters)) = loaded else {
-            let (topic, index) = (self.partition.topic(), self.partition.index());
+            let topic = self.partition.topic();
+            let index = self.partition.index();
             tracing::error!(
                 "the stored state of {topic}-{index} for share group {} is damaged",
                 self.key.group_id
@@ -292,7 +293,8 @@ impl SharedPartition {
         write: StateWrite,
     ) -> Stored {
         let (sender, receiver) = oneshot::channel();
-        let (shared, shares) = (self.clone(), shares.clone());
+        let shared = self.clone();
+        let shares = shares.clone();
         shares
             .clone()
             .node()

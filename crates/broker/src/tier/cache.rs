@@ -54,7 +54,8 @@ impl Entries {
     }
 
     fn touch(&mut self, block: &Block, rank: impl FnOnce(u64) -> Rank, bytes_max: u64) -> Content {
-        let (content, rank) = (self.remove(block).unwrap_or_default(), rank(self.turn));
+        let content = self.remove(block).unwrap_or_default();
+        let rank = rank(self.turn);
         self.turn += 1;
         self.bytes += block.bytes + ENTRY_BYTES;
         if let Rank::Ahead(..) = rank {

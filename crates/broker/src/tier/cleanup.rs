@@ -17,8 +17,10 @@ impl Tier {
     /// A deleted partition has no leader, so the leader of its records in the metadata topic cleans up.
     pub(super) async fn remove_deleted_topics(self) {
         let deleted: Vec<_> = {
-            let (replay, image) = (self.state.replay.lock(), self.replicas.node().image());
-            let (catalog, hosted) = (&replay.catalog, self.replicas.hosted());
+            let replay = self.state.replay.lock();
+            let image = self.replicas.node().image();
+            let catalog = &replay.catalog;
+            let hosted = self.replicas.hosted();
             let is_led = |home| {
                 hosted
                     .partition(METADATA_TOPIC, home)
@@ -129,7 +131,8 @@ impl Tier {
     }
 
     async fn sweep_partition(&self, folder: &str, id: TopicIdPartition) -> Result<(), TierError> {
-        let (store, replay) = (&self.state.store, &self.state.replay);
+        let store = &self.state.store;
+        let replay = &self.state.replay;
         let was_removed = {
             let catalog = &replay.lock().catalog;
             catalog.home(id).is_none() && catalog.is_deleted(id, &self.replicas.node().image())

@@ -136,7 +136,8 @@ impl RemoteWish<'_> {
         key: Key,
         end_offset: i64,
     ) -> Option<Outcome> {
-        let (state, waiter) = (tier.state.clone(), self.woken.map(Arc::downgrade));
+        let state = tier.state.clone();
+        let waiter = self.woken.map(Arc::downgrade);
         let mut fetches = state.fetches.lock();
         match fetches.reads.get_mut(&key) {
             Some(Read::Running(waiters)) => {
@@ -163,7 +164,8 @@ impl RemoteWish<'_> {
                         .reads
                         .insert(key, Read::Running(waiter.into_iter().collect()));
                     fetches.started += 1;
-                    let (place, partition) = (Place::Worker(fetches.started), partition.clone());
+                    let place = Place::Worker(fetches.started);
+                    let partition = partition.clone();
                     let environment = tier.replicas.node().environment().clone();
                     environment.spawn(place, move || tier.run_read(partition, key, end_offset));
                 }

@@ -73,7 +73,8 @@ impl Tier {
 
     /// Returns some segments that the cluster's store has.
     fn witnesses(&self) -> Vec<SegmentObjects> {
-        let (replay, node) = (self.state.replay.lock(), self.replicas.node());
+        let replay = self.state.replay.lock();
+        let node = self.replicas.node();
         let segments = replay.catalog.newest_segments().take(TIER_WITNESSES_MAX);
         segments
             .map(|(id, topic, segment)| segment_objects(node.cluster_id(), topic, id, segment))
@@ -81,10 +82,8 @@ impl Tier {
     }
 
     async fn mark_store(&self) -> Result<(), TierError> {
-        let (store, key) = (
-            &self.state.store,
-            marker_key(self.replicas.node().cluster_id()),
-        );
+        let store = &self.state.store;
+        let key = marker_key(self.replicas.node().cluster_id());
         store
             .put(&key, Bytes::from_static(MARKER.as_bytes()))
             .await?;

@@ -149,10 +149,8 @@ impl Tier {
             current_leader_epoch: asked.leader_epoch,
             timestamp,
         };
-        let (leader_id, replica_id) = (
-            partition.leadership().leader_id,
-            self.replicas.node().node_id(),
-        );
+        let leader_id = partition.leadership().leader_id;
+        let replica_id = self.replicas.node().node_id();
         self.list_offset(leader_id, replica_id, partition.topic(), wanted)
             .await?
             .map_err(TierError::Leader)

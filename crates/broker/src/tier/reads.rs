@@ -30,10 +30,8 @@ impl Tier {
             })
             .await?
         {
-            let (objects, end) = (
-                self.objects(partition, &span.segment),
-                span.offsets.end.min(offsets.end),
-            );
+            let objects = self.objects(partition, &span.segment);
+            let end = span.offsets.end.min(offsets.end);
             let mut reader = SegmentReader::new(&objects, &self.state.cache);
             if let Some(batches) = reader.batches(offsets.start..end, bytes_max).await? {
                 let next = self.look(partition, |remote, lineage| {
@@ -68,7 +66,8 @@ impl Tier {
         partition: &Partition,
         offsets: Range<i64>,
     ) -> Result<Vec<AbortedTransaction>, TierError> {
-        let (log, Range { mut start, end }) = (partition.log().clone(), offsets);
+        let log = partition.log().clone();
+        let Range { mut start, end } = offsets;
         let mut found = self
             .on_disk(move || log.aborted_transactions(start, end))
             .await??;
@@ -194,7 +193,8 @@ impl Tier {
         is_wanted: impl Fn(&Span) -> bool,
     ) -> Result<Option<Span>, TierError> {
         let find = || {
-            let (local_start, mut reached) = (partition.log().local_log_start_offset(), offset);
+            let local_start = partition.log().local_log_start_offset();
+            let mut reached = offset;
             let found = self.look(partition, |remote, lineage| {
                 let spans = remote
                     .spans(offset, lineage)
@@ -222,7 +222,8 @@ impl Tier {
 
     fn look<T>(&self, partition: &Partition, look: impl FnOnce(&RemoteLog, Lineage<'_>) -> T) -> T {
         let log = partition.log();
-        let (end_offset, epochs) = (log.log_end_offset(), epochs_of(&log.epochs()));
+        let end_offset = log.log_end_offset();
+        let epochs = epochs_of(&log.epochs());
         look(
             self.state.replay.lock().catalog.log(id_of(partition)),
             Lineage {

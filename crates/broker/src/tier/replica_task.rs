@@ -93,7 +93,8 @@ impl<'a> Step<'a> {
                 tier.replicas.node().image().provenance.last_offset,
             )
         };
-        let (log, now_ms) = (Arc::clone(&partition.log()), tier.now_ms());
+        let log = Arc::clone(&partition.log());
+        let now_ms = tier.now_ms();
         let looked_at = log.clone();
         let seen = Arc::new(
             tier.on_disk(move || looked_at.local_segments(now_ms))
@@ -117,7 +118,8 @@ impl<'a> Step<'a> {
             local,
         };
         step.check_unchanged()?;
-        let (replay, id) = (tier.state.replay.lock(), id_of(partition));
+        let replay = tier.state.replay.lock();
+        let id = id_of(partition);
         let plan = replay
             .is_current(id)
             .then(|| plan(replay.catalog.log(id), &step.local, &policy, now_ms));
@@ -125,7 +127,8 @@ impl<'a> Step<'a> {
     }
 
     fn check_unchanged(&self) -> Result<(), TierError> {
-        let (now, then) = (self.partition.leadership(), self.leadership);
+        let now = self.partition.leadership();
+        let then = self.leadership;
         let is_same = (now.is_here, now.leader_epoch) == (then.is_here, then.leader_epoch)
             && now.leader_epoch >= 0
             && policy(&self.partition.config()) == self.policy
@@ -187,10 +190,8 @@ impl<'a> Step<'a> {
     /// Deletes the local segments below `offset`. Those below the log start may have no copy, so the log start is
     /// stored first. A full disk cannot store it and needs the eviction most: it loses what leaves no gap.
     async fn evict(&self, mut offset: i64) -> Result<(), TierError> {
-        let (name, dirs) = (
-            self.partition.name(),
-            Arc::clone(self.tier.replicas.log_dirs()),
-        );
+        let name = self.partition.name();
+        let dirs = Arc::clone(self.tier.replicas.log_dirs());
         match self
             .on_log(move |log, _, _| dirs.checkpoint_start(log))
             .await
@@ -222,11 +223,13 @@ impl<'a> Step<'a> {
     /// Returns how far towards `offset` the remote segments follow each other from the log start that a restart
     /// would find without any checkpoint.
     fn evictable_without_checkpoint(&self, offset: i64) -> Result<i64, TierError> {
-        let (replay, id) = (self.tier.state.replay.lock(), id_of(self.partition));
+        let replay = self.tier.state.replay.lock();
+        let id = id_of(self.partition);
         if !replay.is_current(id) {
             return Err(TierError::Outdated);
         }
-        let (remote, lineage) = (replay.catalog.log(id), self.local.lineage());
+        let remote = replay.catalog.log(id);
+        let lineage = self.local.lineage();
         // This counts on the first leader epoch, which the log stores before it deletes a segment.
         let start = remote.known_start(0..offset, lineage);
         let reached = remote
@@ -265,7 +268,9 @@ impl<'a> Step<'a> {
         &self,
         work: impl FnOnce(&Log, &LocalSegments, i64) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, TierError> {
-        let (log, seen, now_ms) = (self.log.clone(), self.seen.clone(), self.tier.now_ms());
+        let log = self.log.clone();
+        let seen = self.seen.clone();
+        let now_ms = self.tier.now_ms();
         Ok(self
             .tier
             .on_disk(move || work(&log, &seen, now_ms))
@@ -291,7 +296,9 @@ impl<'a> Step<'a> {
                 .await
                 .inspect_err(|_| self.count(Figure::DeleteErrors, 1))?;
         }
-        let (state, mut removed, mut result) = (&self.tier.state, Vec::new(), Ok(()));
+        let state = &self.tier.state;
+        let mut removed = Vec::new();
+        let mut result = Ok(());
         for segment in segments {
             let _slot = state.removals.take().await;
             self.count(Figure::DeleteRequests, 1);
@@ -324,7 +331,9 @@ impl<'a> Step<'a> {
                 .await?;
         }
         self.check_unchanged()?;
-        let (log, seen, offsets) = (self.log.clone(), self.seen.clone(), local.offsets.clone());
+        let log = self.log.clone();
+        let seen = self.seen.clone();
+        let offsets = local.offsets.clone();
         let closed = tier
             .on_disk(move || log.closed_segment(&seen, offsets))
             .await??;
@@ -371,17 +380,16 @@ impl<'a> Step<'a> {
         objects: &SegmentObjects,
         (file, range): (RemoteFile, Range<u64>),
     ) -> Result<(), TierError> {
-        let (state, key) = (&self.tier.state, objects.key(file, range.start));
+        let state = &self.tier.state;
+        let key = objects.key(file, range.start);
         let _turn = uploads.turn().await;
         let clock = &*self.tier.replicas.node().environment().clock;
         self.count(
             Figure::CopyThrottleMs,
             state.copy_quota.spend(range.end - range.start, clock).await,
         );
-        let (executors, bytes) = (
-            self.tier.replicas.node().environment().executors.clone(),
-            range.end - range.start,
-        );
+        let executors = self.tier.replicas.node().environment().executors.clone();
+        let bytes = range.end - range.start;
         let read = move || {
             let mut content = Ok(None);
             executors.run_at_low_priority(&mut || content = closed.read(file, range.clone()));

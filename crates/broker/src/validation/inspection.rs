@@ -105,10 +105,8 @@ impl<'i> Inspection<'i> {
             }
             None => Verdict::Passed,
         };
-        let (validation, place) = (
-            self.validation,
-            (self.partition.topic_id(), self.partition.index()),
-        );
+        let validation = self.validation;
+        let place = (self.partition.topic_id(), self.partition.index());
         let is_put_off = matches!(verdict, Verdict::PutOff(_));
         match validation
             .gaps

@@ -73,12 +73,14 @@ impl Validation {
 
     /// Returns the answer that is remembered, and has it renewed if that is due.
     fn remembered(self: &Arc<Self>, question: &Question) -> Option<Answer> {
-        let (all, now_ms) = (self.known.load(), self.now_ms());
+        let all = self.known.load();
+        let now_ms = self.now_ms();
         let known = all
             .get(question)
             .filter(|it| now_ms - it.answered_ms < SCHEMA_ANSWER_AGE_MAX_MS)?;
         if takes_turn(&known.asked_ms, now_ms) {
-            let (validation, question) = (self.clone(), question.clone());
+            let validation = self.clone();
+            let question = question.clone();
             let renew = move || async move { drop(validation.ask(&question).await) };
             self.node.environment().spawn(Place::Control, renew);
         }

@@ -280,7 +280,8 @@ impl<M: Machine> Hosted<M> {
             ErrorCode::UNKNOWN_SERVER_ERROR
         })?;
         if batch.size() > self.partition.config().max_message_bytes.max(0) as usize + extra_bytes {
-            let (name, bytes) = (self.name(), batch.size());
+            let name = self.name();
+            let bytes = batch.size();
             tracing::warn!(
                 "{name} refuses {bytes} bytes from its coordinator; raise its max.message.bytes"
             );
@@ -300,7 +301,8 @@ impl<M: Machine> Hosted<M> {
             return;
         }
         state.uncommitted = Some(appended.base_offset..appended.end_offset);
-        let (hosted, mut from) = (self.clone(), Some(appended.base_offset));
+        let hosted = self.clone();
+        let mut from = Some(appended.base_offset);
         self.environment.spawn(Place::Control, move || async move {
             while let Some(offset) = from {
                 let committed = hosted

@@ -57,7 +57,9 @@ impl<M: Machine> Coordinator<M> {
         partitions_by_default: i32,
     ) -> Self {
         let rescheduled = Arc::new(Notify::new());
-        let (partitions, machines, image) = (OnceLock::new(), RwLock::default(), RwLock::default());
+        let partitions = OnceLock::new();
+        let machines = RwLock::default();
+        let image = RwLock::default();
         let is_cut_off = AtomicBool::new(false);
         Self {
             environment,

@@ -125,7 +125,8 @@ impl Coordinators {
                     delivery_count: batch.delivery_count,
                 });
                 let batches = batches.collect();
-                let (state_epoch, start_offset) = (partition.state_epoch, partition.start_offset);
+                let state_epoch = partition.state_epoch;
+                let start_offset = partition.start_offset;
                 Ok(ShareStateReply::State {
                     state_epoch,
                     start_offset,

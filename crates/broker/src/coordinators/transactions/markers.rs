@@ -37,7 +37,8 @@ const LOADING_PAUSE: Duration = Duration::from_millis(50);
 /// partitions of `__transaction_state` have any.
 pub(crate) fn send_for(coordinators: &Arc<Coordinators>, partition: &Partition) {
     if &**partition.topic() == TRANSACTION_STATE {
-        let (sending, index) = (coordinators.clone(), partition.index());
+        let sending = coordinators.clone();
+        let index = partition.index();
         coordinators
             .node()
             .environment()
@@ -91,7 +92,8 @@ async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<Tra
     let mut sent = by_leader.sent;
     let (done, mut answers) = mpsc::unbounded_channel();
     for (Destination { leader_id, .. }, markers) in by_leader.markers {
-        let (sending, done) = (coordinators.clone(), done.clone());
+        let sending = coordinators.clone();
+        let done = done.clone();
         coordinators
             .node()
             .environment()
@@ -262,7 +264,8 @@ fn written_partitions(result: &WritableTxnMarkerResult<'_>) -> Vec<(Box<str>, i3
     let written = partitions.filter(|(topic, partition)| match partition.error_code {
         ErrorCode::NONE => true,
         ErrorCode::INVALID_PRODUCER_EPOCH => {
-            let (index, producer_id) = (partition.partition_index, result.producer_id);
+            let index = partition.partition_index;
+            let producer_id = result.producer_id;
             tracing::warn!(
                 "{topic}-{index} refuses the marker of producer {producer_id}, because it has a later \
                  epoch of that producer; the transaction counts as ended there"

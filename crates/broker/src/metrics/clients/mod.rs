@@ -33,7 +33,8 @@ pub(crate) struct ClientMetrics {
 impl ClientMetrics {
     /// Returns the subscription of the client that sent a request.
     pub(crate) fn subscription(&self, pusher: &Pusher<'_>, instance: Uuid) -> Subscription {
-        let (mut client, address) = (identity(pusher, instance), pusher.peer.address);
+        let mut client = identity(pusher, instance);
+        let address = pusher.peer.address;
         client.push((
             "client_source_address",
             address.ip().to_canonical().to_string(),

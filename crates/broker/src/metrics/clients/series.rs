@@ -90,7 +90,8 @@ fn name(metric: &str) -> String {
 
 fn labels<'a>(attributes: impl Iterator<Item = &'a KeyValue>) -> Vec<(String, String)> {
     let labels = attributes.take(CLIENT_LABELS_MAX).filter_map(|attribute| {
-        let (name, value) = (identifier(&attribute.key), attribute.text()?);
+        let name = identifier(&attribute.key);
+        let value = attribute.text()?;
         let is_free =
             name.starts_with(|it: char| it.is_ascii_alphabetic()) && !name.starts_with(OWN_LABELS);
         (is_free && !value.is_empty()).then_some((name, value))

@@ -18,7 +18,8 @@ pub(in crate::metrics) struct Points {
 
 impl Points {
     pub(super) fn new(started_ms: i64, now_ms: i64) -> Self {
-        let (start_ns, time_ns) = (nanoseconds(started_ms), nanoseconds(now_ms));
+        let start_ns = nanoseconds(started_ms);
+        let time_ns = nanoseconds(now_ms);
         Self {
             metrics: Vec::new(),
             open: HistogramPoint::default(),

@@ -61,7 +61,8 @@ impl Spans {
         let Some(spans) = self.begin(metrics, peer, frame, received_at) else {
             return outcome;
         };
-        let (queue, no_errors) = (self.clone(), Vec::new());
+        let queue = self.clone();
+        let no_errors = Vec::new();
         let later = |spans, answer: LaterResponse| -> LaterResponse {
             Box::pin(async move {
                 answer
@@ -152,7 +153,8 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
         record_bytes_max: TRACED_BATCH_BYTES_MAX,
         batch_bytes_max: TRACED_BATCH_BYTES_MAX,
     };
-    let (hosted, mut spans) = (metrics.replicas().hosted(), Vec::new());
+    let hosted = metrics.replicas().hosted();
+    let mut spans = Vec::new();
     let partitions = request
         .topic_data
         .iter()
@@ -192,7 +194,10 @@ fn sampled_parent(header: &[u8]) -> Option<(u128, u64)> {
     let mut fields = std::str::from_utf8(header).ok()?.split('-');
     let mut hex =
         |digits| u128::from_str_radix(fields.next().filter(|it| it.len() == digits)?, 16).ok();
-    let (version, trace_id, span_id, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+    let version = hex(2)?;
+    let trace_id = hex(32)?;
+    let span_id = hex(16)?;
+    let flags = hex(2)?;
     (version != 0xff && trace_id != 0 && span_id != 0 && flags & 1 == 1)
         .then_some((trace_id, span_id as u64))
 }

@@ -207,7 +207,8 @@ impl Partition {
         // it carries this epoch.
         let leadership = self.leadership();
         if !leadership.is_here {
-            let (leader_id, leader_epoch) = (leadership.leader_id, leadership.leader_epoch);
+            let leader_id = leadership.leader_id;
+            let leader_epoch = leadership.leader_epoch;
             return Err(AppendError::NotLeader {
                 leader_id,
                 leader_epoch,

@@ -61,7 +61,8 @@ impl FlushQueues {
         self: &Arc<Self>,
         asked: &mut dyn Iterator<Item = (&Arc<Journal>, &Arc<Partition>, Asker)>,
     ) {
-        let (mut queues, mut begun) = (self.queues.lock(), Vec::new());
+        let mut queues = self.queues.lock();
+        let mut begun = Vec::new();
         for (journal, partition, asker) in asked {
             let entry = (Arc::downgrade(partition), asker);
             match queues

@@ -71,7 +71,8 @@ impl Partition {
         let _leader = self.leader.lock();
         let leadership = self.check_following(asked)?;
         let log = self.log.load();
-        let (mut must_flush, mut refusal) = (false, None);
+        let mut must_flush = false;
+        let mut refusal = None;
         if !fetched.records.is_empty() {
             match self.append_fetched(&log, fetched, leadership.leader_epoch) {
                 Ok(appended) => match appended.flush_due {
@@ -120,7 +121,8 @@ impl Partition {
             && found < log_end_offset
             && log_end_offset <= log.log_start_offset().max(fetched.log_start_offset)
         {
-            let (topic, index) = (&self.topic, self.index);
+            let topic = &self.topic;
+            let index = self.index;
             tracing::info!(
                 "{topic}-{index} starts at {found}, with the batch that holds {log_end_offset}"
             );
@@ -208,7 +210,8 @@ impl Partition {
             OutOfRange::GoOn => Ok(()),
             OutOfRange::Truncate { offset } => self.truncate_to(offset),
             OutOfRange::StartOver { offset } => {
-                let (topic, index) = (&self.topic, self.index);
+                let topic = &self.topic;
+                let index = self.index;
                 tracing::warn!(
                     "{topic}-{index}: starting over at {offset}, where the leader's log begins"
                 );
@@ -226,7 +229,9 @@ impl Partition {
     pub(crate) fn copy_again(&self, asked: Position, leader_start: i64) -> Result<(), FollowError> {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
-        let (topic, index, log) = (&self.topic, self.index, self.log());
+        let topic = &self.topic;
+        let index = self.index;
+        let log = self.log();
         tracing::warn!(
             "{topic}-{index} is copied again, because its leader may have removed tombstones that it has not fetched"
         );
@@ -263,7 +268,8 @@ impl Partition {
         let log = self.log.load();
         let end = log.log_end_offset();
         let high_watermark = log.high_watermark();
-        let (topic, index) = (&self.topic, self.index);
+        let topic = &self.topic;
+        let index = self.index;
         if offset < end {
             self.log_dirs
                 .checkpoint_before_cut(&log)

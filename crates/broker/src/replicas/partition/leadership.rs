@@ -297,7 +297,8 @@ impl Partition {
     ) -> Option<Waiting> {
         // Every change takes this lock before it wakes the waiters.
         let leader = self.leader.lock();
-        let (machine, log) = (leader.as_ref()?, self.log.load());
+        let machine = leader.as_ref()?;
+        let log = self.log.load();
         let is_idle = machine.leader_epoch() == wanted.current_leader_epoch
             && machine.isr().contains(&replica_id)
             && log.log_end_offset() == wanted.fetch_offset

@@ -33,7 +33,8 @@ impl Partition {
 
     /// Returns each follower outside the ISR, with the number of offsets in which compaction waits for it.
     pub(crate) fn held_back_offsets(&self) -> Vec<(i32, i64)> {
-        let (high_watermark, log_start) = (self.high_watermark(), self.log_start_offset());
+        let high_watermark = self.high_watermark();
+        let log_start = self.log_start_offset();
         let count = |(id, offset): (i32, i64)| {
             (
                 id,

@@ -34,7 +34,8 @@ struct Slot {
 impl Relay {
     /// Returns a key that was never used.
     pub(super) fn next_key(&self, replicas: &Replicas) -> Option<String> {
-        let (now_ms, mut slots) = (self.now_ms(), self.slots.lock());
+        let now_ms = self.now_ms();
+        let mut slots = self.slots.lock();
         if slots
             .folders
             .back()
@@ -148,7 +149,9 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
         .clone()
         .environment()
         .spawn(Place::Control, move || async move {
-            let (mut known, mut swept, mut due_ms) = (BTreeSet::new(), BTreeSet::new(), i64::MIN);
+            let mut known = BTreeSet::new();
+            let mut swept = BTreeSet::new();
+            let mut due_ms = i64::MIN;
             loop {
                 let image = relay.node.image().clone();
                 let directories = |is_fenced| {

@@ -41,7 +41,8 @@ type Download = Pin<Box<dyn Future<Output = Result<Bytes, String>>>>;
 
 impl Inbox {
     pub(crate) fn new(relay: Arc<Relay>, leader_id: i32) -> Self {
-        let (awaited, breaker) = (VecDeque::new(), Breaker::default());
+        let awaited = VecDeque::new();
+        let breaker = Breaker::default();
         let state = RefCell::new(State {
             last_beat: NO_BEAT,
             awaited,
@@ -161,7 +162,8 @@ impl Inbox {
     }
 
     fn download(&self, pointer: &RelayPointer<'_>, store: &dyn RemoteStore) -> Download {
-        let (key, checksum) = (pointer.key.to_string(), pointer.checksum);
+        let key = pointer.key.to_string();
+        let checksum = pointer.checksum;
         let start = u64::try_from(pointer.position)
             .ok()
             .filter(|_| key.starts_with(&self.relay.root()));

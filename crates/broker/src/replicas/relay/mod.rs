@@ -79,7 +79,9 @@ impl Relay {
         self.beats.lock().listen(follower_id, self.now_ms());
         self.asked.notify_one();
         if !self.is_sending.swap(true, Relaxed) {
-            let (relay, replicas, cleaning) = (self.clone(), replicas.clone(), self.clone());
+            let relay = self.clone();
+            let replicas = replicas.clone();
+            let cleaning = self.clone();
             self.node
                 .environment()
                 .spawn(Place::Control, move || sending::run(relay, replicas));

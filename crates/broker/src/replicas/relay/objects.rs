@@ -72,15 +72,14 @@ impl Piece {
 /// Finds the batches of a tail, in pieces of at most `bytes_max`. They end early if the log cannot be read, which a
 /// follower's Fetch then reports.
 pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
-    let (
-        log,
-        Span {
-            leader_epoch,
-            offsets,
-            ..
-        },
-    ) = (tail.partition.log(), tail.span.clone());
-    let (mut pieces, mut start_offset) = (Vec::new(), offsets.start);
+    let log = tail.partition.log();
+    let Span {
+        leader_epoch,
+        offsets,
+        ..
+    } = tail.span.clone();
+    let mut pieces = Vec::new();
+    let mut start_offset = offsets.start;
     while start_offset < offsets.end {
         let Ok(slice) = log.read(start_offset, offsets.end, bytes_max, true, None) else {
             break;

@@ -157,7 +157,8 @@ impl Requests {
         if now_ms - trouble.since_ms < RELAY_TROUBLE_MS {
             return tracing::debug!("records of broker {leader_id} go directly: {reason}");
         }
-        let (own_id, reason) = (self.node.node_id(), brief(reason));
+        let own_id = self.node.node_id();
+        let reason = brief(reason);
         let what = match request {
             StoreRequest::Put => format!("broker {own_id} cannot write to the store"),
             _ => format!(

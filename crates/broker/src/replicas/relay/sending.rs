@@ -61,7 +61,8 @@ impl Drop for Counted {
 
 /// Never returns.
 pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
-    let (store, breaker) = (relay.prompt_store().await, Mutex::default());
+    let store = relay.prompt_store().await;
+    let breaker = Mutex::default();
     let sender = Arc::new(Sender {
         relay,
         replicas,
@@ -94,13 +95,16 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
 impl Sender {
     /// Returns the partitions that have new records, or that join the relay. All others that it had leave it.
     fn tails(&self, listeners: &BTreeSet<i32>) -> Vec<Tail> {
-        let (node, hosted) = (&self.relay.node, self.replicas.hosted());
+        let node = &self.relay.node;
+        let hosted = self.replicas.hosted();
         let image = node.image();
         let is_far = |id: &&i32| node.distance_to_broker(&image, **id) == Distance::OtherRack;
         let far_listeners: BTreeSet<i32> = listeners.iter().filter(is_far).copied().collect();
-        let (mut tails, mut relayed) = (Vec::new(), BTreeSet::new());
+        let mut tails = Vec::new();
+        let mut relayed = BTreeSet::new();
         for partition in hosted.partitions_of_topics(|partition| partition.is_relayed()) {
-            let (key, leader_epoch) = (key_of(partition), partition.leadership().leader_epoch);
+            let key = key_of(partition);
+            let leader_epoch = partition.leadership().leader_epoch;
             // The metadata's ISR needs no lock. A follower that has left it since only gets a section too many.
             let isr = image
                 .topics
@@ -230,10 +234,8 @@ impl Sender {
         permit: Permit,
         beat: Option<i64>,
     ) {
-        let (relay, bytes) = (
-            &self.relay,
-            Bytes::from_owner(Counted::new(bytes, self.storing_bytes.clone())),
-        );
+        let relay = &self.relay;
+        let bytes = Bytes::from_owner(Counted::new(bytes, self.storing_bytes.clone()));
         let stored = match relay.next_key(&self.replicas) {
             Some(key) => {
                 relay.requests.count(StoreRequest::Put, 1);

@@ -128,7 +128,8 @@ pub(super) async fn take_section(
     followed: &mut BTreeMap<FetchKey, Followed>,
     section: &[u8],
 ) -> Vec<PartitionDuty> {
-    let (mut duties, mut step_bytes) = (BTreeMap::new(), 0);
+    let mut duties = BTreeMap::new();
+    let mut step_bytes = 0;
     for (head, records) in section::entries(section).unwrap_or_default() {
         let (Some(asked), Some(known)) = (fetcher.position(head.key), followed.get(&head.key))
         else {
@@ -295,7 +296,8 @@ fn back_off(
     followed: &mut Followed,
     error_code: ErrorCode,
 ) {
-    let (topic, index) = (followed.partition.topic(), followed.partition.index());
+    let topic = followed.partition.topic();
+    let index = followed.partition.index();
     if error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED && followed.failures == 0 {
         tracing::warn!(
             "{topic}-{index} is not replicated: this broker's user needs the right Describe on the topic"
@@ -324,7 +326,8 @@ pub(super) async fn carry_out(
         return Ok(());
     }
     let mut rows = BTreeMap::<usize, Vec<_>>::new();
-    let (mut journaled_keys, mut journaled) = (Vec::new(), Vec::new());
+    let mut journaled_keys = Vec::new();
+    let mut journaled = Vec::new();
     // A lost connection does not end the loop. The flushes must still run, because the next fetch
     // acknowledges their records.
     let mut connected = Ok(());

@@ -132,7 +132,8 @@ fn move_to(place: Place, task: Task) {
 
 /// Returns when another worker has taken over.
 async fn run(mut task: Task, place: Place) {
-    let (replicas, leader_id) = (task.replicas.clone(), task.slot.leader_id);
+    let replicas = task.replicas.clone();
+    let leader_id = task.slot.leader_id;
     let relay = replicas.relay().filter(|_| task.slot.is_relayed);
     loop {
         task.round(NO_BEAT).await;
@@ -405,7 +406,8 @@ async fn dial(replicas: &Replicas, leader_id: i32) -> Result<PeerConnection, Fet
         leader.and_then(|leader| leader.endpoint(replicas.node().inter_broker_listener()));
     let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
     let client_id = format!("broker-{}-fetcher", replicas.node().node_id());
-    let (environment, dialer) = (replicas.node().environment(), replicas.peers().dialer());
+    let environment = replicas.node().environment();
+    let dialer = replicas.peers().dialer();
     Ok(dialer
         .dial(
             environment,

@@ -41,20 +41,17 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
 /// Looks for followers that lag, often enough that none does so for much more than half as long again as it
 /// may.
 async fn check_lag(replicas: Arc<Replicas>) {
-    let (clock, condition) = (
-        &replicas.node().environment().clock,
-        replicas.node().condition(),
-    );
+    let clock = &replicas.node().environment().clock;
+    let condition = replicas.node().condition();
     loop {
-        let (interval_ms, began_ms) = (
-            (lag_time_max_ms(&replicas) / 2).max(1),
-            clock.monotonic_ms(),
-        );
+        let interval_ms = (lag_time_max_ms(&replicas) / 2).max(1);
+        let began_ms = clock.monotonic_ms();
         tokio::time::sleep(Duration::from_millis(interval_ms as u64)).await;
         if clock.monotonic_ms() - began_ms >= interval_ms + STALL_MS {
             condition.note_stall(clock.monotonic_ms());
         }
-        let (hosted, lag_time_max_ms) = (replicas.hosted().clone(), lag_time_max_ms(&replicas));
+        let hosted = replicas.hosted().clone();
+        let lag_time_max_ms = lag_time_max_ms(&replicas);
         // No follower can fetch from a leader that hangs, so each gets a moment afterwards. The check itself may hang
         // at a partition's lock, so it asks only once it has that.
         let allowed_ms =
@@ -76,10 +73,8 @@ async fn check_lag(replicas: Arc<Replicas>) {
 /// it has to lead again, it does not start the wait over. It waits only until the controller has had time to find a
 /// better leader.
 fn lag_time_max_ms(replicas: &Replicas) -> i64 {
-    let (config, unreached_ms) = (
-        replicas.node().config(),
-        replicas.node().condition().unreached_ms(),
-    );
+    let config = replicas.node().config();
+    let unreached_ms = replicas.node().condition().unreached_ms();
     match config.klamm_step_down_enable && unreached_ms >= config.replica_lag_time_max_ms {
         true => config
             .replica_lag_time_max_ms

@@ -86,7 +86,8 @@ impl Contact {
 
     /// `threads_waited_ms` says how far the threads that would read requests are behind.
     pub(super) fn tick(&mut self, broker: &Arc<Broker>, now_ms: i64, threads_waited_ms: i64) {
-        let (config, condition) = (broker.config(), broker.condition());
+        let config = broker.config();
+        let condition = broker.condition();
         if !broker.roles().broker || !config.klamm_cut_off_detection_enable {
             return;
         }
@@ -95,10 +96,8 @@ impl Contact {
             self.knocked_ms = now_ms;
             self.knock(broker, Duration::from_millis(timeout_ms as u64));
         }
-        let ((fetch, knock), answer) = (
-            condition.take_fetches(),
-            self.has_answer.swap(false, Relaxed),
-        );
+        let (fetch, knock) = condition.take_fetches();
+        let answer = self.has_answer.swap(false, Relaxed);
         let owing_answer = self.has_owing_answer.swap(false, Relaxed);
         let has_followers = || {
             broker
@@ -148,8 +147,9 @@ impl Contact {
             if Arc::strong_count(running) > 1 {
                 continue;
             }
-            let (peers, has_answer, running) =
-                (self.peers.clone(), self.has_answer.clone(), running.clone());
+            let peers = self.peers.clone();
+            let has_answer = self.has_answer.clone();
+            let running = running.clone();
             let has_owing_answer =
                 is_owing(broker, neighbour.id).then(|| self.has_owing_answer.clone());
             let replica_state = ReplicaState {
@@ -161,7 +161,8 @@ impl Contact {
                 session_epoch: -1,
                 ..FetchRequest::default()
             };
-            let (knocker, neighbour_id) = (broker.clone(), neighbour.id);
+            let knocker = broker.clone();
+            let neighbour_id = neighbour.id;
             broker
                 .environment()
                 .spawn(Place::Watch, move || async move {

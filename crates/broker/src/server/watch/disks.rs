@@ -235,7 +235,8 @@ impl Watched {
     }
 
     fn begin(&mut self, broker: &Broker, now_ms: i64, writes: bool) {
-        let (probe, disk) = (self.probe.clone(), broker.environment().disk.clone());
+        let probe = self.probe.clone();
+        let disk = broker.environment().disk.clone();
         let reserve_bytes = broker.config().klamm_metadata_reserve_bytes as u64;
         let (done, running) = oneshot::channel();
         (self.running, self.began_ms) = (Some(running), now_ms);
@@ -252,7 +253,8 @@ impl Watched {
 
     /// Looks at the running probe. Returns whether it has ended.
     fn look(&mut self, broker: &Broker, now_ms: i64) -> bool {
-        let (config, began_ms) = (broker.config(), self.began_ms);
+        let config = broker.config();
+        let began_ms = self.began_ms;
         let timeout_ms = i64::from(config.klamm_disk_timeout_ms);
         if timeout_ms == 0 {
             self.speed = Speed::default();
@@ -260,10 +262,8 @@ impl Watched {
         match self.running.as_mut().map(oneshot::Receiver::try_recv) {
             None => false,
             Some(Err(TryRecvError::Empty)) => {
-                let (is_writing, work) = (
-                    !self.probe.is_syncing.load(Relaxed),
-                    self.probe.device.get().and_then(Device::work),
-                );
+                let is_writing = !self.probe.is_syncing.load(Relaxed);
+                let work = self.probe.device.get().and_then(Device::work);
                 if timeout_ms > 0 {
                     self.speed.waiting(
                         now_ms,
@@ -291,7 +291,8 @@ impl Watched {
 
     /// Returns whether the state has changed.
     fn tell_change(&mut self, broker: &Broker, is_alone: bool) -> bool {
-        let (state, path) = (self.state(), self.probe.directory.path().display());
+        let state = self.state();
+        let path = self.probe.directory.path().display();
         let before = std::mem::replace(&mut self.told, state);
         match state {
             _ if state == before => return false,
@@ -351,11 +352,9 @@ impl Watched {
     }
 
     fn report(&self) -> DiskReport {
-        let (path, space, growth) = (
-            self.probe.directory.path().to_owned(),
-            self.room.space(),
-            self.room.growth(),
-        );
+        let path = self.probe.directory.path().to_owned();
+        let space = self.room.space();
+        let growth = self.room.growth();
         DiskReport {
             path,
             state: self.state(),

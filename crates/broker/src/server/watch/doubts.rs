@@ -18,7 +18,8 @@ use crate::peers::{Reach, reach};
 
 /// Doubts each broker that ceases to be the active controller. Ends with the node.
 pub(super) async fn follow_controller(broker: Arc<Broker>) {
-    let (mut active, mut known_id) = (broker.controller().active_controller(), None);
+    let mut active = broker.controller().active_controller();
+    let mut known_id = None;
     loop {
         let active_id = active.borrow_and_update().as_ref().map(|it| it.node_id);
         let former_id = std::mem::replace(&mut known_id, active_id);

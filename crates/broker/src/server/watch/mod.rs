@@ -50,10 +50,12 @@ pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
 }
 
 async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
-    let (mut disks, mut contact) = (Disks::new(&broker, metadata_dir), Contact::new(&broker));
+    let mut disks = Disks::new(&broker, metadata_dir);
+    let mut contact = Contact::new(&broker);
     let mut workers = Pulse::of((0..broker.environment().executors.workers()).map(Place::Worker));
-    let (mut control, mut verdicts, mut now_ms) =
-        (Pulse::of([Place::Control]), Verdicts::default(), 0);
+    let mut control = Pulse::of([Place::Control]);
+    let mut verdicts = Verdicts::default();
+    let mut now_ms = 0;
     let clock = &broker.environment().clock;
     while !broker.is_stopping() {
         let is_alone = is_alone(&broker);
@@ -80,10 +82,8 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
             &next,
         );
         broker.condition().set_verdicts(next);
-        let (tick_ms, began_ms) = (
-            if is_alone { WATCH_ALONE_MS } else { WATCH_MS },
-            clock.monotonic_ms(),
-        );
+        let tick_ms = if is_alone { WATCH_ALONE_MS } else { WATCH_MS };
+        let began_ms = clock.monotonic_ms();
         tokio::time::sleep(Duration::from_millis(tick_ms as u64)).await;
         let ended_ms = clock.monotonic_ms();
         if verdicts.is_stuck() || ended_ms - began_ms >= tick_ms + STALL_MS {
@@ -95,7 +95,8 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
 
 /// Whether the cluster has no other node that could take anything over.
 fn is_alone(broker: &Broker) -> bool {
-    let (cluster, own_id) = (&broker.image().cluster, broker.node_id());
+    let cluster = &broker.image().cluster;
+    let own_id = broker.node_id();
     cluster.brokers().all(|it| it.id == own_id) && cluster.controllers().all(|it| it.id == own_id)
 }
 

@@ -16,7 +16,8 @@ use crate::limits::{NAMES_LOOK_MS, NAMES_RENEWAL_MS};
 const NO_EPOCH: i64 = -1;
 
 pub(super) async fn run(broker: Arc<Broker>) {
-    let (mut known, mut renewed) = (BTreeSet::new(), Instant::now());
+    let mut known = BTreeSet::new();
+    let mut renewed = Instant::now();
     while !broker.is_stopping() {
         let names = names(&broker);
         for (host, _) in names.difference(&known) {

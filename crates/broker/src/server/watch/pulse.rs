@@ -33,7 +33,8 @@ impl Pulse {
         if self.round.is_some() || !is_wanted {
             return;
         }
-        let (token, executors) = (Arc::new(()), &broker.environment().executors);
+        let token = Arc::new(());
+        let executors = &broker.environment().executors;
         let task = || -> TaskMaker {
             let token = token.clone();
             Box::new(move || Box::pin(async move { drop(token) }))

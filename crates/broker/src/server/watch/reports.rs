@@ -48,7 +48,8 @@ pub(super) async fn run(broker: Arc<Broker>) {
     if !broker.roles().broker {
         return;
     }
-    let (mut reporter, mut verdicts) = (Reporter::new(&broker), broker.condition().verdicts());
+    let mut reporter = Reporter::new(&broker);
+    let mut verdicts = broker.condition().verdicts();
     while verdicts
         .wait_for(|verdicts| !verdicts.is_well())
         .await
@@ -83,10 +84,8 @@ impl<'b> Reporter<'b> {
 
     async fn report_until_well(&mut self) {
         let broker = self.broker;
-        let (mut changes, mut active) = (
-            broker.condition().verdicts(),
-            broker.controller().active_controller(),
-        );
+        let mut changes = broker.condition().verdicts();
+        let mut active = broker.controller().active_controller();
         let mut news_at = Instant::now();
         loop {
             changes.mark_unchanged();
@@ -157,7 +156,8 @@ impl<'b> Reporter<'b> {
 
     /// Asks a worker, since the answer needs the partitions' locks. Returns `None` if that hangs.
     async fn lagging_followers(&self) -> Option<Vec<LaggingFollowers>> {
-        let (replicas, (done, lagging)) = (self.broker.replicas().clone(), oneshot::channel());
+        let replicas = self.broker.replicas().clone();
+        let (done, lagging) = oneshot::channel();
         self.broker
             .environment()
             .spawn(Place::Worker(0), move || async move {
@@ -174,7 +174,8 @@ impl<'b> Reporter<'b> {
 
     /// Sends clients on if they would otherwise wait for this broker, and takes them again afterwards.
     async fn follow(&self, answer: &ReportHealthResponse, has_moved: bool) {
-        let (broker, verdicts) = (self.broker, self.verdicts());
+        let broker = self.broker;
+        let verdicts = self.verdicts();
         let is_node_sick = verdicts.node_health() >= Health::Ailing;
         let closes = answer.has_stepped_down
             && (verdicts.is_worker_stuck || answer.is_fenced && is_node_sick);
@@ -207,7 +208,8 @@ impl<'b> Reporter<'b> {
         &mut self,
         lagging: Option<Vec<LaggingFollowers>>,
     ) -> Option<ReportHealthResponse> {
-        let (this, lagging) = (&*self, lagging.as_deref());
+        let this = &*self;
+        let lagging = lagging.as_deref();
         let asked = controllers(self.broker)
             .into_iter()
             .map(|address| async move {

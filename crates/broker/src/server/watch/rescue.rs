@@ -29,7 +29,8 @@ pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollower
     }
     broker.condition().set_rescuing(true);
     broker.open_connections().cut_followers();
-    let (replicas, (done, caught_up)) = (broker.replicas().clone(), oneshot::channel());
+    let replicas = broker.replicas().clone();
+    let (done, caught_up) = oneshot::channel();
     broker
         .environment()
         .spawn(Place::Spare, move || async move {
@@ -41,10 +42,8 @@ pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollower
     )
     .await;
     broker.condition().set_rescuing(false);
-    let (mut lagging, image) = (
-        lagging.ok().and_then(Result::ok).unwrap_or_default(),
-        broker.image(),
-    );
+    let mut lagging = lagging.ok().and_then(Result::ok).unwrap_or_default();
+    let image = broker.image();
     lagging.retain(
         |LaggingFollowers {
              topic_id,
