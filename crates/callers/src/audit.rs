@@ -45,7 +45,9 @@ impl Audit {
 
     pub(crate) fn failed_login(&self, user: Option<&str>, host: IpAddr, reason: &str) {
         if self.has_room() {
-            let (user, reason, port) = (cut(user.unwrap_or_default()), cut(reason), self.port);
+            let user = cut(user.unwrap_or_default());
+            let reason = cut(reason);
+            let port = self.port;
             tracing::info!(target: TARGET, "login failed user={user:?} host={host} listener={port} reason={reason:?}");
         }
     }
@@ -82,7 +84,8 @@ impl Audit {
         }: &Deed<'_>,
     ) -> String {
         let principal = cut(&format!("User:{}", user.unwrap_or("ANONYMOUS")));
-        let (request, port) = (cut(&format!("{method} {target}")), self.port);
+        let request = cut(&format!("{method} {target}"));
+        let port = self.port;
         let forwarded = if *is_forwarded { " forwarded=true" } else { "" };
         format!("principal={principal:?} host={host} api={port} request={request:?}{forwarded}")
     }

@@ -123,7 +123,8 @@ impl<T: Default> Callers<T> {
         }
         client.default_api_timeout_ms = client.default_api_timeout_ms.min(LOGIN_TIMEOUT_MS);
         client.refusal_timeout_ms = Some(0);
-        let (name_claim, logins) = (name_claim.to_owned(), Semaphore::new(LOGINS_MAX));
+        let name_claim = name_claim.to_owned();
+        let logins = Semaphore::new(LOGINS_MAX);
         Ok(Self {
             client,
             mechanisms,
@@ -158,7 +159,8 @@ impl<T: Default> Callers<T> {
         if let Some(fresh) = session.as_ref().filter(is_fresh) {
             return Ok(fresh.caller.clone());
         }
-        let (checked, name) = (Instant::now(), name());
+        let checked = Instant::now();
+        let name = name();
         let outcome = until_expiry(credentials.time_left(), self.log_in(&credentials)).await;
         let failure = match outcome {
             Some(Ok((client, admin))) => {
@@ -201,7 +203,8 @@ impl<T: Default> Callers<T> {
     }
 
     fn entry(&self, header: &str) -> Arc<tokio::sync::Mutex<Option<Session<T>>>> {
-        let (mut known, used) = (self.known(), Instant::now());
+        let mut known = self.known();
+        let used = Instant::now();
         if let Some(entry) = known.get_mut(header) {
             entry.used = used;
             return entry.login.clone();

@@ -26,7 +26,8 @@ impl Caller<Remembered> {
         &self,
         names: Vec<String>,
     ) -> Result<HashMap<String, Vec<AclOperation>>, NoCaller> {
-        let (mut rights, mut unknown) = (HashMap::new(), Vec::new());
+        let mut rights = HashMap::new();
+        let mut unknown = Vec::new();
         for name in names {
             match self.state.get(&name) {
                 Some(operations) => rights.extend([(name, operations)]),
