@@ -133,7 +133,8 @@ pub(crate) fn source_values_of(
 impl Common {
     /// Returns a heartbeat, without an offset.
     pub(crate) fn heartbeat(&self) -> SourceRecord {
-        let ([key, value], now_ms) = (&*HEARTBEAT, jiff::Timestamp::now().as_millisecond());
+        let [key, value] = &*HEARTBEAT;
+        let now_ms = jiff::Timestamp::now().as_millisecond();
         let mut record = SourceRecord::new(
             &*self.naming.heartbeat_topic,
             Struct::from_values(value, vec![now_ms.into()]),

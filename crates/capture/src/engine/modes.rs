@@ -245,7 +245,8 @@ pub(crate) fn zoned_timestamp(us: i64, digits: u32) -> String {
 
 /// Prints a time of day with `digits` after the second, or with as many as it needs if that is 0.
 pub(crate) fn iso_clock(us: i64, digits: u32) -> String {
-    let (seconds, mut text) = (us / 1_000_000, String::with_capacity(16));
+    let seconds = us / 1_000_000;
+    let mut text = String::with_capacity(16);
     let _ = write!(
         text,
         "{:02}:{:02}:{:02}.{:06}",
@@ -264,7 +265,8 @@ pub(crate) fn iso_clock(us: i64, digits: u32) -> String {
 }
 
 fn iso_date(days: i64) -> String {
-    let (at, mut text) = (civil_from_ms(days * DAY_MS), String::with_capacity(32));
+    let at = civil_from_ms(days * DAY_MS);
+    let mut text = String::with_capacity(32);
     let sign = match at.year {
         ..0 => "-",
         0..10_000 => "",

@@ -53,7 +53,8 @@ impl Naming {
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         let text = |name| config.get::<String>(name);
-        let (prefix, delimiter) = (text("topic.prefix")?, text("topic.delimiter")?);
+        let prefix = text("topic.prefix")?;
+        let delimiter = text("topic.delimiter")?;
         let heartbeat_topic = match text("topic.heartbeat.name")? {
             name if name.is_empty() => {
                 format!("{}{delimiter}{prefix}", text("topic.heartbeat.prefix")?)

@@ -392,10 +392,8 @@ fn snapshot_statements(config: &Config) -> Result<BTreeMap<String, String>, Erro
 pub(crate) fn context_headers(prefix: &str, connector: &str) -> Vec<Header> {
     // A UUID of version 7. Its last part need only differ between runs.
     let now = jiff::Timestamp::now();
-    let (ms, rest) = (
-        now.as_millisecond(),
-        twox_hash::XxHash3_64::oneshot(format!("{prefix}{now}").as_bytes()),
-    );
+    let ms = now.as_millisecond();
+    let rest = twox_hash::XxHash3_64::oneshot(format!("{prefix}{now}").as_bytes());
     let [a, b, c] = [rest >> 52, rest >> 40 & 0xfff, rest & 0xffff_ffff_ffff];
     let run = format!(
         "{:08x}-{:04x}-7{a:03x}-8{b:03x}-{c:012x}",

@@ -201,8 +201,9 @@ impl SignalTopic {
         records: &Records,
         position: &mut SignalPosition,
     ) -> Result<Vec<TopicSignal>, Error> {
-        let (partition, mut moved, mut signals) =
-            (records.partition(), position.clone(), Vec::new());
+        let partition = records.partition();
+        let mut moved = position.clone();
+        let mut signals = Vec::new();
         for record in records.iter() {
             let record = record.context("a record is damaged")?;
             moved.offsets.insert(partition.partition, record.offset + 1);

@@ -82,10 +82,8 @@ impl Table {
         primary_key: &[usize],
         source: &Schema,
     ) -> Result<Self, Error> {
-        let (topic, name) = (
-            common.topic(namespace, table),
-            format!("{namespace}.{table}"),
-        );
+        let topic = common.topic(namespace, table);
+        let name = format!("{namespace}.{table}");
         let named =
             |part| Schema::structure().named(common.naming.schema(&format!("{topic}.{part}")));
         let mut key = Projection {
@@ -143,7 +141,8 @@ impl Table {
             .filter(has_default)
             .collect();
         let has_warned_of_default = AtomicBool::new(false);
-        let (topic, key_noted) = (topic.into(), Once::new());
+        let topic = topic.into();
+        let key_noted = Once::new();
         Ok(Self {
             topic,
             name,
@@ -197,11 +196,10 @@ impl Table {
         }
         // The keys are taken first: `image` consumes the rows, and drops columns that only the key
         // may have.
-        let (old_key, new_key) = (
-            self.key_of(before.as_deref()),
-            self.key_of(after.as_deref()),
-        );
-        let (before, after) = (self.image(common, before), self.image(common, after));
+        let old_key = self.key_of(before.as_deref());
+        let new_key = self.key_of(after.as_deref());
+        let before = self.image(common, before);
+        let after = self.image(common, after);
         let is_new_key = op == Op::Update
             && !old_key.value.is_null()
             && !is_same_key(&old_key.value, &new_key.value);
@@ -241,10 +239,8 @@ impl Table {
                     value: key.clone(),
                 })
             };
-            let (to, from) = (
-                header("__debezium.newkey", &new_key),
-                header("__debezium.oldkey", &old_key),
-            );
+            let to = header("__debezium.newkey", &new_key);
+            let from = header("__debezium.oldkey", &old_key);
             emit(
                 Op::Delete,
                 old_key,

@@ -116,7 +116,8 @@ impl Connection {
         database: &str,
         command: RawDocumentBuf,
     ) -> Result<Vec<RawDocumentBuf>, Failure> {
-        let (mut documents, mut next) = (Vec::new(), Some(self.first(database, command).await?));
+        let mut documents = Vec::new();
+        let mut next = Some(self.first(database, command).await?);
         while let Some(batch) = next {
             documents.extend(batch.documents()?.into_iter().map(RawDocument::to_owned));
             next = self.next(batch, false).await?;

@@ -45,10 +45,8 @@ fn structure(
 ) -> Result<Struct, Error> {
     let last = last.filter(|last| last.kind() == empty.kind());
     let known = last.map_or(&[][..], Schema::fields);
-    let (mut kinds, mut values) = (
-        Vec::with_capacity(known.len()),
-        Vec::with_capacity(known.len()),
-    );
+    let mut kinds = Vec::with_capacity(known.len());
+    let mut values = Vec::with_capacity(known.len());
     for field in fields {
         let (name, raw) = field.map_err(malformed)?;
         let (kind, value) = value(raw, known.get(kinds.len()).map(|it| &it.schema), depth + 1)?;
@@ -123,7 +121,8 @@ fn array(
     depth: usize,
 ) -> Result<Option<(Schema, Value)>, Error> {
     let known = last.and_then(Schema::value_schema);
-    let (mut shared, mut values) = (None::<Schema>, Vec::new());
+    let mut shared = None::<Schema>;
+    let mut values = Vec::new();
     for item in items {
         let (kind, value) = value(
             item.map_err(malformed)?,

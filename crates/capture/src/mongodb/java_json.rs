@@ -100,9 +100,8 @@ impl JavaJson {
 
     fn scalar(self, value: RawBsonRef<'_>) -> Result<String, Error> {
         use Mode::{Extended, Relaxed, Simplified, Strict};
-        let (comma, marked) = (self.comma, |marker: &str, text: &str| {
-            format!("{{\"${marker}\": {}}}", quoted(text))
-        });
+        let comma = self.comma;
+        let marked = |marker: &str, text: &str| format!("{{\"${marker}\": {}}}", quoted(text));
         Ok(match (value, self.mode) {
             (RawBsonRef::Null, _) => "null".to_owned(),
             (RawBsonRef::Boolean(truth), _) => truth.to_string(),
@@ -129,10 +128,8 @@ impl JavaJson {
                 (ms, _) => format!("{{\"$date\": {}}}", marked("numberLong", &ms.to_string())),
             },
             (RawBsonRef::Binary(binary), mode) => {
-                let (bytes, kind) = (
-                    quoted(&BASE64_STANDARD.encode(binary.bytes)),
-                    u8::from(binary.subtype),
-                );
+                let bytes = quoted(&BASE64_STANDARD.encode(binary.bytes));
+                let kind = u8::from(binary.subtype);
                 match mode {
                     Simplified => bytes,
                     Strict => format!("{{\"$binary\": {bytes}{comma}\"$type\": \"{kind:02X}\"}}"),
@@ -144,10 +141,8 @@ impl JavaJson {
                 }
             }
             (RawBsonRef::RegularExpression(regex), mode) => {
-                let (pattern, options) = (
-                    quoted(regex.pattern.as_str()),
-                    quoted(regex.options.as_str()),
-                );
+                let pattern = quoted(regex.pattern.as_str());
+                let options = quoted(regex.options.as_str());
                 match mode {
                     Strict => format!("{{\"$regex\": {pattern}{comma}\"$options\": {options}}}"),
                     _ => format!(

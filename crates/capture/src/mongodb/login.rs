@@ -73,7 +73,8 @@ impl Login {
         };
         let reply = connection.run(&self.database, start).await?;
         let challenge = String::from_utf8_lossy(reply.get_binary("payload")?.bytes).into_owned();
-        let (is_sha_1, secret) = (mechanism == SHA_1, self.secret(mechanism)?);
+        let is_sha_1 = mechanism == SHA_1;
+        let secret = self.secret(mechanism)?;
         let (proof, expected) = tokio::task::spawn_blocking(move || {
             prove(is_sha_1, &secret, &nonce, &first, &challenge)
         })

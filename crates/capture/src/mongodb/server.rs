@@ -177,7 +177,8 @@ impl Server {
         }
         let own = |name| config.get::<Option<String>>(name);
         let auth_source = own("mongodb.authsource")?.or(options.get("authSource")?);
-        let (has_auth_source, database) = (auth_source.is_some(), auth_source.or(url.database));
+        let has_auth_source = auth_source.is_some();
+        let database = auth_source.or(url.database);
         let login = match (
             own("mongodb.user")?.or(url.user),
             own("mongodb.password")?.or(url.password),
@@ -280,7 +281,8 @@ impl Server {
 
     /// Asks each seed once, and each member that one of them names.
     async fn ask_seeds(&self) -> Result<Primary, NoPrimary> {
-        let (mut hosts, mut reasons) = (self.seeds.clone(), Vec::new());
+        let mut hosts = self.seeds.clone();
+        let mut reasons = Vec::new();
         let mut lacks_replica_set = false;
         while let Some((host, port)) = hosts.get(reasons.len()).cloned() {
             let address = Address {
@@ -403,10 +405,9 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
     let checks_name = option("tlsAllowInvalidHostnames")? != Some(true)
         && !config.get::<bool>("mongodb.ssl.invalid.hostname.allowed")?;
     let algorithm = if checks_name { "https" } else { "" };
-    let (mut settings, mut has_stores) = (
-        SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", algorithm)]),
-        false,
-    );
+    let mut settings =
+        SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", algorithm)]);
+    let mut has_stores = false;
     for store in ["truststore", "keystore"] {
         for (ours, kafkas) in [("", ".location"), (".password", ".password")] {
             if let Some(value) = given(config, &format!("mongodb.ssl.{store}{ours}"))? {

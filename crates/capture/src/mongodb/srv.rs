@@ -243,11 +243,13 @@ async fn exchange(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
 impl Answer {
     /// The records follow the question, which the answer repeats. `None` for a failure of the server.
     fn read(message: Vec<u8>, question_bytes: usize, kind: u16) -> Option<Self> {
-        let (flags, count) = (number(&message, 2)?, number(&message, 6)?);
+        let flags = number(&message, 2)?;
+        let count = number(&message, 6)?;
         if flags & IS_ANSWER == 0 || ![0, NO_SUCH_NAME].contains(&(flags & CODE_MASK)) {
             return None;
         }
-        let (mut at, mut records) = (question_bytes, Vec::new());
+        let mut at = question_bytes;
+        let mut records = Vec::new();
         for _ in 0..count {
             let (_, head) = read_name(&message, at)?;
             let start = head + RECORD_HEAD_BYTES + size_of::<u16>();
@@ -272,7 +274,8 @@ impl Answer {
     /// A record's text is cut into pieces, each after its length.
     fn texts(&self) -> Option<Vec<String>> {
         let text = |record: &std::ops::Range<usize>| {
-            let (mut rest, mut text) = (&self.message[record.clone()], Vec::new());
+            let mut rest = &self.message[record.clone()];
+            let mut text = Vec::new();
             while let Some((length, pieces)) = rest.split_first() {
                 let (piece, after) = pieces.split_at_checked((*length).into())?;
                 text.extend(piece);
@@ -286,7 +289,8 @@ impl Answer {
 
 /// Returns a name in lower case, and the place behind it.
 fn read_name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
-    let (mut labels, mut end) = (Vec::new(), None);
+    let mut labels = Vec::new();
+    let mut end = None;
     for _ in 0..STEPS_MAX {
         match *message.get(at)? {
             0 => return Some((labels.join(".").to_ascii_lowercase(), end.unwrap_or(at + 1))),

@@ -70,7 +70,8 @@ impl Url {
         {
             return Err(malformed());
         }
-        let (is_srv, origin) = (scheme != "mongodb", format!("{scheme}://{hosts}"));
+        let is_srv = scheme != "mongodb";
+        let origin = format!("{scheme}://{hosts}");
         if is_srv && hosts.contains([',', ':']) {
             return Err(wrong(
                 "must have one name without a port after mongodb+srv://",

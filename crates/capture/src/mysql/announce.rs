@@ -14,11 +14,9 @@ use super::wire::{literal, quoted};
 use crate::engine::{Name, Phase, logical};
 
 static COLUMN: LazyLock<Schema> = LazyLock::new(|| {
-    let (text, number, flag) = (
-        Schema::string().optional(),
-        Schema::int32().optional(),
-        Schema::boolean().optional(),
-    );
+    let text = Schema::string().optional();
+    let number = Schema::int32().optional();
+    let flag = Schema::boolean().optional();
     (logical(Type::Struct, "connector.schema.Column").field("name", Schema::string()))
         .field("jdbcType", Schema::int32())
         .field("nativeType", number.clone())
@@ -100,7 +98,8 @@ pub(super) async fn snapshot(
     tables: &BTreeMap<Name, Shown>,
     origin: Origin<'_>,
 ) -> Result<Vec<SourceRecord>, Error> {
-    let (capture, mut records) = (database.capture, Vec::new());
+    let capture = database.capture;
+    let mut records = Vec::new();
     let mut add = |name: &Name, statement: &str, changes| {
         records.push(record(
             capture,

@@ -70,7 +70,8 @@ impl Catalog {
     /// Gives the position the next version, and returns the record that stores the definitions with it.
     pub(super) fn record(&self, capture: &Capture, position: &mut Position) -> SourceRecord {
         position.catalog += 1;
-        let (text, mut offset) = (pack(self), position.to_offset());
+        let text = pack(self);
+        let mut offset = position.to_offset();
         if text.len() <= DEFINITIONS_BYTES_MAX {
             offset.insert("definitions", text);
         } else {
@@ -123,7 +124,8 @@ impl Catalog {
                 self.put(capture, name.clone(), definition)?;
             }
             Statement::Alter { name, changes } => {
-                let (old, charset) = (self.take(name), self.databases.get(&name.0));
+                let old = self.take(name);
+                let charset = self.databases.get(&name.0);
                 let new = old
                     .as_ref()
                     .zip(changes.as_ref())

@@ -97,7 +97,8 @@ fn join_surrogates(mut bytes: &[u8]) -> Option<String> {
 
 impl Characters {
     fn decode(&self, bytes: &[u8]) -> Option<String> {
-        let (mut text, mut pending) = (String::with_capacity(bytes.len()), 0u32);
+        let mut text = String::with_capacity(bytes.len());
+        let mut pending = 0u32;
         for byte in bytes {
             pending = pending.checked_mul(256)? + u32::from(*byte);
             let found = match self.single.get(pending as usize) {

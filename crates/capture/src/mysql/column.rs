@@ -70,7 +70,8 @@ impl Converter {
     }
 
     pub(super) fn value(&self, cell: Cell<'_>) -> Result<Value, Flaw> {
-        let (modes, digits) = (self.forms.modes, self.column.length.unwrap_or(0));
+        let modes = self.forms.modes;
+        let digits = self.column.length.unwrap_or(0);
         Ok(match (self.family, cell) {
             (_, Cell::Null) => Value::Null,
             (Family::Integer { width }, Cell::Signed(number)) => self.integer(width, number)?,
@@ -212,7 +213,8 @@ impl Converter {
     }
 
     fn moment(&self, us: i64) -> Result<Value, Flaw> {
-        let (mode, digits) = (self.forms.modes.time, self.column.length.unwrap_or(0));
+        let mode = self.forms.modes.time;
+        let digits = self.column.length.unwrap_or(0);
         match self.family {
             Family::Date => Ok(mode.date(us.div_euclid(DAY_MS * 1000) as i32)),
             Family::DateTime => mode.timestamp(us, digits).ok_or(OUT_OF_RANGE),
@@ -241,10 +243,8 @@ impl Converter {
             ),
             Family::Point | Family::Geometry => {
                 let (srid, shape) = bytes.split_first_chunk()?;
-                let (srid, wkb) = (
-                    Some(i32::from_le_bytes(*srid)).filter(|it| *it != 0).into(),
-                    shape.into(),
-                );
+                let srid = Some(i32::from_le_bytes(*srid)).filter(|it| *it != 0).into();
+                let wkb = shape.into();
                 let mut coordinates = Cursor(shape.get(5..)?);
                 let mut coordinate = || {
                     coordinates
@@ -361,7 +361,8 @@ fn padded<const N: usize>(bytes: &[u8]) -> Result<[u8; N], Flaw> {
 }
 
 fn schema(column: &Column, family: Family, forms: Forms) -> Schema {
-    let (modes, length) = (forms.modes, column.length.unwrap_or(0));
+    let modes = forms.modes;
+    let length = column.length.unwrap_or(0);
     let with_options = |name| {
         let options = column
             .options

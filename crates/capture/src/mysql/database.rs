@@ -57,10 +57,8 @@ impl<'c> Database<'c> {
             .map(columns)
             .map(|[name, value]| (name, value))
             .collect();
-        let (id, charsets) = (
-            identify(&mut connection).await?,
-            Charsets::new(&mut connection).await?,
-        );
+        let id = identify(&mut connection).await?;
+        let charsets = Charsets::new(&mut connection).await?;
         Ok(Self {
             capture,
             connection,

@@ -74,7 +74,8 @@ async fn statements_ahead(
     let mut log = database
         .log(&from.place, from.gtids.as_ref(), Reading::default())
         .await?;
-    let (mut statements, mut is_notice) = (Vec::new(), false);
+    let mut statements = Vec::new();
+    let mut is_notice = false;
     while let Some(event) = log.next().await? {
         if let Some(begin) = Begin::parse(&event)? {
             is_notice = begin.is_notice;

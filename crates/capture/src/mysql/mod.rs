@@ -227,7 +227,8 @@ async fn resume(
     stored: Option<(Position, Option<Catalog>)>,
     backlog: &mut Backlog,
 ) -> Result<Option<(Position, Catalog)>, Error> {
-    let (capture, mode) = (database.capture, database.capture.snapshot_mode);
+    let capture = database.capture;
+    let mode = database.capture.snapshot_mode;
     if let Some((position, _)) = stored.as_ref().filter(|_| mode == SnapshotMode::Always) {
         if position.place != database.end().await? {
             let reason = "snapshot.mode=always has skipped the binlog since the last run, so rows that were deleted \
@@ -302,10 +303,8 @@ async fn begin(
 ) -> Result<(Position, Catalog), Error> {
     let capture = database.capture;
     let snapshot = Snapshot::begin(database).await?;
-    let (catalog, has_rows) = (
-        snapshot.catalog(capture, earlier)?,
-        capture.snapshot_mode != SnapshotMode::NoData,
-    );
+    let catalog = snapshot.catalog(capture, earlier)?;
+    let has_rows = capture.snapshot_mode != SnapshotMode::NoData;
     let mut position = Position {
         is_in_snapshot: has_rows,
         catalog: version,

@@ -48,7 +48,8 @@ struct Sender<'a> {
 impl Snapshot {
     /// Begins the transaction. The definitions are those at its position, since they were the same before and after.
     pub(super) async fn begin(database: &mut Database<'_>) -> Result<Self, Error> {
-        let (mut tables, databases) = (show_all(database).await?, database.databases().await?);
+        let mut tables = show_all(database).await?;
+        let databases = database.databases().await?;
         let cut = cut::begin(database).await?;
         database.connection.query("SAVEPOINT unlocked").await?;
         let later = show_all(database).await?;
@@ -80,10 +81,8 @@ impl Snapshot {
             },
         )
         .await?;
-        let (server, time_s) = (
-            Some(database.id.clone()),
-            jiff::Timestamp::now().as_second(),
-        );
+        let server = Some(database.id.clone());
+        let time_s = jiff::Timestamp::now().as_second();
         let position = Position {
             place: cut.place,
             gtids: cut.gtids,
@@ -232,7 +231,8 @@ impl Sender<'_> {
             &own.map_or_else(|| table.select(None, after), str::to_owned),
         )
         .await?;
-        let (mut places, mut previous) = (table.places(&rows), None::<Bytes>);
+        let mut places = table.places(&rows);
+        let mut previous = None::<Bytes>;
         // After a bad value the rest is still received, since the other tables need the connection.
         while let Some(packet) = rows.next(&mut database.connection).await? {
             let Ok(known) = &places else { continue };
@@ -308,7 +308,8 @@ fn stop(
     name: &Name,
     error: &Error,
 ) -> Result<(), Error> {
-    let (table, reason) = (dotted(name), format!("{:.300}", error.to_string()));
+    let table = dotted(name);
+    let reason = format!("{:.300}", error.to_string());
     capture.common.refuse(&table, &reason)?;
     capture.warn_of_stop(&table, &reason);
     position.stopped.insert(table, reason);

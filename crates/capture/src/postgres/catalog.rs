@@ -222,10 +222,8 @@ async fn read_published(
     name: Name,
     row: &Row,
 ) -> Result<Published, Error> {
-    let (id, identity) = (
-        row.text(2).parse().map_err(malformed)?,
-        row.text(6).bytes().next().unwrap_or(b'd'),
-    );
+    let id = row.text(2).parse().map_err(malformed)?;
+    let identity = row.text(6).bytes().next().unwrap_or(b'd');
     let description = describe(connection, capture, id, None).await?;
     let mut listed = serde_json::from_str::<Vec<String>>(row.text(5)).ok();
     let is_listed = |listed: &Option<Vec<String>>, it: &Attribute| {
@@ -294,10 +292,8 @@ pub(super) async fn describe(
          WHERE attrelid = {id} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
     );
     for row in connection.query(&query).await? {
-        let (type_id, modifier) = (
-            row.text(1).parse().map_err(malformed)?,
-            row.text(2).parse().map_err(malformed)?,
-        );
+        let type_id = row.text(1).parse().map_err(malformed)?;
+        let modifier = row.text(2).parse().map_err(malformed)?;
         let is_generated = row.text(4) == "t";
         description.attributes.push(Attribute {
             column: Column {

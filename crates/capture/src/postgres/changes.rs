@@ -141,7 +141,8 @@ impl<'c> Changes<'c> {
     }
 
     async fn define(&mut self, relation: Relation) -> Result<(), Error> {
-        let (id, name) = (relation.id, relation.name.clone());
+        let id = relation.id;
+        let name = relation.name.clone();
         let has_signals = self.capture.common.is_signal_table(&name.0, &name.1);
         let is_stopped = self.shared.lock().identity.stopped.contains_key(&name);
         let earlier = self.tables.insert(
@@ -213,7 +214,8 @@ impl<'c> Changes<'c> {
         old: Option<Row>,
         new: Option<Row>,
     ) -> Result<(), Error> {
-        let (capture, transaction) = (self.capture, self.transaction.ok_or_else(|| malformed(()))?);
+        let capture = self.capture;
+        let transaction = self.transaction.ok_or_else(|| malformed(()))?;
         let partial = self
             .resume
             .partial
@@ -289,7 +291,8 @@ impl<'c> Changes<'c> {
     }
 
     fn logical(&mut self, lsn: i64, prefix: &str, content: Vec<u8>) -> Result<(), Error> {
-        let (capture, transaction) = (self.capture, self.transaction);
+        let capture = self.capture;
+        let transaction = self.transaction;
         if !capture.message_prefixes.includes(prefix)? {
             return Ok(());
         }

@@ -253,7 +253,9 @@ impl Check<'_> {
 
     /// Checks that the settings can be obeyed for a table, and that the role may read the columns of its events.
     async fn table(&mut self, name: &Name, Chosen { id, .. }: Chosen) -> Result<(), Error> {
-        let (capture, role, quoted) = (self.capture, self.role.clone(), qualified(name));
+        let capture = self.capture;
+        let role = self.role.clone();
+        let quoted = qualified(name);
         let description = catalog::describe(&mut self.connection, capture, id, None).await?;
         let is_full = self
             .is_true(&format!(

@@ -158,7 +158,8 @@ impl<'c> Chunks<'c> {
             .current()
             .filter(|_| !open.key_names.is_empty())
         {
-            let (common, coverage) = (&self.capture.common, &self.capture.common.coverage);
+            let common = &self.capture.common;
+            let coverage = &self.capture.common.coverage;
             // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
             if coverage.begin_closing(job, common.output(&job.table)) {
                 return batch.push_gaps(self.capture);
@@ -185,10 +186,8 @@ impl<'c> Chunks<'c> {
         let Some(job) = self.backlog.current().cloned() else {
             return;
         };
-        let (capture, subject) = (
-            self.capture,
-            format!("snapshot of {}", qualified(&job.table)),
-        );
+        let capture = self.capture;
+        let subject = format!("snapshot of {}", qualified(&job.table));
         let reading = self.reading.get_or_insert_with(|| Reading {
             name: job.table.clone(),
             writers: None,
@@ -295,10 +294,8 @@ impl<'c> Reading<'c> {
         if !self.is_settled(lookup, id).await? {
             return Ok(None);
         }
-        let (connection, (published, table)) = (
-            lookup.connection().await?,
-            self.source.as_mut().expect("it was set"),
-        );
+        let connection = lookup.connection().await?;
+        let (published, table) = self.source.as_mut().expect("it was set");
         let key_names = published.description.order().to_vec();
         if key_names.is_empty() {
             if !connection
@@ -337,7 +334,10 @@ impl<'c> Reading<'c> {
             .start(&format!("{select} LIMIT {}", self.rows))
             .await?;
         let origin = Origin::of_snapshot(0, None, Phase::Incremental);
-        let (mut rows, mut records, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
+        let mut rows = Vec::new();
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let mut count = 0;
         while let Some(mut row) = connection.next_row().await? {
             count += 1;
             if bytes < 4 * EVENT_BATCH_BYTES {

@@ -121,8 +121,9 @@ impl Connection {
     }
 
     async fn dial(Server { address, tls, .. }: &Server) -> Result<Self, Error> {
-        let (mut stream, mut output, input) =
-            (address.dial().await?, BytesMut::new(), BytesMut::new());
+        let mut stream = address.dial().await?;
+        let mut output = BytesMut::new();
+        let input = BytesMut::new();
         if let Some(tls) = tls {
             frontend::ssl_request(&mut output);
             stream.write_all_buf(&mut output).await?;

@@ -31,7 +31,8 @@ pub(super) async fn find(
     tables.retain(|(name, table)| table.is_published || is_wanted(name, **table));
     // A published table keeps its topic.
     tables.sort_by_key(|(_, table)| !table.is_published);
-    let (mut topics, mut found) = (Topics::default(), Vec::new());
+    let mut topics = Topics::default();
+    let mut found = Vec::new();
     for (name, chosen) in tables {
         let claim = topics.claim(&capture.common.topic(&name.0, &name.1), &qualified(name));
         if !is_wanted(name, *chosen) {

@@ -54,7 +54,8 @@ impl Form {
     }
 
     pub(super) fn schema(&self, capture: &Capture) -> Schema {
-        let (modes, types) = (capture.common.modes, capture.types);
+        let modes = capture.common.modes;
+        let types = capture.types;
         match self {
             Self::Boolean => Schema::boolean(),
             Self::Int16 => Schema::int16(),
@@ -91,7 +92,8 @@ impl Form {
 
     /// `None` if the schema cannot express the value.
     pub(super) fn parse(&self, text: &str, capture: &Capture) -> Option<Value> {
-        let (modes, types) = (capture.common.modes, capture.types);
+        let modes = capture.common.modes;
+        let types = capture.types;
         Some(match self {
             Self::Boolean => matches!(text, "t" | "true" | "1").into(),
             Self::Int16 => Value::Int16(text.parse().ok()?),

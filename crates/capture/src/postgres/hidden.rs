@@ -107,7 +107,8 @@ impl Hidden {
 
     /// `layouts` are those of all published tables.
     pub(super) fn check_all(&mut self, capture: &Capture, layouts: &[Layout]) -> Result<(), Error> {
-        let (mut live, mut columns) = (BTreeSet::new(), Vec::new());
+        let mut live = BTreeSet::new();
+        let mut columns = Vec::new();
         for layout in layouts {
             let (schema, table) = &layout.name;
             if capture.includes(schema, table)? {
@@ -135,7 +136,8 @@ impl Hidden {
         name: &Name,
         layout: &Layout,
     ) -> Result<(), Error> {
-        let ([numbered, streamed, named], common) = (keys(layout.id, name), &capture.common);
+        let [numbered, streamed, named] = keys(layout.id, name);
+        let common = &capture.common;
         let columns = layout
             .columns
             .iter()

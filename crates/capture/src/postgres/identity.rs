@@ -175,10 +175,8 @@ impl Identity {
         let mut known = std::mem::take(&mut self.tables);
         let mut fresh = Vec::new();
         for (name, now) in &publication.tables {
-            let (earlier, mut membership) = (
-                self.memberships.remove(name),
-                publication.memberships.get(name).cloned(),
-            );
+            let earlier = self.memberships.remove(name);
+            let mut membership = publication.memberships.get(name).cloned();
             let both = earlier.as_ref().zip(membership.as_mut());
             let has_stayed = both
                 .as_ref()

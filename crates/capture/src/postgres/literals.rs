@@ -12,8 +12,10 @@ const MONTH_SECONDS: i128 = 2_629_800;
 /// Parses `{1,NULL,"a \"b\""}`. `None` for several dimensions or unusual bounds.
 pub(super) fn array(text: &str, parse: impl Fn(&str) -> Option<Value>) -> Option<Vec<Value>> {
     let mut chars = text.strip_prefix('{')?.chars();
-    let (mut items, mut item) = (Vec::new(), String::new());
-    let (mut is_quoted, mut was_quoted) = (false, false);
+    let mut items = Vec::new();
+    let mut item = String::new();
+    let mut is_quoted = false;
+    let mut was_quoted = false;
     while let Some(next) = chars.next() {
         match next {
             '\\' => item.push(chars.next()?),
@@ -50,7 +52,8 @@ pub(super) fn hstore(mut text: &str) -> Option<Map> {
 }
 
 fn quoted(text: &str) -> Option<(Value, &str)> {
-    let (mut chars, mut content) = (text.strip_prefix('"')?.chars(), String::new());
+    let mut chars = text.strip_prefix('"')?.chars();
+    let mut content = String::new();
     loop {
         match chars.next()? {
             '"' => return Some((content.into(), chars.as_str())),
@@ -148,8 +151,8 @@ impl Interval {
 /// Prints all parts, as Debezium does.
 impl fmt::Display for Interval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ([years, months, days, hours, minutes], seconds) =
-            (self.0, Decimal::new(self.1, 6).to_plain_string());
+        let [years, months, days, hours, minutes] = self.0;
+        let seconds = Decimal::new(self.1, 6).to_plain_string();
         let seconds = seconds.trim_end_matches('0').trim_end_matches('.');
         write!(f, "P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S")
     }

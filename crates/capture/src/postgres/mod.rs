@@ -158,10 +158,8 @@ async fn run(
             Err(error) => stall::sit_out(error, &outbox, &capture.warnings).await?,
         }
     };
-    let (watched, is_stalled) = (
-        watch::Shared::new(identity, hidden, rewrites),
-        AtomicBool::new(false),
-    );
+    let watched = watch::Shared::new(identity, hidden, rewrites);
+    let is_stalled = AtomicBool::new(false);
     let changes = Changes::new(capture, &watched, resume, Chunks::new(capture, backlog));
     tokio::select! {
         ended = Stream::new(changes, connection, outbox, slot_lsn).run(version, &is_stalled) => ended,

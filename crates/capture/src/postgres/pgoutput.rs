@@ -176,7 +176,8 @@ struct Input(Bytes);
 
 impl Input {
     fn message(&mut self) -> Option<Message> {
-        let (tag, lsn) = (self.byte()?, self.long()?);
+        let tag = self.byte()?;
+        let lsn = self.long()?;
         if tag == b'k' {
             return Some(Message::Keepalive {
                 lsn,
@@ -185,7 +186,8 @@ impl Input {
         }
         Some(match self.skip(16)?.byte()? {
             b'B' => {
-                let (commit_lsn, time_us) = (self.long()?, self.long()?.checked_add(EPOCH_US)?);
+                let commit_lsn = self.long()?;
+                let time_us = self.long()?.checked_add(EPOCH_US)?;
                 Message::Begin {
                     lsn,
                     transaction: Transaction {
@@ -200,7 +202,9 @@ impl Input {
                 name: self.name()?,
             },
             b'M' => {
-                let (lsn, prefix, size) = (self.skip(1)?.long()?, self.name()?, self.int()?);
+                let lsn = self.skip(1)?.long()?;
+                let prefix = self.name()?;
+                let size = self.int()?;
                 Message::Logical {
                     lsn,
                     prefix,

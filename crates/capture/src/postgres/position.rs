@@ -102,7 +102,8 @@ impl Resume {
         if is_in_snapshot && !is_set("snapshot_completed") && !is_set("last_snapshot_record") {
             return None;
         }
-        let (lsn, previous_lsn) = (number("lsn")?, number("lsn_commit"));
+        let lsn = number("lsn")?;
+        let previous_lsn = number("lsn_commit");
         // An offset of a snapshot has the server's newest position, and not that of a change.
         let is_change = offset.get("snapshot").is_none()
             && matches!(text("messageType"), Some("INSERT" | "UPDATE" | "DELETE"));

@@ -141,10 +141,8 @@ pub(super) async fn extend(
 
 /// Returns the problem of a publication that leaves out operations, and the statement that fixes it.
 pub(super) fn omission(capture: &Capture, publication: &Publication) -> Option<(String, String)> {
-    let (name, omitted) = (
-        escape_identifier(&capture.publication),
-        publication.omitted.join(", "),
-    );
+    let name = escape_identifier(&capture.publication);
+    let omitted = publication.omitted.join(", ");
     (!omitted.is_empty()).then(|| {
         (
             format!(
@@ -226,7 +224,8 @@ async fn review(
         true => includes_published,
         false => publication.is_managed && !identity.tables.contains_key(name),
     };
-    let (mut missing, mut messages) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut messages = Vec::new();
     for (name, flaw) in flaws::find(connection, capture, publication, is_wanted).await? {
         match &flaw {
             Some(flaw) => capture.warnings.set(&qualified(&name), &flaw.message),

@@ -105,11 +105,9 @@ pub(super) async fn read(
     );
     let mut storage = Storage::default();
     for row in connection.query(&query).await? {
-        let (table, id, json) = (
-            row.text(1).parse().map_err(malformed)?,
-            row.text(2).parse().map_err(malformed)?,
-            row.text(3),
-        );
+        let table = row.text(1).parse().map_err(malformed)?;
+        let id = row.text(2).parse().map_err(malformed)?;
+        let json = row.text(3);
         match row.text(0) {
             "column" => {
                 let column = serde_json::from_str(json).map_err(malformed)?;
@@ -209,7 +207,8 @@ impl Rewrites {
 
 /// `renamed` are the enums of which a label was renamed.
 fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, renamed: &[u32]) {
-    let (common, dotted) = (&capture.common, format!("{schema}.{table}"));
+    let common = &capture.common;
+    let dotted = format!("{schema}.{table}");
     if old.files.keys().any(|id| !new.files.contains_key(id)) {
         common.coverage.open_gap_now(
             &dotted,
@@ -222,7 +221,8 @@ fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, 
             .is_some_and(|old| old.number != file.number)
     };
     let writers = Vec::from_iter(new.files.iter().filter(is_new).map(|(_, file)| file.writer));
-    let (mut changed, mut rewritten) = (Vec::new(), Vec::new());
+    let mut changed = Vec::new();
+    let mut rewritten = Vec::new();
     for (number, column) in &new.columns {
         // Earlier records have another column's values under this name.
         let has_taken_name = old

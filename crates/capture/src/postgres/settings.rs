@@ -90,10 +90,8 @@ impl Capture {
                 choice("array.handling.mode", &["array", "string"])
                     .doc("string keeps arrays as PostgreSQL prints them."),
             );
-        let (slot, publication) = (
-            Setting::string("slot.name"),
-            Setting::string("publication.name"),
-        );
+        let slot = Setting::string("slot.name");
+        let publication = Setting::string("publication.name");
         match style {
             Style::Released => shared
                 .define(
@@ -274,7 +272,8 @@ impl Capture {
 
 /// Drops the settings that only Debezium's class name obeys. A stored connector may have them, and keeps its events.
 fn released(config: &Config) -> Result<Config, Error> {
-    let (own, mut settings) = (Capture::config(Style::Released), config.settings().clone());
+    let own = Capture::config(Style::Released);
+    let mut settings = config.settings().clone();
     settings.retain(|name, _| {
         own.setting(name).is_some()
             || name.starts_with("signal.consumer.")

@@ -90,7 +90,8 @@ pub(super) async fn take(
     };
     let rank =
         |(schema, table): &Name| order.and_then(|_| filter.rank(&format!("{schema}.{table}")));
-    let (mut sources, mut tables) = (Vec::new(), Vec::new());
+    let mut sources = Vec::new();
+    let mut tables = Vec::new();
     let mut published = catalog::published(connection, capture, None).await?;
     published.sort_by_cached_key(|it| (rank(&it.relation.name), qualified(&it.relation.name)));
     let is_done = |it: &Published| {
@@ -101,7 +102,8 @@ pub(super) async fn take(
         .position(|it| qualified(&it.relation.name) == text("snapshot_table"));
     let done = current.unwrap_or_else(|| published.partition_point(is_done));
     for source in published.into_iter().skip(done) {
-        let (name, quoted) = (&source.relation.name, qualified(&source.relation.name));
+        let name = &source.relation.name;
+        let quoted = qualified(&source.relation.name);
         if capture.common.is_in_first_snapshot(name)? {
             // A table that ALTER TABLE rewrites would look empty to this transaction. Reading it takes a lock against
             // that.
@@ -136,7 +138,8 @@ pub(super) async fn take(
         Phase::FirstInTable
     };
     for (index, source) in sources.iter().enumerate() {
-        let (table, name) = (&snapshot.tables[index].0, qualified(&source.relation.name));
+        let table = &snapshot.tables[index].0;
+        let name = qualified(&source.relation.name);
         let after: Option<Vec<String>> = serde_json::from_str(text("snapshot_key"))
             .ok()
             .filter(|_| name == text("snapshot_table"));

@@ -85,7 +85,8 @@ pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_
         previous_lsn,
         upstream,
     } = origin;
-    let (common, database) = (&capture.common, capture.server.database.as_str());
+    let common = &capture.common;
+    let database = capture.server.database.as_str();
     let lsn = Some(lsn).filter(|_| phase != Phase::Incremental);
     if !capture.is_debezium() {
         let snapshot = if phase == Phase::Stream {
@@ -136,9 +137,8 @@ pub(super) fn message(
     origin: Origin<'_>,
     transaction: Value,
 ) -> SourceRecord {
-    let (modes, named) = (capture.common.modes, |name| {
-        logical(Type::Struct, &format!("connector.postgresql.{name}"))
-    });
+    let modes = capture.common.modes;
+    let named = |name| logical(Type::Struct, &format!("connector.postgresql.{name}"));
     let key = named("MessageKey").field("prefix", Schema::string().optional());
     let body = named("Message")
         .field("prefix", Schema::string().optional())

@@ -43,10 +43,8 @@ pub(super) async fn run(
     let mut stored = stored
         .map(|it| Identity::from_offset(&it).ok_or_else(malformed))
         .transpose()?;
-    let (system, found) = (
-        catalog::system(connection).await?,
-        publication::read(connection, capture).await?,
-    );
+    let system = catalog::system(connection).await?;
+    let found = publication::read(connection, capture).await?;
 
     let mut records = Vec::new();
     if let Err(reason) = verify(
@@ -282,10 +280,8 @@ async fn begin(
     slot: Option<Slot>,
     version: u32,
 ) -> Result<i64, Error> {
-    let (name, fails_over) = (
-        &capture.slot,
-        capture.slot_fails_over && version >= FAILOVER_VERSION,
-    );
+    let name = &capture.slot;
+    let fails_over = capture.slot_fails_over && version >= FAILOVER_VERSION;
     if capture.slot_fails_over && !fails_over {
         capture.warnings.set(
             "failover",

@@ -54,7 +54,8 @@ impl<'c> Stream<'c> {
     /// Keeps `is_stalled` true while the worker takes no records, so that the stream is not read.
     pub(super) async fn run(mut self, version: u32, is_stalled: &AtomicBool) -> Result<(), Error> {
         self.start(version).await?;
-        let (mut ticks, mut active) = (interval(STATUS_INTERVAL), Instant::now());
+        let mut ticks = interval(STATUS_INTERVAL);
+        let mut active = Instant::now();
         let mut announcements = interval(ANNOUNCE_INTERVAL);
         let mut heartbeats = interval(
             self.capture
@@ -106,7 +107,8 @@ impl<'c> Stream<'c> {
     }
 
     async fn start(&mut self, version: u32) -> Result<(), Error> {
-        let (slot, lsn) = (&self.capture.slot, self.changes.resume.position.commit_lsn);
+        let slot = &self.capture.slot;
+        let lsn = self.changes.resume.position.commit_lsn;
         let publication = escape_identifier(&self.capture.publication).replace('\'', "''");
         let start = format!("{:X}/{:X}", lsn >> 32, lsn as u32);
         let messages = if self.capture.is_debezium() && version >= MESSAGES_VERSION {
@@ -179,10 +181,8 @@ impl<'c> Stream<'c> {
     /// Quiet tables have no commits that would say how far the stream has come.
     fn note_progress(&self) {
         let received_lsn = self.checkpoints.received_lsn();
-        let (watched, coverage) = (
-            &mut *self.changes.shared.lock(),
-            &self.capture.common.coverage,
-        );
+        let watched = &mut *self.changes.shared.lock();
+        let coverage = &self.capture.common.coverage;
         if let Some(end) = watched.log_end.take_if(|end| end.lsn <= received_lsn) {
             coverage.set_read_until(end.time_ms);
         }
@@ -204,7 +204,8 @@ impl<'c> Stream<'c> {
     }
 
     async fn report(&mut self, wants_reply: bool) -> Result<(), Error> {
-        let (lsn, mut updates) = (self.checkpoints.confirm(self.outbox.stored()), Vec::new());
+        let lsn = self.checkpoints.confirm(self.outbox.stored());
+        let mut updates = Vec::new();
         if std::mem::replace(&mut self.confirmed_lsn, lsn) != lsn {
             updates.push(status_update(lsn, lsn, false));
         }

@@ -38,12 +38,11 @@ impl<'c> Table<'c> {
         description: &Description,
         earlier: Option<&Self>,
     ) -> Result<Self, Error> {
-        let (name, common) = (
-            format!("{}.{}", relation.name.0, relation.name.1),
-            &capture.common,
-        );
+        let name = format!("{}.{}", relation.name.0, relation.name.1);
+        let common = &capture.common;
         let primary_key = primary_key(capture, &relation, description, earlier);
-        let (mut columns, mut parsers) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut parsers = Vec::new();
         for (index, column) in relation.columns.iter().enumerate() {
             let (described, parser) =
                 describe(capture, column, description, primary_key.contains(&index));
@@ -266,7 +265,8 @@ impl<'c> Table<'c> {
             }
         }
         if is_relaxed {
-            let (common, source) = (&self.capture.common, source::schema(self.capture));
+            let common = &self.capture.common;
+            let source = source::schema(self.capture);
             self.events = engine::Table::new(
                 common,
                 &self.relation.name,

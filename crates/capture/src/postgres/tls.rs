@@ -51,7 +51,8 @@ impl Tls {
             || host
                 .parse::<IpAddr>()
                 .is_ok_and(|address| address.is_loopback());
-        let (mode, authorities) = (text("database.sslmode")?, text("database.sslrootcert")?);
+        let mode = text("database.sslmode")?;
+        let authorities = text("database.sslrootcert")?;
         let mode = match mode.as_deref() {
             None if style == Style::Debezium => "prefer",
             None if !is_local => "verify-full",

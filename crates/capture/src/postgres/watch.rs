@@ -129,7 +129,8 @@ struct Watch<'w> {
 impl Watch<'_> {
     /// Connects, and compares the tables with the identity if that is due.
     async fn visit(&mut self) -> Result<(), Error> {
-        let (capture, began) = (self.capture, Instant::now());
+        let capture = self.capture;
+        let began = Instant::now();
         let mut connection = Connection::open(&capture.server, false).await?;
         if began >= self.check_due {
             let mut found = publication::read(&mut connection, capture).await?;

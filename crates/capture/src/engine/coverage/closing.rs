@@ -29,7 +29,8 @@ impl Coverage {
     /// Orders the mark if the job is to close gaps, and returns whether it did. The caller then sends
     /// [`take_record`](Self::take_record), and reads the job's first chunk only after that.
     pub(crate) fn begin_closing(&self, job: &Job, output: Output<'_>) -> bool {
-        let (table, state) = (dotted(job), &mut *self.state());
+        let table = dotted(job);
+        let state = &mut *self.state();
         if !job.is_requested
             || job.filter.is_some()
             || !job.after.is_empty()
@@ -61,7 +62,8 @@ impl Coverage {
 
     /// Orders the sweep after a job's last chunk. It must not be called for a job that was given up.
     pub(crate) fn end_closing(&self, job: &Job, output: &Output<'_>) {
-        let (table, state) = (dotted(job), &mut *self.state());
+        let table = dotted(job);
+        let state = &mut *self.state();
         let is_complete = job.is_requested && job.filter.is_none() && output.obstacle.is_none();
         if let Some(mark) = state.mark(&table, output).filter(|_| is_complete).cloned() {
             state.order(

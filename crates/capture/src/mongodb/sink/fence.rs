@@ -49,7 +49,8 @@ impl Fences {
         transaction: &mut Transaction<'_>,
         records: &[SinkRecord],
     ) -> Result<(), Failure> {
-        let (spans, own) = (self.spans(records), transaction.session.id.clone());
+        let spans = self.spans(records);
+        let own = transaction.session.id.clone();
         let reply = transaction.run(find(&spans)).await?;
         for fence in documents(reply.get_document("cursor")?, "firstBatch")? {
             let id = fence.get_str("_id")?;
@@ -103,7 +104,8 @@ impl Fences {
     fn spans(&self, records: &[SinkRecord]) -> BTreeMap<String, (i64, i64)> {
         let mut spans = BTreeMap::new();
         for run in records.chunk_by(|left, right| left.origin() == right.origin()) {
-            let (first, last) = (&run[0], &run[run.len() - 1]);
+            let first = &run[0];
+            let last = &run[run.len() - 1];
             let id = format!(
                 "{}/{}/{}",
                 self.connector, first.original_topic, first.original_partition

@@ -173,7 +173,8 @@ impl Sink {
             self.fences.pass(&mut transaction, records).await?;
             let commands = Vec::from_iter(runs().flat_map(|run| run.chunks(statements_max)));
             for run in commands {
-                let (collection, first) = (run[0].0.as_str(), &run[0].1);
+                let collection = run[0].0.as_str();
+                let first = &run[0].1;
                 let statements: RawArrayBuf =
                     run.iter().map(|(_, write)| &write.statement).collect();
                 let command = match first.is_delete {

@@ -176,7 +176,8 @@ impl Task<'_> {
             find.append(cstr!("min"), last);
         }
         // A reply ends at 16 MiB, so the first may have only the repeated document.
-        let (mut records, mut newest) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut newest = None;
         let mut next = Some(primary.connection.first(namespace.0, find).await?);
         while let Some(batch) = next.take() {
             for document in batch.documents()? {

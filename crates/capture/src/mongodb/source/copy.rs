@@ -195,7 +195,8 @@ impl Task<'_> {
         let mut next = Some(primary.connection.first(&collection.database, find).await?);
         while let Some(batch) = next {
             self.position.note_history(primary).await?;
-            let (mut documents, mut records) = (batch.documents()?, Vec::new());
+            let mut documents = batch.documents()?;
+            let mut records = Vec::new();
             if let Some((sent, first)) = last.take().zip(documents.first())
                 && only_id(first)? == sent
             {

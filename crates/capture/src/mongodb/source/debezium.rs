@@ -210,10 +210,8 @@ pub(super) fn record(
     collection: &mut Collection,
     change: &Change<'_>,
 ) -> Result<SourceRecord, Error> {
-    let (topic, root) = (
-        Arc::clone(&collection.topic),
-        format!("{}{ROOT_END}", collection.name),
-    );
+    let topic = Arc::clone(&collection.topic);
+    let root = format!("{}{ROOT_END}", collection.name);
     let mut image = |document: Option<&RawDocument>| {
         let Some(document) = document else {
             return Ok::<_, Error>(Value::Null);
@@ -225,7 +223,8 @@ pub(super) fn record(
             .text(chosen.as_deref().unwrap_or(document).into())?
             .into())
     };
-    let (before, after) = (image(change.before)?, image(change.after)?);
+    let before = image(change.before)?;
+    let after = image(change.after)?;
     let description = match change
         .event
         .and_then(|event| event.get_document("updateDescription").ok())
@@ -318,8 +317,10 @@ fn describe(
     root: &str,
     description: &RawDocument,
 ) -> Result<Value, Error> {
-    let (fields, known) = (&source.fields, &mut collection.decisions);
-    let (mut removed, mut truncated) = (Vec::<Value>::new(), Vec::<Value>::new());
+    let fields = &source.fields;
+    let known = &mut collection.decisions;
+    let mut removed = Vec::<Value>::new();
+    let mut truncated = Vec::<Value>::new();
     for path in strings(description, "removedFields") {
         removed.extend(
             fields
@@ -328,10 +329,8 @@ fn describe(
         );
     }
     for array in documents(description, "truncatedArrays").unwrap_or_default() {
-        let (path, size) = (
-            array.get_str("field").map_err(extended_json::malformed)?,
-            integer(array, "newSize"),
-        );
+        let path = array.get_str("field").map_err(extended_json::malformed)?;
+        let size = integer(array, "newSize");
         let values = vec![path.into(), (size.unwrap_or_default() as i32).into()];
         truncated.extend(
             fields

@@ -127,10 +127,8 @@ async fn entry(
     let Some(found) = primary.connection.all("local", find).await?.pop() else {
         return Ok(None);
     };
-    let (time, wall_ms) = (
-        found.get_timestamp("ts")?,
-        found.get_datetime("wall")?.timestamp_millis(),
-    );
+    let time = found.get_timestamp("ts")?;
+    let wall_ms = found.get_datetime("wall")?.timestamp_millis();
     // The first entry of a replica set has no term.
     let term = found.get_i64("t").unwrap_or(-1);
     Ok(Some((

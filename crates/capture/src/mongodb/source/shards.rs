@@ -31,7 +31,8 @@ pub(super) async fn is_move(
     if event.get("txnNumber")?.is_none() {
         return Ok(false);
     }
-    let (key, mut filter) = (event.get_document("documentKey")?, by_id(event)?);
+    let key = event.get_document("documentKey")?;
+    let mut filter = by_id(event)?;
     let mut old_key = RawDocumentBuf::new();
     for field in shard_key(mongos, namespace).await?.iter() {
         // An event leaves out the fields that the document lacked, and those count as null.

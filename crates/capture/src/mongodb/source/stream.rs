@@ -65,7 +65,8 @@ impl Task<'_> {
     /// Returns when the server ends the stream, which it does after its database was dropped.
     pub(super) async fn stream(&mut self, primary: &mut Primary) -> Result<(), Failure> {
         let mut last = self.open_filtered(primary).await?;
-        let (mut fragments, mut sent_at) = (RawDocumentBuf::new(), Instant::now());
+        let mut fragments = RawDocumentBuf::new();
+        let mut sent_at = Instant::now();
         let mut list_due = Instant::now() + MONGODB_LIST_INTERVAL;
         while let Some(batch) = primary.connection.next(last, true).await? {
             let events = batch.documents()?;
@@ -229,10 +230,8 @@ impl Task<'_> {
             );
             self.warnings.set(&format!("{} images", name()), &message);
         }
-        let (time, key) = (
-            event.get_timestamp("clusterTime")?,
-            event.get_document("documentKey")?,
-        );
+        let time = event.get_timestamp("clusterTime")?;
+        let key = event.get_document("documentKey")?;
         let change = Change {
             op,
             namespace,
@@ -253,7 +252,8 @@ impl Task<'_> {
         event: &RawDocument,
         records: &mut Vec<SourceRecord>,
     ) -> Result<(), Failure> {
-        let (from, to) = (namespace(event, "ns")?, namespace(event, "to").ok());
+        let from = namespace(event, "ns")?;
+        let to = namespace(event, "to").ok();
         if !self.events.includes(from)? && !to.map_or(Ok(false), |to| self.events.includes(to))? {
             return Ok(());
         }

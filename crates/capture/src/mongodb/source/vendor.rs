@@ -106,11 +106,10 @@ impl Reader for VendorSource {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        let (database, collection) = (given(config, "database")?, given(config, "collection")?);
-        let (mode, full_document) = (
-            chosen(config, "startup.mode")?,
-            chosen(config, FULL_DOCUMENT)?,
-        );
+        let database = given(config, "database")?;
+        let collection = given(config, "collection")?;
+        let mode = chosen(config, "startup.mode")?;
+        let full_document = chosen(config, FULL_DOCUMENT)?;
         let copies = mode == "copy_existing" || (mode.is_empty() && config.get("copy.existing")?);
         let mut own = Server::from_vendor(config)?;
         own.extend([
@@ -235,7 +234,8 @@ fn copied(change: &Change<'_>) -> Result<RawDocumentBuf, Error> {
 
 /// An event that was put together has a token and a mark from each of its fragments.
 fn without_fragments(event: &RawDocument) -> Result<RawDocumentBuf, Error> {
-    let (mut whole, mut names) = (RawDocumentBuf::new(), HashSet::from(["splitEvent"]));
+    let mut whole = RawDocumentBuf::new();
+    let mut names = HashSet::from(["splitEvent"]);
     for field in event {
         let (name, value) = field.map_err(extended_json::malformed)?;
         if names.insert(name.as_str()) {

@@ -63,11 +63,9 @@ impl Event {
     /// `bytes` are the header and the body, without a checksum.
     pub(crate) fn new(mut bytes: Bytes) -> Result<Self, Malformed> {
         let mut header = Cursor(&bytes);
-        let (time_s, kind, server_id) = (
-            header.little(4)? as u32,
-            header.byte()?,
-            header.little(4)? as u32,
-        );
+        let time_s = header.little(4)? as u32;
+        let kind = header.byte()?;
+        let server_id = header.little(4)? as u32;
         header.take(8)?;
         let is_harmless = header.little(2)? & IGNORABLE != 0 || HARMLESS.contains(&kind);
         let body = bytes.split_off(HEADER_BYTES);
@@ -173,7 +171,9 @@ impl Begin {
     }
 
     fn tagged(mut body: Cursor<'_>) -> Result<Self, Malformed> {
-        let (mut origin, mut number, mut time_us) = (([0; 16], String::new()), 0, None);
+        let mut origin = ([0; 16], String::new());
+        let mut number = 0;
+        let mut time_us = None;
         // A version, a size and the last needed field precede the numbered fields.
         (0..3).try_for_each(|_| body.varying().map(drop))?;
         while !body.is_empty() {
@@ -202,7 +202,9 @@ impl Begin {
     }
 
     fn mariadb(mut body: Cursor<'_>, server: u32) -> Result<Self, Malformed> {
-        let (number, domain, flags) = (body.little(8)?, body.little(4)? as u32, body.byte()?);
+        let number = body.little(8)?;
+        let domain = body.little(4)? as u32;
+        let flags = body.byte()?;
         let [is_standalone, has_group, is_xa, ends_xa] =
             [1, 2, 64, 128].map(|flag| flags & flag != 0);
         body.take(if has_group { 8 } else { 0 })?;
@@ -299,13 +301,15 @@ pub(crate) struct RowsEvent<'a> {
 
 impl<'a> RowsEvent<'a> {
     pub(crate) fn parse(kind: u8, body: &'a [u8]) -> Result<Self, Malformed> {
-        let (change, mut body) = (RowChange::of(kind).ok_or(Malformed)?, Cursor(body));
+        let change = RowChange::of(kind).ok_or(Malformed)?;
+        let mut body = Cursor(body);
         let (table_id, _) = (body.little(6)?, body.take(2)?);
         if kind >= kind::WRITE {
             let extra = body.little(2)?.checked_sub(2).ok_or(Malformed)?;
             body.take(extra as usize)?;
         }
-        let (column_count, mut is_full) = (body.packed()?, true);
+        let column_count = body.packed()?;
+        let mut is_full = true;
         for _ in 0..if matches!(change, RowChange::Insert | RowChange::Delete) {
             1
         } else {

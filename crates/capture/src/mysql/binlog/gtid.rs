@@ -188,7 +188,8 @@ impl GtidSet {
     }
 
     pub(crate) fn decode(mut bytes: Cursor<'_>) -> Result<Self, Malformed> {
-        let (mut set, head) = (Self::default(), bytes.little(8)?);
+        let mut set = Self::default();
+        let head = bytes.little(8)?;
         let has_tags = head >> 56 == 1;
         for _ in 0..if has_tags { head << 8 >> 16 } else { head } {
             let id = bytes.array()?;
@@ -217,7 +218,8 @@ fn parse_mariadb(item: &str) -> Option<(u32, (u32, u64))> {
 
 impl fmt::Display for GtidSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut separator, mut previous) = ("", None);
+        let mut separator = "";
+        let mut previous = None;
         for ((id, tag), ranges) in &self.ranges {
             if previous.replace(id) != Some(id) {
                 write!(f, "{}{}", std::mem::replace(&mut separator, ","), Uuid(id))?;

@@ -71,7 +71,8 @@ impl Writer {
                 self.string(at(keys.little(width)?)?.take(keys.little(2)? as usize)?)?;
                 self.text.push(':');
             }
-            let (kind, mut entry) = (values.byte()?, Cursor(values.take(width)?));
+            let kind = values.byte()?;
+            let mut entry = Cursor(values.take(width)?);
             let is_inline = matches!(kind, LITERAL..=6) || (width == 4 && matches!(kind, 7 | 8));
             self.value(
                 kind,
@@ -122,10 +123,8 @@ impl Writer {
             return self.put(format_args!("\"base64:type{kind}:{encoded}\""));
         }
         let packed = value.signed(8)?;
-        let (bits, us) = (
-            (packed.unsigned_abs() >> 24) as i64,
-            (packed.unsigned_abs() & 0xff_ffff) as i64,
-        );
+        let bits = (packed.unsigned_abs() >> 24) as i64;
+        let us = (packed.unsigned_abs() & 0xff_ffff) as i64;
         let mut text = Civil::unpack(bits, us).to_string();
         if kind == code::DATE {
             text.truncate(10);

@@ -167,7 +167,8 @@ impl Log {
             bytes.truncate(covered);
         }
         let mut header = Cursor(bytes.get(13..HEADER_BYTES).ok_or(Malformed)?);
-        let (end, flags) = (header.little(4)?, header.little(2)?);
+        let end = header.little(4)?;
+        let flags = header.little(2)?;
         let mut event = Event::new(bytes)?;
         event.start = self.place.pos;
         if kind == kind::ROTATE {
@@ -237,7 +238,8 @@ fn request(
     }
     let (file, pos) = match gtids {
         Some(gtids) if !is_mariadb => {
-            let (set, flags) = (gtids.encode(), (flags | THROUGH_GTID).to_le_bytes());
+            let set = gtids.encode();
+            let flags = (flags | THROUGH_GTID).to_le_bytes();
             let size = (set.len() as u32).to_le_bytes();
             return Ok((
                 DUMP_GTID,

@@ -135,10 +135,8 @@ impl Storage {
                 // The seconds and their fraction are one number, so a negative fraction borrows from them.
                 let width = usize::from(digits).div_ceil(2);
                 let number = row.big(3 + width)? as i64 - (0x80_0000 << (8 * width));
-                let (bits, fraction) = (
-                    number.abs() >> (8 * width),
-                    number.abs() & ((1 << (8 * width)) - 1),
-                );
+                let bits = number.abs() >> (8 * width);
+                let fraction = number.abs() & ((1 << (8 * width)) - 1);
                 Cell::time(
                     number < 0,
                     [bits >> 12 & 0x3ff, bits >> 6 & 63, bits & 63],
@@ -184,16 +182,16 @@ pub(super) fn decimal(
     scale: u8,
 ) -> Result<Decimal, Malformed> {
     const WIDTHS: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
-    let (whole, fraction) = (
-        usize::from(precision.checked_sub(scale).ok_or(Malformed)?),
-        usize::from(scale),
-    );
+    let whole = usize::from(precision.checked_sub(scale).ok_or(Malformed)?);
+    let fraction = usize::from(scale);
     let is_negative = row.0.first().ok_or(Malformed)? & 0x80 == 0;
     let groups = [whole % 9]
         .into_iter()
         .chain(std::iter::repeat_n(9, whole / 9 + fraction / 9))
         .chain([fraction % 9]);
-    let (mut small, mut large, mut sign_bit) = (0i128, String::new(), 0x80);
+    let mut small = 0i128;
+    let mut large = String::new();
+    let mut sign_bit = 0x80;
     for digits in groups.filter(|digits| *digits > 0) {
         let bits = 8 * WIDTHS[digits];
         let inverted = if is_negative { (1 << bits) - 1 } else { 0 };

@@ -40,13 +40,16 @@ impl TableMap {
 
     /// Reads what follows the name. `None` if a column has a type that is not known here.
     pub(crate) fn parse(mut body: Cursor<'_>, is_mariadb: bool) -> Result<Option<Self>, Malformed> {
-        let (kinds, mut metadata) = (body.counted()?, Cursor(body.counted()?));
-        let (mut map, nullable) = (Self::default(), body.take(kinds.len().div_ceil(8))?);
+        let kinds = body.counted()?;
+        let mut metadata = Cursor(body.counted()?);
+        let mut map = Self::default();
+        let nullable = body.take(kinds.len().div_ceil(8))?;
         for (index, kind) in kinds.iter().enumerate() {
             let Some(storage) = Storage::parse(*kind, &mut metadata)? else {
                 return Ok(None);
             };
-            let (is_nullable, options) = (is_set(nullable, index), Vec::new());
+            let is_nullable = is_set(nullable, index);
+            let options = Vec::new();
             let (is_unsigned, collation, name, is_point) = Default::default();
             map.columns.push(MappedColumn {
                 storage,
@@ -135,10 +138,8 @@ impl TableMap {
             }
         }
         while matches!(field, 2 | 8 | 9 | 10) && !items.is_empty() {
-            let (index, second) = (
-                items.packed()?,
-                if field == 8 { 0 } else { items.packed()? },
-            );
+            let index = items.packed()?;
+            let second = if field == 8 { 0 } else { items.packed()? };
             match field {
                 8 | 9 => self.primary_key.push(index),
                 _ => columns.get_mut(index).ok_or(Malformed)?.collation = Some(second as u16),

@@ -122,7 +122,8 @@ fn drop(mut tokens: Tokens<'_>) -> Option<Option<Change>> {
         return Some(None);
     }
     tokens.eat("COLUMN");
-    let (if_exists, old) = (tokens.eat("IF EXISTS"), tokens.column()?);
+    let if_exists = tokens.eat("IF EXISTS");
+    let old = tokens.column()?;
     Some(Some(if is_index {
         Change::DropIndex(old)
     } else {

@@ -135,7 +135,8 @@ fn statement(mut tokens: Tokens<'_>) -> Option<Statement> {
 fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
     let replaces = tokens.eat("OR REPLACE");
     if tokens.eat_any(&["DATABASE", "SCHEMA"]) {
-        let (if_missing, name) = (tokens.eat("IF NOT EXISTS"), tokens.database()?);
+        let if_missing = tokens.eat("IF NOT EXISTS");
+        let name = tokens.database()?;
         let charset = database_charset(tokens).or_else(|| tokens.session.server_charset.clone());
         return Some(Statement::CreateDatabase {
             name,
@@ -163,7 +164,8 @@ fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
     if !tokens.eat("TABLE") {
         return Some(Statement::Other);
     }
-    let (if_missing, name) = (tokens.eat("IF NOT EXISTS"), tokens.table()?);
+    let if_missing = tokens.eat("IF NOT EXISTS");
+    let name = tokens.table()?;
     Some(Statement::Create {
         name,
         if_missing,
@@ -221,10 +223,8 @@ fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
     if !tokens.eat_any(&["TABLE IF EXISTS", "TABLE"]) {
         return Some(Statement::Other);
     }
-    let (name, mut changes) = (
-        tokens.table()?,
-        Vec::from_iter(deletes_rows.then_some(Change::MovesRows)),
-    );
+    let name = tokens.table()?;
+    let mut changes = Vec::from_iter(deletes_rows.then_some(Change::MovesRows));
     skip_wait(&mut tokens);
     let mut is_understood = true;
     for clause in tokens.list() {

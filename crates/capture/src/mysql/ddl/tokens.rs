@@ -48,7 +48,8 @@ pub(super) struct Tokens<'a> {
 
 pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || "_$".contains(c) || !c.is_ascii();
-    let (mut tokens, mut is_in_version) = (Vec::new(), false);
+    let mut tokens = Vec::new();
+    let mut is_in_version = false;
     while let Some(first) = text.chars().next() {
         let after = |end: &str| text.split_once(end).map_or("", |(_, rest)| rest);
         let is_dashes = text
@@ -91,7 +92,8 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
 }
 
 fn unquote(text: &mut &str, quote: char, has_escapes: bool) -> String {
-    let (mut content, mut characters) = (String::new(), text[1..].chars());
+    let mut content = String::new();
+    let mut characters = text[1..].chars();
     while let Some(character) = characters.next() {
         if character == quote && !characters.as_str().starts_with(quote) {
             break;

@@ -19,10 +19,8 @@ struct Reference {
 }
 
 pub(super) fn targets(mut tokens: Tokens<'_>) -> Vec<Target> {
-    let (is_update, is_insert) = (
-        tokens.is_at(&["UPDATE"]),
-        tokens.is_at(&["INSERT", "REPLACE"]),
-    );
+    let is_update = tokens.is_at(&["UPDATE"]);
+    let is_insert = tokens.is_at(&["INSERT", "REPLACE"]);
     let deleted = deleted_names(tokens);
     let mut references = Vec::new();
     read_references(&mut tokens, is_insert, &mut references);
@@ -101,7 +99,8 @@ fn deleted_names(mut tokens: Tokens<'_>) -> Option<Vec<String>> {
 
 /// Returns the tables or aliases that the columns after SET name, in lower case, and the columns that name none.
 fn assignments(tokens: Tokens<'_>) -> (Vec<String>, Vec<String>) {
-    let (mut qualifiers, mut columns) = (Vec::new(), Vec::new());
+    let mut qualifiers = Vec::new();
+    let mut columns = Vec::new();
     for mut assignment in tokens.list() {
         let mut parts = Vec::from_iter(assignment.identifier());
         while assignment.sign('.') {

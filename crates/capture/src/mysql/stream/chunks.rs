@@ -94,7 +94,8 @@ impl Chunks {
 
 impl Stream<'_> {
     pub(super) fn obey_settings(&mut self) -> Result<(), Error> {
-        let (before, captured) = (self.chunks.backlog.clone(), self.captured()?);
+        let before = self.chunks.backlog.clone();
+        let captured = self.captured()?;
         if let Err(error) = self
             .chunks
             .backlog
@@ -143,7 +144,8 @@ impl Stream<'_> {
     }
 
     fn obey_signal(&mut self, id: &str, signal: Result<Signal, Error>) -> Result<(), Error> {
-        let (before, captured) = (self.chunks.backlog.clone(), self.captured()?);
+        let before = self.chunks.backlog.clone();
+        let captured = self.captured()?;
         if let Err(error) = signal.and_then(|signal| self.chunks.backlog.obey(signal, &captured)) {
             self.capture.warnings.set(
                 "signal",
@@ -210,7 +212,8 @@ impl Stream<'_> {
         else {
             return Ok(());
         };
-        let (time_us, place) = (jiff::Timestamp::now().as_microsecond(), &self.log.place);
+        let time_us = jiff::Timestamp::now().as_microsecond();
+        let place = &self.log.place;
         let origin = Origin {
             time_us,
             file: &place.file,
@@ -257,7 +260,8 @@ impl Stream<'_> {
     }
 
     async fn open_chunk(&mut self, job: &Job) -> Result<(), Error> {
-        let (name, warnings) = (dotted(&job.table), &self.capture.warnings);
+        let name = dotted(&job.table);
+        let warnings = &self.capture.warnings;
         let subject = format!("snapshot of {name}");
         if self.catalog.tables.contains_key(&job.table) {
             self.claim_topic(&job.table)?;
@@ -327,14 +331,14 @@ impl Stream<'_> {
                 "chunks need a primary key, or a unique key without NULLs",
             ));
         }
-        let (Range { query, last_key }, limit) = (
-            self.see_stream(&table, job).await?,
-            self.capture.common.requests.chunk_rows,
-        );
+        let Range { query, last_key } = self.see_stream(&table, job).await?;
+        let limit = self.capture.common.requests.chunk_rows;
         let connection = &mut self.database.connection;
         let rows = Rows::select(connection, &format!("{query} LIMIT {limit}")).await?;
-        let (mut places, mut found, mut bytes, mut last) =
-            (table.places(&rows), Vec::new(), 0, None);
+        let mut places = table.places(&rows);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let mut last = None;
         while let Some(packet) = rows.next(connection).await? {
             match places
                 .as_ref()
@@ -349,10 +353,8 @@ impl Stream<'_> {
             (bytes, last) = (bytes + packet.len(), Some(packet));
         }
         // The server's table may be newer than the stream's, or the user may yet fix the value.
-        let (places, mut after) = (
-            places.map_err(|error| Error::retriable(error.to_string()))?,
-            last_key,
-        );
+        let places = places.map_err(|error| Error::retriable(error.to_string()))?;
+        let mut after = last_key;
         if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
             let key = table.key_text(&rows, &places, &last);
             after = Some(key.ok_or_else(|| {

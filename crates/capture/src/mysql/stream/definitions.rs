@@ -138,7 +138,8 @@ impl Stream<'_> {
         };
         let mut correction = None;
         if shown.is_some_and(|shown| !known.agrees_with(&shown)) {
-            let (end, place) = (self.database.end().await?, &self.log.place);
+            let end = self.database.end().await?;
+            let place = &self.log.place;
             let is_near =
                 end.file == place.file && end.pos.saturating_sub(place.pos) <= READ_AHEAD_BYTES_MAX;
             let proven = if is_near {

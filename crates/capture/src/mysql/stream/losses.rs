@@ -18,10 +18,8 @@ struct Names {
 impl Stream<'_> {
     /// Gives the known tables their topics. Those that wait for a snapshot are the newer ones, so they come last.
     pub(super) fn claim_topics(&mut self) -> Result<(), Error> {
-        let (mut names, waiting) = (
-            Vec::from_iter(self.catalog.tables.keys().cloned()),
-            self.chunks.backlog.whole_tables(),
-        );
+        let mut names = Vec::from_iter(self.catalog.tables.keys().cloned());
+        let waiting = self.chunks.backlog.whole_tables();
         names.sort_by_cached_key(|name| waiting.contains(name));
         names.iter().try_for_each(|name| self.claim_topic(name))
     }
@@ -109,7 +107,8 @@ impl Stream<'_> {
         if !self.capture.includes(name)? {
             return Ok(());
         }
-        let (common, old) = (&self.capture.common, self.catalog.definition(name));
+        let common = &self.capture.common;
+        let old = self.catalog.definition(name);
         let new = old.and_then(|old| old.altered(changes, self.catalog.databases.get(&name.0)));
         let mut columns = ddl::changed_columns(old.zip(new.as_ref()), changes, sql_mode);
         columns.retain(|column| {

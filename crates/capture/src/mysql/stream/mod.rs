@@ -129,7 +129,8 @@ impl<'c> Stream<'c> {
         catalog: Catalog,
         backlog: Backlog,
     ) -> Result<Self, Error> {
-        let (capture, now) = (database.capture, Instant::now());
+        let capture = database.capture;
+        let now = Instant::now();
         // A change of gtid_mode begins a new file. A start by GTIDs would skip earlier files whose transactions have none.
         let lacks_gtids = position.gtids.is_none() && database.has_gtids();
         let gtids_from = if lacks_gtids {
@@ -151,7 +152,8 @@ impl<'c> Stream<'c> {
             sent_at: now,
         };
         let (checks, topics, transaction, mappings, prepared) = Default::default();
-        let (chunks, heartbeat_due) = (Chunks::new(capture, backlog), now);
+        let chunks = Chunks::new(capture, backlog);
+        let heartbeat_due = now;
         Ok(Self {
             capture,
             database,
@@ -262,10 +264,8 @@ impl<'c> Stream<'c> {
             Some(gtid) => gtid.to_string(),
             None => format!("file={},pos={}", self.log.place.file, event.start),
         };
-        let (time_us, delivered) = (
-            begin.time_us.filter(|_| begin.gtid.is_some()),
-            self.position.partial.get(&id).cloned(),
-        );
+        let time_us = begin.time_us.filter(|_| begin.gtid.is_some());
+        let delivered = self.position.partial.get(&id).cloned();
         self.transaction = Some(Transaction {
             id,
             gtid: begin.gtid,
@@ -288,7 +288,8 @@ impl<'c> Stream<'c> {
     }
 
     fn open_transaction(&mut self, event: &Event, is_xa: bool) {
-        let (common, place) = (&self.capture.common, &self.log.place);
+        let common = &self.capture.common;
+        let place = &self.log.place;
         let is_inherited =
             self.position.place.file == place.file && self.position.place.pos == event.start;
         let inherited = self.position.inherited.filter(|_| is_inherited);
@@ -315,7 +316,8 @@ impl<'c> Stream<'c> {
         let Some(mut transaction) = self.transaction.take() else {
             return;
         };
-        let (common, position) = (&self.capture.common, &mut self.position);
+        let common = &self.capture.common;
+        let position = &mut self.position;
         if common.has_transaction_metadata && transaction.is_open && transaction.held.is_none() {
             let time_ms = transaction.time_us(event) / 1000;
             self.batch
@@ -356,7 +358,8 @@ impl<'c> Stream<'c> {
     }
 
     fn advance(&mut self) {
-        let (position, place) = (&mut self.position, &self.log.place);
+        let position = &mut self.position;
+        let place = &self.log.place;
         position.place.file.clone_from(&place.file);
         position.place.pos = place.pos;
         position.snapshot_end.take_if(|end| place.rank() >= *end);
@@ -367,7 +370,8 @@ impl<'c> Stream<'c> {
     }
 
     async fn beat(&mut self) -> Result<(), Error> {
-        let (common, now) = (&self.capture.common, Instant::now());
+        let common = &self.capture.common;
+        let now = Instant::now();
         let Some(interval) = common
             .heartbeat_interval
             .filter(|_| now >= self.heartbeat_due)
@@ -401,7 +405,8 @@ impl<'c> Stream<'c> {
 
     /// Sends the records, and behind them the offsets that hold once they are delivered.
     async fn flush(&mut self) -> Result<(), Error> {
-        let (common, batch) = (&self.capture.common, &mut self.batch);
+        let common = &self.capture.common;
+        let batch = &mut self.batch;
         let is_due = batch.has_moved && batch.sent_at.elapsed() >= IDLE_INTERVAL;
         batch.bytes = 0;
         self.lag

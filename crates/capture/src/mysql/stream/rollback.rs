@@ -24,7 +24,8 @@ pub(super) struct Mark {
 
 impl Stream<'_> {
     pub(super) fn mark(&mut self, event: &Event) -> Mark {
-        let (batch, records) = (self.batch.number, self.batch.records.len());
+        let batch = self.batch.number;
+        let records = self.batch.records.len();
         let transaction = self.transaction(event);
         Mark {
             batch,

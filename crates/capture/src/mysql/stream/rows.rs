@@ -165,33 +165,32 @@ impl Stream<'_> {
         mut rows: RowsEvent<'_>,
         reader: &Reader,
     ) -> Result<Vec<Vec<Value>>, Error> {
-        let (capture, table, records) = (self.capture, &reader.table, &mut self.batch.records);
+        let capture = self.capture;
+        let table = &reader.table;
+        let records = &mut self.batch.records;
         let Some(transaction) = &mut self.transaction else {
             return Ok(Vec::new());
         };
         let count = |counts: &super::RowCounts| counts.get(&table.dotted).copied().unwrap_or(0);
-        let (earlier, delivered) = (
-            count(&transaction.rows),
-            transaction.delivered.as_ref().map_or(0, count),
-        );
+        let earlier = count(&transaction.rows);
+        let delivered = transaction.delivered.as_ref().map_or(0, count);
         let op = match rows.change {
             RowChange::Insert => Op::Create,
             RowChange::Delete => Op::Delete,
             RowChange::Update | RowChange::PartialUpdate => Op::Update,
         };
         let mut counts = std::mem::take(&mut transaction.counts);
-        let (origin, mut signals, mut row) = (
-            transaction.origin(event, &self.log.place.file),
-            Vec::new(),
-            0,
-        );
+        let origin = transaction.origin(event, &self.log.place.file);
+        let mut signals = Vec::new();
+        let mut row = 0;
         let mut read_row = || {
             let mut image = |is_there: bool| {
                 is_there
                     .then(|| table.image(capture, &reader.storages, &mut rows.rows))
                     .transpose()
             };
-            let (before, after) = (image(op != Op::Create)?, image(op != Op::Delete)?);
+            let before = image(op != Op::Create)?;
+            let after = image(op != Op::Delete)?;
             let is_delivered =
                 earlier + row < delivered || (transaction.events, row) < transaction.inherited;
             let keys = self
@@ -201,10 +200,8 @@ impl Stream<'_> {
                 signals.extend(after.clone());
             }
             if reader.is_published {
-                let (length, source) = (
-                    records.len(),
-                    capture.source(&table.name, Phase::Stream, Origin { row, ..origin }),
-                );
+                let length = records.len();
+                let source = capture.source(&table.name, Phase::Stream, Origin { row, ..origin });
                 let has_block = capture.common.has_transaction_metadata;
                 let block = || {
                     if has_block {

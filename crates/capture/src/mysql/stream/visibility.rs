@@ -143,7 +143,8 @@ async fn hashes(
         .await?;
     connection.query("START TRANSACTION READ ONLY").await?;
     let rows = Rows::select(connection, query).await?;
-    let (places, mut found) = (table.places(&rows).unwrap_or_default(), Vec::new());
+    let places = table.places(&rows).unwrap_or_default();
+    let mut found = Vec::new();
     while let Some(packet) = rows.next(connection).await? {
         found.push(
             table

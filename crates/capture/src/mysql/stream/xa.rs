@@ -133,7 +133,8 @@ impl Stream<'_> {
 
     /// Searches the binlog backwards, file by file, for the last transaction with this id.
     async fn find(&mut self, id: &str) -> Result<Held, Error> {
-        let (now, ending) = (self.log.place.rank(), format!("XA END {id}"));
+        let now = self.log.place.rank();
+        let ending = format!("XA END {id}");
         for end in self
             .database
             .files()
@@ -144,7 +145,9 @@ impl Stream<'_> {
         {
             let first = Place { pos: FIRST, ..end };
             let mut log = self.database.log(&first, None, Reading::default()).await?;
-            let (mut start, mut has_rollback, mut found) = (FIRST, false, None);
+            let mut start = FIRST;
+            let mut has_rollback = false;
+            let mut found = None;
             while let Some(event) = log
                 .next()
                 .await?
