@@ -119,10 +119,8 @@ fn range(members: &[&Member], partition_counts: &BTreeMap<String, i32>) -> Assig
         if subscribers.is_empty() {
             continue;
         }
-        let (each, extra) = (
-            *count as usize / subscribers.len(),
-            *count as usize % subscribers.len(),
-        );
+        let each = *count as usize / subscribers.len();
+        let extra = *count as usize % subscribers.len();
         let mut next = 0;
         for (index, member) in subscribers.iter().enumerate() {
             let end = next + each + usize::from(index < extra);

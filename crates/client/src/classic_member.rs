@@ -44,7 +44,8 @@ pub struct Generation {
 impl ClassicMember {
     /// Returns a member that has not joined yet.
     pub fn new(config: ClientConfig, group: &str, protocol_type: &str) -> Self {
-        let (group, protocol_type) = (group.to_owned(), protocol_type.to_owned());
+        let group = group.to_owned();
+        let protocol_type = protocol_type.to_owned();
         Self {
             cluster: Cluster::new(config),
             group,

@@ -14,7 +14,8 @@ impl Producer {
     /// has ended. The names begin with `klamm_producer_`, and have the label `client` with the value `name`.
     /// Must be called within a tokio runtime.
     pub fn export_metrics(&self, name: &str, interval: Duration) {
-        let (snapshot, name) = (self.weak_metrics(), name.to_owned());
+        let snapshot = self.weak_metrics();
+        let name = name.to_owned();
         tokio::spawn(async move {
             while let Some(metrics) = snapshot() {
                 publish_producer(&name, &metrics);
@@ -30,7 +31,8 @@ impl Consumer {
     /// has ended. The names begin with `klamm_consumer_`, and have the label `client` with the value `name`.
     /// Must be called within a tokio runtime.
     pub fn export_metrics(&self, name: &str, interval: Duration) {
-        let (monitor, name) = (self.monitor(), name.to_owned());
+        let monitor = self.monitor();
+        let name = name.to_owned();
         tokio::spawn(async move {
             let mut published = BTreeSet::new();
             while let Some(metrics) = monitor.metrics() {
@@ -124,6 +126,7 @@ fn gauge_of(client: &str, name: &'static str) -> Gauge {
 }
 
 fn lag_of(client: &str, partition: &TopicPartition) -> Gauge {
-    let (topic, index) = (partition.topic.to_string(), partition.partition.to_string());
+    let topic = partition.topic.to_string();
+    let index = partition.partition.to_string();
     gauge!("klamm_consumer_lag", "client" => client.to_owned(), "topic" => topic, "partition" => index)
 }

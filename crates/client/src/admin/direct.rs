@@ -86,14 +86,12 @@ impl BrokerConnection {
         external: Vec<Arc<Vec<u8>>>,
         response: Vec<u8>,
     ) -> Result<SentRequest, RequestError> {
-        let (version, buffers) = (
-            self.0.version_of(R::KEY)?,
-            Buffers {
-                capacity: 0,
-                external,
-                response,
-            },
-        );
+        let version = self.0.version_of(R::KEY)?;
+        let buffers = Buffers {
+            capacity: 0,
+            external,
+            response,
+        };
         self.0
             .enqueue_with(request, version, Some(self.0.timeout()), buffers)
             .await

@@ -125,7 +125,8 @@ erased!(
             let call = self.cluster.call_controller(&request, |it| {
                 first_error(it.entries.iter().map(|it| it.error_code))
             });
-            let (results, subject) = (call.await?.entries, format!("the quotas of {entity}"));
+            let results = call.await?.entries;
+            let subject = format!("the quotas of {entity}");
             results.iter().try_for_each(|it| {
                 AdminError::check(&subject, it.error_code, it.error_message.as_deref())
             })

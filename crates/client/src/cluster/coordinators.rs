@@ -162,7 +162,8 @@ erased!(
             kind: CoordinatorType,
             key: &str,
         ) -> Result<i32, RequestError> {
-            let (coordinators, entry) = (self.coordinators.load_full(), (kind, key.to_owned()));
+            let coordinators = self.coordinators.load_full();
+            let entry = (kind, key.to_owned());
             let known = coordinators.0.lock().get(&entry).copied();
             if let Some(Known::Trusted(node)) = known {
                 if self.has_broker(node).await? {

@@ -352,7 +352,8 @@ erased!(
             let request = metadata_request(topics, auto_create);
             let response = connection.call(&request).await?;
             if response.error_code.is_error() {
-                let (broker, code) = (connection.broker().clone(), response.error_code);
+                let broker = connection.broker().clone();
+                let code = response.error_code;
                 return Err(RequestError::Refused {
                     broker,
                     api: ApiKey::Metadata,

@@ -27,7 +27,8 @@ impl SecurityCache {
             return Ok(LinkSecurity::default());
         }
         let mut cached = self.0.lock().await;
-        let (settings, before) = (settings.clone(), cached.clone());
+        let settings = settings.clone();
+        let before = cached.clone();
         let loaded = tokio::task::spawn_blocking(move || load(&settings, before)).await;
         let (_, security) =
             cached.insert(loaded.map_err(|error| SettingError::new(PROTOCOL, error))??);

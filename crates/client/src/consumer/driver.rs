@@ -829,7 +829,8 @@ impl Driver {
                 Some(Ok(listed)) => state.positions.found(lookup, listed),
                 Some(Err(refusal)) if fetch_failure(refusal.code) == FetchFailure::Fatal => {
                     drop(state);
-                    let (partition, code) = (lookup.partition.clone(), refusal.code);
+                    let partition = lookup.partition.clone();
+                    let code = refusal.code;
                     self.report(ConsumeError::Partition { partition, code });
                 }
                 _ => {

@@ -177,7 +177,8 @@ impl GroupDriver {
         events: &mut JoinSet<DriverEvent>,
         now: i64,
     ) {
-        let (shared, group) = (Arc::clone(shared), self.group.clone());
+        let shared = Arc::clone(shared);
+        let group = self.group.clone();
         match action {
             Action::FindCoordinator => {
                 events.spawn(async move {

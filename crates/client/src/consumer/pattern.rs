@@ -61,7 +61,8 @@ pub(super) fn act(shared: &Arc<Shared>, events: &mut JoinSet<Event>, now: i64) -
 
 /// Subscribes to the matching topics. `metadata` is `None` if they could not be listed.
 pub(super) fn listed(shared: &Shared, metadata: Option<&Metadata>) {
-    let (mut state, config) = (shared.state.lock(), &shared.config.client);
+    let mut state = shared.state.lock();
+    let config = &shared.config.client;
     let Some(pattern) = &mut state.pattern else {
         return;
     };

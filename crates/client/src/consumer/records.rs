@@ -192,7 +192,9 @@ fn rewrite(batch: &AnyBatch<'_>, limits: DecompressLimits) -> Result<Vec<u8>, Co
     let mut records = batch.records(limits)?;
     let mut builder: Option<BatchBuilder> = None;
     while let Some(record) = records.next_record()? {
-        let (timestamp, key, value) = (record.timestamp, record.key, record.value);
+        let timestamp = record.timestamp;
+        let key = record.key;
+        let value = record.value;
         let builder = builder.get_or_insert_with(|| BatchBuilder::new(record.offset));
         builder.append_at(
             record.offset,

@@ -312,7 +312,8 @@ impl Dispatcher {
         };
         if timeout(patience, drained).await.is_err() {
             for lane in lanes().filter(|lane| !lane.read(Window::is_drained)) {
-                let (partition, offset) = (&lane.partition, lane.read(Window::oldest));
+                let partition = &lane.partition;
+                let offset = lane.read(Window::oldest);
                 tracing::warn!(%partition, offset, "not acknowledged within {patience:?}; records will be delivered again");
             }
         }

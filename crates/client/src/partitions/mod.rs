@@ -111,7 +111,8 @@ impl Consumer {
     ///
     /// With `enable.auto.commit=false`, offsets are committed only at a revocation and when closing.
     pub fn into_partitions(self, options: PartitionOptions) -> Partitions {
-        let ((opened, streams), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let (opened, streams) = mpsc::unbounded_channel();
+        let (stop, stopped) = oneshot::channel();
         let news = Arc::new(News::default());
         let dispatcher = Dispatcher::new(self, options, opened, Arc::clone(&news));
         Partitions {

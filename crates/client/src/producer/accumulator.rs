@@ -482,7 +482,8 @@ impl Accumulator {
     /// happen.
     fn due_ms(&mut self, index: usize) -> Option<i64> {
         let is_room_needed = self.waiting_for_room;
-        let (limits, flush_below) = (self.limits, self.flush_below);
+        let limits = self.limits;
+        let flush_below = self.flush_below;
         let queue = &mut self.queues[index];
         let is_retry = queue.closed.front().is_some_and(|batch| batch.attempts > 0);
         // The batches behind a failed one come back as out of order. Waiting for them restores the queue's order
@@ -706,7 +707,8 @@ impl Accumulator {
             self.take_parts(&batch, parts);
             return Settled::Retried;
         }
-        let (topic, partition) = (Arc::clone(&batch.topic), batch.partition);
+        let topic = Arc::clone(&batch.topic);
+        let partition = batch.partition;
         self.give_up(
             &batch,
             DeliveryError::Refused {
@@ -827,7 +829,8 @@ impl Accumulator {
             waiting.extend(queue.closed.drain(..).chain(queue.open.take()));
         }
         for batch in waiting {
-            let (topic, partition) = (Arc::clone(&batch.topic), batch.partition);
+            let topic = Arc::clone(&batch.topic);
+            let partition = batch.partition;
             self.give_up(
                 &batch,
                 DeliveryError::Refused {

@@ -124,7 +124,9 @@ impl Batch {
                 break;
             };
             let headers: Vec<_> = record.headers.collect();
-            let (timestamp, key, value) = (record.timestamp, record.key, record.value);
+            let timestamp = record.timestamp;
+            let key = record.key;
+            let value = record.value;
             drop(parts[usize::from(index >= at)].append(&NewRecord {
                 timestamp,
                 key,

@@ -44,7 +44,8 @@ impl Shared {
     pub(super) fn look_up_in_background(self: &Arc<Self>, name: &str) -> Result<(), SendError> {
         let mut lookups = self.lookups.lock();
         let Some(running) = lookups.get_mut(name) else {
-            let (shared, topic) = (Arc::clone(self), name.to_owned());
+            let shared = Arc::clone(self);
+            let topic = name.to_owned();
             let lookup = async move { shared.look_up(&topic, shared.block_deadline()).await };
             lookups.insert(name.to_owned(), self.runtime.spawn(lookup));
             return Ok(());

@@ -53,7 +53,8 @@ impl Committed {
 
     /// Visits each committed record, and returns the offset behind the batches.
     pub fn read(self, visit: &mut (dyn FnMut(&Record<'_>) + Send)) -> Result<i64, RecordError> {
-        let (mut filter, mut next_offset) = (AbortedFilter::new(self.aborted), self.from_offset);
+        let mut filter = AbortedFilter::new(self.aborted);
+        let mut next_offset = self.from_offset;
         // Apache Kafka may cut the last batch short.
         for batch in klamm_records::batches(&self.bytes).map_while(Result::ok) {
             next_offset = batch.header().next_offset();

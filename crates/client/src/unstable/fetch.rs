@@ -144,7 +144,8 @@ impl<'a> Fetch<'a> {
                 }
             }));
         }
-        let (error_code, session_id) = (response.error_code, response.session_id);
+        let error_code = response.error_code;
+        let session_id = response.session_id;
         drop(response);
         Ok(Fetched {
             frame: frame.into_bytes(),

@@ -16,7 +16,8 @@ pub struct Nearby {
 /// Brokers answer a consumer's Fetch from any replica. A follower learns of commits after its leader, so its high
 /// watermark does not tell the partition's end.
 pub fn nearby_replica(admin: &Admin, name: &TopicPartition) -> Option<Nearby> {
-    let (rack, metadata) = (admin.cluster.config().rack()?, admin.cluster.metadata());
+    let rack = admin.cluster.config().rack()?;
+    let metadata = admin.cluster.metadata();
     let partition = metadata.partition(&name.topic, name.partition)?;
     let is_here = |id: &i32| {
         metadata

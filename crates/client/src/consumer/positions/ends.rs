@@ -72,7 +72,8 @@ impl Positions {
         else {
             return;
         };
-        let (end, offset) = (&mut state.end, state.fetch_offset);
+        let end = &mut state.end;
+        let offset = state.fetch_offset;
         end.is_due = false;
         let Some(fetched) = end
             .fetched
@@ -87,7 +88,8 @@ impl Positions {
         };
         if offset >= least {
             end.told = Some(offset);
-            let (partition, content) = (partition.clone(), Content::End { offset });
+            let partition = partition.clone();
+            let content = Content::End { offset };
             self.buffer.push_back(Fetched {
                 partition,
                 version: state.version,
@@ -107,7 +109,8 @@ impl Positions {
             let is_due = state.end.check_at_ms().is_some_and(|at_ms| at_ms <= now_ms);
             if let Some(NamedEnd { leader_epoch, .. }) = state.end.fetched.filter(|_| is_due) {
                 state.end.is_asking = true;
-                let (version, round) = (state.version, state.end.round);
+                let version = state.version;
+                let round = state.end.round;
                 checks.push(EndCheck {
                     partition: partition.clone(),
                     version,

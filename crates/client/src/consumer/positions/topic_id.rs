@@ -34,7 +34,8 @@ impl Positions {
             .states
             .get(partition)
             .filter(|state| state.version == version)?;
-        let (former, delivered_from) = (before.topic_id, before.delivered_from());
+        let former = before.topic_id;
+        let delivered_from = before.delivered_from();
         self.start(partition.clone(), StartAt::Earliest);
         let state = self.states.get_mut(partition)?;
         // The former topic's offsets must not be committed for this one.

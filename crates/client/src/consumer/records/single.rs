@@ -134,7 +134,8 @@ impl Unread {
         let count = usize::try_from(batch.header.count)
             .unwrap_or(0)
             .min(body.len() / RECORD_BYTES_MIN);
-        let (mut spans, mut start) = (Vec::with_capacity(count), 0);
+        let mut spans = Vec::with_capacity(count);
+        let mut start = 0;
         for record in RecordIter::new(&batch.header, body) {
             let Record {
                 offset, key, value, ..
@@ -145,7 +146,8 @@ impl Unread {
                 + prefix.position();
             if offset >= batch.from_offset {
                 let within_body = |part| range_within(body, part);
-                let (key, value) = (key.map(within_body), value.map(within_body));
+                let key = key.map(within_body);
+                let value = value.map(within_body);
                 spans.push(Span {
                     offset,
                     bytes: start..end,

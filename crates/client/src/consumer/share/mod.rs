@@ -201,7 +201,9 @@ impl ShareConsumer {
         else {
             return Ok(());
         };
-        let (node, place, records) = (*node, *place, records.clone());
+        let node = *node;
+        let place = *place;
+        let records = records.clone();
         let partition = records.partition().clone();
         let lost = ConsumeError::Partition {
             partition,
@@ -418,7 +420,8 @@ impl ShareConsumer {
                 batch_size: RECORDS_MAX,
                 ..fetch
             };
-            let (cluster, wait_ms) = (Arc::clone(&self.cluster), self.config.fetch_max_wait_ms);
+            let cluster = Arc::clone(&self.cluster);
+            let wait_ms = self.config.fetch_max_wait_ms;
             self.answers.spawn(async move {
                 let answer = async {
                     let connection = cluster.broker_for_fetches(node).await?;
@@ -498,7 +501,8 @@ impl ShareConsumer {
         node: i32,
         response: Response,
     ) -> Result<ErrorCode, RequestError> {
-        let (broker, version) = (response.broker().clone(), response.version());
+        let broker = response.broker().clone();
+        let version = response.version();
         let frame = Arc::new(response.into_bytes());
         let decoded =
             connection::decode::<ShareFetchRequest<'_>>(&frame, version).map_err(|source| {
@@ -533,7 +537,8 @@ impl ShareConsumer {
             let code = data.error_code;
             let leader = &data.current_leader;
             if leader.leader_id >= 0 {
-                let (id, epoch) = (leader.leader_id, leader.leader_epoch);
+                let id = leader.leader_id;
+                let epoch = leader.leader_epoch;
                 self.cluster
                     .note_leader(&partition.topic, partition.partition, id, epoch);
             }

@@ -43,7 +43,8 @@ impl ShareRecords {
             .iter()
             .map(|range| (range.first_offset, range.last_offset))
             .collect();
-        let (mut batches, mut offsets) = (Vec::new(), Vec::new());
+        let mut batches = Vec::new();
+        let mut offsets = Vec::new();
         // All batches are kept at once, so they share the limit of one.
         let mut room = klamm_records::DecompressLimits::default().batch_bytes_max;
         for batch in klamm_records::any_batches(bytes) {

@@ -200,7 +200,8 @@ impl Consumer {
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
         read_from: &TopicIds,
     ) -> Result<TopicIds, AdminError> {
-        let (group_id, committer) = (&member.group_id, Committer::of(member));
+        let group_id = &member.group_id;
+        let committer = Committer::of(member);
         let cluster = &self.shared.cluster;
         let committed = cluster.retrying(
             cluster.api_deadline(),
