@@ -147,8 +147,10 @@ fn nanos_text(kind: Kind, ns: i64) -> String {
 
 /// ISO 8601 as Java and PostgreSQL read it, with a sign for each part.
 fn duration_text(us: i64) -> String {
-    let (sign, us) = (if us < 0 { "-" } else { "" }, us.unsigned_abs());
-    let (minutes, seconds) = (us / 60_000_000, us / 1_000_000 % 60);
+    let sign = if us < 0 { "-" } else { "" };
+    let us = us.unsigned_abs();
+    let minutes = us / 60_000_000;
+    let seconds = us / 1_000_000 % 60;
     format!(
         "PT{sign}{}H{sign}{}M{sign}{seconds}.{:06}S",
         minutes / 60,

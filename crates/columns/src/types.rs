@@ -215,7 +215,8 @@ pub fn moment_text(us: i64, zone: Option<&str>) -> String {
 
 /// MySQL's times may be negative.
 pub fn clock_text(us: i64) -> String {
-    let (sign, us) = (if us < 0 { "-" } else { "" }, us.unsigned_abs());
+    let sign = if us < 0 { "-" } else { "" };
+    let us = us.unsigned_abs();
     let seconds = us / 1_000_000;
     format!(
         "{sign}{:02}:{:02}:{:02}.{:06}",
