@@ -382,11 +382,10 @@ fn check_topic(defaults: &TopicConfig, before: &Values, after: &Values) -> Resul
 fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
     for name in THREAD_COUNTS {
         let setting = table::known(Scope::Broker, name);
-        let (old, new) = (
-            i64::from_value(before.value(setting)),
-            i64::from_value(after.value(setting)),
-        );
-        let (min, max) = (old / 2, old.max(1) * 2);
+        let old = i64::from_value(before.value(setting));
+        let new = i64::from_value(after.value(setting));
+        let min = old / 2;
+        let max = old.max(1) * 2;
         require(new >= min && new <= max, || {
             format!(
                 "{name} can change by no more than a factor of two at a time: from {min} to {max}"
@@ -427,10 +426,8 @@ fn check_group(layers: &Layers, edits: &[Edit], after: &Values) -> Result<(), Co
         check_bounds(layers, name, value)?;
     }
     for kind in ["consumer", "share", "streams"] {
-        let (session, heartbeat) = (
-            format!("{kind}.session.timeout.ms"),
-            format!("{kind}.heartbeat.interval.ms"),
-        );
+        let session = format!("{kind}.session.timeout.ms");
+        let heartbeat = format!("{kind}.heartbeat.interval.ms");
         let number = |name: &str| group_value(layers, after, name);
         require(number(&session) > number(&heartbeat), || {
             format!("{session} must be greater than {heartbeat}")

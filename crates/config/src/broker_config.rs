@@ -284,10 +284,8 @@ impl BrokerConfig {
                     .to_owned()
             },
         )?;
-        let (delay, idle) = (
-            integer(layers, "connection.failed.authentication.delay.ms"),
-            self.connections_max_idle_ms,
-        );
+        let delay = integer(layers, "connection.failed.authentication.delay.ms");
+        let idle = self.connections_max_idle_ms;
         require(idle < 0 || delay < idle, || {
             format!(
                 "connection.failed.authentication.delay.ms ({delay}) must be less than connections.max.idle.ms ({idle})"
@@ -322,19 +320,15 @@ fn check_log(layers: &Layers) -> Result<(), Conflict> {
     require(integer(layers, "log.retention.ms") != 0, || {
         "log.retention.ms must be -1 or at least 1".to_owned()
     })?;
-    let (min, max) = (
-        integer(layers, "log.cleaner.min.compaction.lag.ms"),
-        integer(layers, "log.cleaner.max.compaction.lag.ms"),
-    );
+    let min = integer(layers, "log.cleaner.min.compaction.lag.ms");
+    let max = integer(layers, "log.cleaner.max.compaction.lag.ms");
     require(min <= max, || {
         format!(
             "log.cleaner.min.compaction.lag.ms ({min}) must not be greater than log.cleaner.max.compaction.lag.ms ({max})"
         )
     })?;
-    let (buffer, threads) = (
-        integer(layers, "log.cleaner.dedupe.buffer.size"),
-        integer(layers, "log.cleaner.threads"),
-    );
+    let buffer = integer(layers, "log.cleaner.dedupe.buffer.size");
+    let threads = integer(layers, "log.cleaner.threads");
     require(threads == 0 || buffer / threads > 1 << 20, || {
         "log.cleaner.dedupe.buffer.size must be more than 1 MiB for each of log.cleaner.threads"
             .to_owned()

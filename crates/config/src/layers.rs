@@ -83,7 +83,8 @@ impl Layers {
                 .map(|(n, v)| (n.clone(), v.clone()))
                 .collect()
         };
-        let (cluster, broker) = (keep(cluster, false), keep(broker, true));
+        let cluster = keep(cluster, false);
+        let broker = keep(broker, true);
         (
             Self {
                 file: Arc::clone(&self.file),

@@ -313,7 +313,8 @@ impl Made {
         for property in properties::parse(&bytes).map_err(|error| failed(error.to_string()))? {
             let origin = Origin::File(path.to_owned(), property.line);
             if encoding::is_misread_utf_8(&property.value) {
-                let (origin, name) = (origin.clone(), property.key.clone());
+                let origin = origin.clone();
+                let name = property.key.clone();
                 self.warnings.push(Warning {
                     origin,
                     name,
@@ -486,7 +487,8 @@ impl Made {
             };
             match check(name, value, origin) {
                 Ok(Some(Note::Near(nearest))) if names::is_unsafe_to_miss(nearest, is_set) => {
-                    let (origin, name) = (origin.clone(), name.clone());
+                    let origin = origin.clone();
+                    let name = name.clone();
                     problems.push(Problem::Unknown {
                         origin,
                         name,

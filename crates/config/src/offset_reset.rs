@@ -57,9 +57,12 @@ pub fn duration_ms(text: &str) -> Option<i64> {
 
 /// At least one number with a unit, the units in this order, only seconds with a fraction.
 fn units_ms(text: &str, units: &[(char, i64)]) -> Option<i64> {
-    let (mut units, mut rest, mut total_ms) = (units.iter(), text, 0_i64);
+    let mut units = units.iter();
+    let mut rest = text;
+    let mut total_ms = 0_i64;
     while let Some(end) = rest.find(|c: char| c.is_ascii_alphabetic()) {
-        let (number, unit) = (&rest[..end], rest.as_bytes()[end] as char);
+        let number = &rest[..end];
+        let unit = rest.as_bytes()[end] as char;
         let (_, unit_ms) = units.find(|(known, _)| *known == unit)?;
         let is_whole = !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit());
         let has_fraction = unit == 'S' && number.starts_with(|c: char| c.is_ascii_digit());

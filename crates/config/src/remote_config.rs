@@ -87,10 +87,8 @@ impl TopicConfig {
                 "remote.storage.enable cannot be true for a compacted topic: cleanup.policy must be delete or empty",
             ));
         }
-        let (ms, bytes) = (
-            self.effective_local_retention_ms(),
-            self.effective_local_retention_bytes(),
-        );
+        let ms = self.effective_local_retention_ms();
+        let bytes = self.effective_local_retention_bytes();
         self.check_limits("ms", self.remote_copy_lag_ms, ms, self.retention_ms)?;
         self.check_limits(
             "bytes",

@@ -26,7 +26,8 @@ impl Layers {
     /// Returns the layers with what the variables of a listener's security settings stand for now. Waits for
     /// the disk if there are any.
     pub fn with_current_secrets(&self, listener: &str) -> Result<Self, SecretError> {
-        let (mut current, listener) = (self.clone(), listener.to_lowercase());
+        let mut current = self.clone();
+        let listener = listener.to_lowercase();
         let setting = |name: &str| {
             let is_own = names::listener_of(name).is_none_or(|named| named == listener);
             names::setting_of(name).filter(|setting| is_own && TEXT_NAMES.contains(&setting.name))

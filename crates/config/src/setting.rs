@@ -172,7 +172,10 @@ impl Setting {
         status: Status,
         doc: &'static str,
     ) -> Self {
-        let (shown, fallback, broker_name, run_time_min) = (Shown::Always, None, None, None);
+        let shown = Shown::Always;
+        let fallback = None;
+        let broker_name = None;
+        let run_time_min = None;
         Self {
             name,
             kind,

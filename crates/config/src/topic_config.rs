@@ -136,7 +136,8 @@ impl TopicConfig {
     }
 
     fn check(&self) -> Result<(), Conflict> {
-        let (min, max) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
+        let min = self.min_compaction_lag_ms;
+        let max = self.max_compaction_lag_ms;
         if min > max {
             return Err(Conflict::new(format!(
                 "min.compaction.lag.ms ({min}) must not be greater than max.compaction.lag.ms ({max})"
