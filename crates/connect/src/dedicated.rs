@@ -54,8 +54,11 @@ impl DedicatedNode {
         plugins: &Plugins,
         listener: Option<DedicatedListener>,
     ) -> Result<Self, Error> {
-        let (state, stopping) = (Arc::<NodeState>::default(), watch::Sender::new(()));
-        let (mut url, mut advertised, mut servers) = (None, None, Vec::new());
+        let state = Arc::<NodeState>::default();
+        let stopping = watch::Sender::new(());
+        let mut url = None;
+        let mut advertised = None;
+        let mut servers = Vec::new();
         if let Some(DedicatedListener {
             settings,
             serves_peers,
@@ -126,7 +129,8 @@ impl DedicatedNode {
 }
 
 fn address(advertised: Option<&Address>, flow: &[String; 2]) -> Address {
-    let (name, namespace) = (flow.join("->"), flow.to_vec());
+    let name = flow.join("->");
+    let namespace = flow.to_vec();
     if let Some(Address { id, url, .. }) = advertised {
         return Address {
             id: format!("{id}/{name}"),
@@ -198,7 +202,8 @@ impl Start {
     }
 
     async fn configure_when_leading(&self, herder: &Herder) {
-        let (mut role, mut is_configured) = (herder.role.subscribe(), false);
+        let mut role = herder.role.subscribe();
+        let mut is_configured = false;
         loop {
             let is_leader = role.borrow_and_update().is_leader;
             if is_leader && !is_configured {

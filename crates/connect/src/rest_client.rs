@@ -92,7 +92,8 @@ impl RestClient {
             .await
             .map_err(reqwest::Error::without_url)
             .context(&failed)?;
-        let (status, bytes) = (response.status(), response.bytes().await.context(failed)?);
+        let status = response.status();
+        let bytes = response.bytes().await.context(failed)?;
         let body = if bytes.is_empty() {
             Some(Value::Null)
         } else {

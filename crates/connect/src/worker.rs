@@ -22,10 +22,8 @@ use crate::{Background, Error, NewConnector, Plugins, runner, validation};
 pub async fn run(settings: Settings, plugins: Plugins) -> Result<(), Error> {
     let _hangups = signal(SignalKind::hangup())?;
     let worker = Worker::distributed(settings, plugins).await?;
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
@@ -73,7 +71,8 @@ impl Worker {
 
     pub(crate) async fn join_group(mut self) -> Result<Self, Error> {
         let mut membership = Membership::new(Arc::clone(&self.herder))?;
-        let ((leave, left), (refuse, refused)) = (oneshot::channel(), oneshot::channel());
+        let (leave, left) = oneshot::channel();
+        let (refuse, refused) = oneshot::channel();
         let member = Background::spawn(Box::pin(async move {
             tokio::select! {
                 error = membership.run() => drop(refuse.send(error)),

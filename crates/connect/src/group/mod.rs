@@ -178,7 +178,8 @@ impl Membership {
             .find(|(name, _)| *name == generation.protocol)
             .map_or(1, |it| it.1);
         let encode = |change| {
-            let (leader, leader_url) = (generation.leader.clone(), self.herder.url.clone());
+            let leader = generation.leader.clone();
+            let leader_url = self.herder.url.clone();
             Assignment {
                 leader,
                 leader_url,

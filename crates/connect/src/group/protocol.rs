@@ -48,7 +48,8 @@ impl Metadata {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let rest = &mut bytes.get(2..)?;
-        let (url, config_offset) = (text(rest)?, rest.try_get_i64().ok()?);
+        let url = text(rest)?;
+        let config_offset = rest.try_get_i64().ok()?;
         let has_jobs = rest.try_get_i32().ok()? > 0;
         let jobs = if has_jobs {
             Assignment::decode(rest)?.assigned

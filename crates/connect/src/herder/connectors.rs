@@ -88,11 +88,9 @@ impl Herder {
 
     /// Waits a while for a started connector to have tasks for its settings, or to fail.
     pub(crate) async fn wait_for_tasks(&self, name: &str) {
-        let (mut configs, mut statuses, job) = (
-            self.configs.subscribe(),
-            self.statuses.subscribe(),
-            Job::connector(name),
-        );
+        let mut configs = self.configs.subscribe();
+        let mut statuses = self.statuses.subscribe();
+        let job = Job::connector(name);
         let committed = configs.wait_for(|state| {
             state.target(name) != TargetState::Started
                 || state.find(&job).is_none_or(|it| it.applied == it.settings)

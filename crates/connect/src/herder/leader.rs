@@ -76,7 +76,8 @@ impl Herder {
     /// Takes the lead after each rebalance that gives it, rotates the session key and corrects statuses.
     pub(crate) async fn keep_house(&self) {
         let mut role = self.role.subscribe();
-        let (mut orphans, mut due) = (Jobs::new(), Instant::now() + HOUSEKEEPING_INTERVAL);
+        let mut orphans = Jobs::new();
+        let mut due = Instant::now() + HOUSEKEEPING_INTERVAL;
         let mut missing = Jobs::new();
         loop {
             let is_due = Instant::now() >= due;

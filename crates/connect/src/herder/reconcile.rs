@@ -24,7 +24,8 @@ type Ending = (Job, Option<State>);
 impl Herder {
     /// Reconciles after every change; never returns.
     pub(crate) async fn follow_changes(self: &Arc<Self>) {
-        let (mut configs, mut role) = (self.configs.subscribe(), self.role.subscribe());
+        let mut configs = self.configs.subscribe();
+        let mut role = self.role.subscribe();
         loop {
             self.apply_log_levels();
             self.reconcile().await;
@@ -76,7 +77,8 @@ impl Herder {
     /// lost while the brokers were away. One that is missing may be on its way, so it has to be among the `earlier`
     /// ones too. Returns the jobs whose statuses are missing.
     pub(super) async fn restore_statuses(&self, earlier: &Jobs) -> Jobs {
-        let (generation, mut missing) = (self.role.borrow().generation, Jobs::new());
+        let generation = self.role.borrow().generation;
+        let mut missing = Jobs::new();
         for (job, runner) in &self.running.lock().await.runners {
             let own = Status {
                 generation,

@@ -95,7 +95,8 @@ pub(super) async fn create(request: &Request) -> Answer {
         "CreateConnectorRequest",
         ["config", "name", "initial_state"],
     )?;
-    let (name, initial) = (name.text()?.unwrap_or_default(), initial_state(&initial)?);
+    let name = name.text()?.unwrap_or_default();
+    let initial = initial_state(&initial)?;
     store(
         request,
         name.trim_ascii(),
@@ -119,7 +120,8 @@ pub(super) async fn put_config(request: &Request) -> Answer {
 
 /// A null removes a setting. The patch is merged again if the settings change while it is validated.
 pub(super) async fn patch_config(request: &Request) -> Answer {
-    let (herder, name) = (&request.herder, request.name());
+    let herder = &request.herder;
+    let name = request.name();
     let patch = request.json()?;
     if patch.is_null() {
         return Err(null_pointer(
@@ -145,7 +147,8 @@ pub(super) async fn patch_config(request: &Request) -> Answer {
 }
 
 pub(super) async fn delete(request: &Request) -> Answer {
-    let (herder, name) = (&request.herder, request.name());
+    let herder = &request.herder;
+    let name = request.name();
     let mut lead = herder.lead().await?;
     herder.connector(name)?;
     lead.write(&deletion_records(name)).await?;
@@ -154,7 +157,8 @@ pub(super) async fn delete(request: &Request) -> Answer {
 }
 
 pub(super) async fn topics(request: &Request) -> Answer {
-    let (herder, name) = (&request.herder, request.name());
+    let herder = &request.herder;
+    let name = request.name();
     check_tracking(herder)?;
     let topics = herder
         .connector(name)

@@ -28,7 +28,8 @@ pub(super) async fn status(request: &Request) -> Answer {
 }
 
 pub(super) async fn task_status(request: &Request) -> Answer {
-    let (herder, task) = (&request.herder, request.task()?);
+    let herder = &request.herder;
+    let task = request.task()?;
     let status = herder
         .connector(request.name())
         .ok()
@@ -135,7 +136,8 @@ async fn set_target(request: &Request, target: TargetState) -> Answer {
 }
 
 pub(super) async fn restart(request: &Request) -> Answer {
-    let (herder, name) = (&request.herder, request.name());
+    let herder = &request.herder;
+    let name = request.name();
     current(request).await.map_err(|_| unknown(name))?;
     let [include_tasks, only_failed] =
         ["includeTasks", "onlyFailed"].map(|name| request.flag(name) == Some(true));
@@ -160,7 +162,8 @@ pub(super) async fn restart(request: &Request) -> Answer {
 }
 
 pub(super) async fn restart_task(request: &Request) -> Answer {
-    let (herder, task) = (&request.herder, request.task()?);
+    let herder = &request.herder;
+    let task = request.task()?;
     let connector = current(request)
         .await
         .map_err(|_| unknown(request.name()))?;

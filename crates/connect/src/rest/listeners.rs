@@ -91,7 +91,8 @@ impl Listeners {
 
     pub(crate) fn serve(self, herder: &Arc<Herder>) -> Result<Vec<Background>, Error> {
         let config = &herder.settings.config;
-        let (regular_count, is_combined) = (self.regular.len(), self.admin.is_none());
+        let regular_count = self.regular.len();
+        let is_combined = self.admin.is_none();
         let logins = Logins::of(herder)?;
         let mut servers = Vec::from_iter(logins.clone().map(|logins| {
             Background::spawn(Box::pin(async move {

@@ -76,7 +76,8 @@ struct Request {
 impl Api {
     async fn serve(self: Arc<Self>, request: axum::extract::Request) -> Response {
         let (head, body) = request.into_parts();
-        let (api, request) = (Arc::clone(&self), head.clone());
+        let api = Arc::clone(&self);
+        let request = head.clone();
         let mut response = finish(Box::pin(async move { api.answer(request, body).await })).await;
         if let Some(path) = header_text(response.headers(), "location")
             .and_then(|it| Some(&it[it.find("/connectors/")?..]))

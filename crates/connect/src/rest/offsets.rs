@@ -21,7 +21,8 @@ use crate::{Context, Error};
 type Listed = Vec<(Value, Value)>;
 
 pub(super) async fn list(request: &Request) -> Answer {
-    let (herder, name) = (&*request.herder, request.name());
+    let herder = &*request.herder;
+    let name = request.name();
     let (plugin, config) = herder.configure(&current(request).await?.settings)?;
     let connector = Connector {
         herder,
@@ -65,7 +66,8 @@ fn object(node: &Node<'_>) -> Result<Value, Refusal> {
 
 /// `None` resets all partitions. The lead is held to the end, so the connector cannot be resumed meanwhile.
 async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
-    let (herder, name) = (&*request.herder, request.name());
+    let herder = &*request.herder;
+    let name = request.name();
     herder
         .lead()
         .await
@@ -82,14 +84,12 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
     if herder.is_exactly_once() && matches!(plugin.kind(), PluginKind::Source(_)) {
         lead.fence(name).await?;
     }
-    let (connector, is_reset) = (
-        Connector {
-            herder,
-            name,
-            config,
-        },
-        changes.is_none(),
-    );
+    let connector = Connector {
+        herder,
+        name,
+        config,
+    };
+    let is_reset = changes.is_none();
     let changes = match changes {
         Some(changes) => changes,
         None => connector
@@ -180,7 +180,8 @@ impl Connector<'_> {
         factory: &dyn SourceFactory,
         changes: Listed,
     ) -> Result<bool, Error> {
-        let (mut maps, mut records) = (Vec::new(), BTreeMap::new());
+        let mut maps = Vec::new();
+        let mut records = BTreeMap::new();
         for (partition, offset) in changes {
             let map = json_to_map(partition);
             if map.is_none() && !offset.is_null() {
@@ -191,7 +192,8 @@ impl Connector<'_> {
             records.insert(partition.to_string(), (partition, offset));
         }
         let is_confirmed = factory.alter_offsets(self.config.settings(), &maps).await?;
-        let (herder, records) = (self.herder, Vec::from_iter(records.into_values()));
+        let herder = self.herder;
+        let records = Vec::from_iter(records.into_values());
         let mut transactional = None;
         if herder.is_exactly_once() && !records.is_empty() {
             let id = herder.transactional_id(&Job::task(self.name, 0));

@@ -30,7 +30,8 @@ pub(super) async fn list(request: &Request) -> Answer {
 }
 
 pub(super) async fn definition(request: &Request) -> Answer {
-    let (name, version) = (request.name(), request.parameter("version"));
+    let name = request.name();
+    let version = request.parameter("version");
     let range = VersionRange::parse(version.as_deref()).map_err(|_| {
         Refusal::new(
             400,
@@ -82,7 +83,8 @@ fn no_plugin(name: &str) -> Refusal {
 }
 
 pub(super) async fn validate(request: &Request) -> Answer {
-    let (name, submitted) = (request.name(), request.json()?.settings("connectorConfig")?);
+    let name = request.name();
+    let submitted = request.json()?.settings("connectorConfig")?;
     let class = submitted
         .get("connector.class")
         .and_then(Option::as_deref)
@@ -103,7 +105,8 @@ pub(super) async fn validate(request: &Request) -> Answer {
             format!("Included connector type {class} does not match request type {name}"),
         ));
     }
-    let (herder, written) = (&request.herder, validation::without_nulls(&submitted));
+    let herder = &request.herder;
+    let written = validation::without_nulls(&submitted);
     // A form needs the definitions before it has a name, so missing rights are findings and no refusal.
     let lacks = match &request.rights {
         Some(rights) => {

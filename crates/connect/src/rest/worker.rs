@@ -54,7 +54,8 @@ pub(super) async fn logger(request: &Request) -> Answer {
 }
 
 pub(super) async fn set_level(request: &Request) -> Answer {
-    let (herder, name) = (&request.herder, &request.path[2]);
+    let herder = &request.herder;
+    let name = &request.path[2];
     let given = request
         .json()?
         .settings("levelMap")?

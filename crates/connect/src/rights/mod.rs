@@ -58,7 +58,8 @@ impl Logins {
         let own = herder
             .clients(None)
             .admin_config(&format!("{}-rights", herder.settings.group))?;
-        let (mut of_callers, config) = (own.clone(), &herder.settings.config);
+        let mut of_callers = own.clone();
+        let config = &herder.settings.config;
         for (name, value) in config.with_prefix(CALLERS) {
             let whole = format!("{CALLERS}{name}");
             if whole != NAME_CLAIM {

@@ -310,7 +310,8 @@ impl Run {
         {
             return;
         }
-        let (version, facts) = (self.version.clone(), self.facts.clone());
+        let version = self.version.clone();
+        let facts = self.facts.clone();
         let status = Status {
             trace,
             warnings,

@@ -56,8 +56,8 @@ impl OwnOffsets {
                 .filter_map(|it| Some((it.clone(), of(consumer, it)?)))
                 .collect()
         };
-        let (positions, high_watermarks) =
-            (each(Consumer::position), each(Consumer::high_watermark));
+        let positions = each(Consumer::position);
+        let high_watermarks = each(Consumer::high_watermark);
         (wishes.positions, wishes.high_watermarks) = (positions, high_watermarks);
     }
 }

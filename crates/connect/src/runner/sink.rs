@@ -465,10 +465,8 @@ impl Sink<'_> {
 
     /// Asks for the ids of the task's topics. Returns false if the brokers do not tell in time.
     async fn refresh_ids(&mut self) -> bool {
-        let (partitions, patience) = (
-            self.context.assignment(),
-            self.run.herder.settings.flush_timeout,
-        );
+        let partitions = self.context.assignment();
+        let patience = self.run.herder.settings.flush_timeout;
         let refreshed = timeout(patience, sink_topics::refresh(&self.consumer, &partitions)).await;
         self.ids_checked = Instant::now();
         let warn = |error: &Error| {

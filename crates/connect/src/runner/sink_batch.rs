@@ -68,7 +68,8 @@ impl SinkBatch {
     pub(super) async fn decode(&mut self) -> Result<(Vec<SinkRecord>, usize), Error> {
         // The sizes bound the room, since a damaged batch may claim any count.
         let room = |records: &Records| records.size().min(records.header().count as usize);
-        let (mut decoded, mut count) = (Vec::with_capacity(self.pending.iter().map(room).sum()), 0);
+        let mut decoded = Vec::with_capacity(self.pending.iter().map(room).sum());
+        let mut count = 0;
         for records in &self.pending {
             let from = records.partition();
             let is_log_append_time =

@@ -129,7 +129,8 @@ async fn epoch_ends(
     consumer: &Consumer,
     epochs: &BTreeMap<TopicPartition, i32>,
 ) -> Result<Offsets, Error> {
-    let (mut ends, epochs) = (Offsets::new(), Vec::from_iter(epochs));
+    let mut ends = Offsets::new();
+    let epochs = Vec::from_iter(epochs);
     for of_topic in epochs.chunk_by(|(a, _), (b, _)| a.topic == b.topic) {
         let topic = consumer
             .topic(&of_topic[0].0.topic)

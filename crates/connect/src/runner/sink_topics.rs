@@ -47,7 +47,8 @@ pub(super) fn replaced(
     consumer: &Consumer,
     context: &SinkTaskContext,
 ) -> Vec<(TopicPartition, StartAt)> {
-    let (mut replaced, assignment) = (Vec::new(), context.assignment());
+    let mut replaced = Vec::new();
+    let assignment = context.assignment();
     for partitions in assignment.chunk_by(|a, b| a.topic == b.topic) {
         let name = &partitions[0].topic;
         let start = match (context.topic_id(name), id(consumer, name)) {

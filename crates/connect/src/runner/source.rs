@@ -151,10 +151,8 @@ fn commit_policy(run: &Run, config: &Config) -> Result<(Transactions, Duration),
 /// Returns `None` if newer tasks have replaced this one.
 async fn producer(run: &Run, config: &Config) -> Result<Option<OwnedProducer>, Error> {
     let Run { herder, job, .. } = run;
-    let (clients, client_id) = (
-        herder.clients(Some(config)),
-        format!("connector-producer-{job}"),
-    );
+    let clients = herder.clients(Some(config));
+    let client_id = format!("connector-producer-{job}");
     if !herder.is_exactly_once() {
         return clients.producer(&client_id, None).await.map(Some);
     }
@@ -272,10 +270,8 @@ impl Source<'_> {
             .enumerate()
             .find_map(|(index, record)| Some((index, SweepOrder::of(record)?)))
         {
-            let (partition, later) = (
-                records[index].source_partition.clone(),
-                records.split_off(index + 1),
-            );
+            let partition = records[index].source_partition.clone();
+            let later = records.split_off(index + 1);
             self.writer
                 .send(self.run, std::mem::replace(&mut records, later))
                 .await?;

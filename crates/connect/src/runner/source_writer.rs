@@ -71,7 +71,8 @@ impl SourceWriter {
         run: &Run,
         records: Vec<SourceRecord>,
     ) -> Result<(), Error> {
-        let (mut prepared, mut before) = (None, self.in_flight.len());
+        let mut prepared = None;
+        let mut before = self.in_flight.len();
         let common = self.pipeline.encode_common(self.common_headers.all());
         let common = common.as_ref().map(RawRecord::headers);
         for record in records {
@@ -135,7 +136,8 @@ impl SourceWriter {
         task: &mut dyn SourceTaskHandle,
         done: &mut LatestOffsets,
     ) -> Result<(), Error> {
-        let (mut record, mut copies) = (SourceRecord::default(), Vec::new());
+        let mut record = SourceRecord::default();
+        let mut copies = Vec::new();
         while let Some(oldest) = self.in_flight.front() {
             let metadata = match oldest.delivery.as_ref().map(Delivery::try_get) {
                 None => None,
@@ -181,8 +183,8 @@ impl SourceWriter {
 
     /// Returns the offsets that hold once all records in flight are written.
     pub(super) fn offsets_in_flight(&self) -> Vec<SourceOffset> {
-        let (mut latest, mut records) =
-            (LatestOffsets::default(), self.in_flight.iter().peekable());
+        let mut latest = LatestOffsets::default();
+        let mut records = self.in_flight.iter().peekable();
         while let Some(record) = records.next() {
             match &record.origin {
                 Origin::Record { partition, offset } | Origin::Worker { partition, offset } => {
@@ -221,10 +223,8 @@ impl SourceWriter {
             partition,
             fetched_from: records.partition().clone(),
         });
-        let (keeps_content, keeps_headers) = (
-            self.pipeline.keeps_bytes(false),
-            self.pipeline.keeps_bytes(true),
-        );
+        let keeps_content = self.pipeline.keeps_bytes(false);
+        let keeps_headers = self.pipeline.keeps_bytes(true);
         if keeps_content {
             self.prepare(run, &place.topic, prepared).await?;
         }
@@ -236,8 +236,10 @@ impl SourceWriter {
             let delivery = if keeps_headers || (keeps_content && read.headers.is_empty()) {
                 headers.clear();
                 headers.extend(read.headers);
-                let (topic, partition, key, value) =
-                    (&*place.topic, place.partition, read.key, read.value);
+                let topic = &*place.topic;
+                let partition = place.partition;
+                let key = read.key;
+                let value = read.value;
                 let timestamp_ms = (read.timestamp >= 0).then_some(read.timestamp);
                 let record = ProducerRecord {
                     topic,
@@ -256,7 +258,8 @@ impl SourceWriter {
                 self.send_record(run, unpack(place, &read), None, prepared)
                     .await
                     .map_err(|stop| {
-                        let (offset, from) = (read.offset, &batch.fetched_from);
+                        let offset = read.offset;
+                        let from = &batch.fetched_from;
                         stop.naming_record(format_args!(
                             "with the source offset {offset} of {from}"
                         ))

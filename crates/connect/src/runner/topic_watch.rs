@@ -15,7 +15,8 @@ use crate::unstable::{TopicIds, WrittenTopics};
 
 /// Looks until the result is dropped. `admin` has the producer's cluster and rights.
 pub(super) fn start(run: &Run, admin: Admin, written: WrittenTopics) -> Background {
-    let (herder, job) = (Arc::clone(&run.herder), run.job.clone());
+    let herder = Arc::clone(&run.herder);
+    let job = run.job.clone();
     let watching = async move {
         let mut missing = BTreeSet::new();
         loop {
@@ -51,7 +52,8 @@ async fn look(
     missing: &mut BTreeSet<String>,
 ) -> Result<TopicIds, AdminError> {
     let cluster_id = admin.describe_cluster(false).await?.cluster_id;
-    let (mut topics, missing_before) = (Vec::new(), std::mem::take(missing));
+    let mut topics = Vec::new();
+    let missing_before = std::mem::take(missing);
     if names.is_empty() {
         return Ok(TopicIds { cluster_id, topics });
     }

@@ -178,7 +178,8 @@ impl ConfigState {
     }
 
     fn on_task(&mut self, id: &str, value: &Value) -> Option<()> {
-        let (job, settings) = (Job::parse_task(id)?, properties(value)?);
+        let job = Job::parse_task(id)?;
+        let settings = properties(value)?;
         self.uncommitted
             .entry(job.connector)
             .or_default()

@@ -181,7 +181,8 @@ impl ConnectorOffsets {
             Some(name) => is_elsewhere || worker.is_standalone || *name != topic.name,
             None => is_elsewhere && is_transactional,
         };
-        let (connector, global) = (connector.to_owned(), Arc::clone(global));
+        let connector = connector.to_owned();
+        let global = Arc::clone(global);
         if !is_separate {
             return Ok(Self {
                 connector,

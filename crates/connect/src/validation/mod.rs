@@ -258,7 +258,8 @@ impl<'a> Validation<'a> {
     }
 
     fn subscription(&mut self) {
-        let (topics, pattern) = (self.filled("topics"), self.filled("topics.regex"));
+        let topics = self.filled("topics");
+        let pattern = self.filled("topics.regex");
         for name in ["topics", "topics.regex"] {
             match (topics, pattern) {
                 (None, None) => self

@@ -62,7 +62,8 @@ impl<'a> Validation<'a> {
                     .findings
                     .error(&list, format!("At most {ALIASES_MAX} {list} are allowed."));
             }
-            let (prefix, group) = (format!("{list}.{alias}."), format!("{label}: {alias}"));
+            let prefix = format!("{list}.{alias}.");
+            let group = format!("{label}: {alias}");
             let class = format!("{prefix}type");
             self.findings.validate(
                 "",
@@ -75,7 +76,8 @@ impl<'a> Validation<'a> {
             let mut own = plugin.config();
             if role == PluginRole::Transformation {
                 own = own.and(definitions::for_any_transform());
-                let (negate, predicate) = (format!("{prefix}negate"), format!("{prefix}predicate"));
+                let negate = format!("{prefix}negate");
+                let predicate = format!("{prefix}predicate");
                 if self.given.contains_key(&negate) && !self.given.contains_key(&predicate) {
                     let problem = format!(
                         "there is no config '{predicate}' defining a predicate to be negated."

@@ -62,7 +62,9 @@ impl Deletes {
         pipeline: &Pipeline,
         order: &SweepOrder,
     ) -> Result<Vec<Delete>, Error> {
-        let (mut batch, mut bytes, began) = (Vec::new(), 0, Instant::now());
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let began = Instant::now();
         while batch.len() < SWEEP_BATCH_RECORDS
             && bytes < SWEEP_BATCH_BYTES
             && began.elapsed() < BATCH_TIME
@@ -117,7 +119,8 @@ pub(super) async fn write(
     } in batch
     {
         for value in [event.as_deref(), None] {
-            let (partition, key) = (Some(*partition), key.as_deref());
+            let partition = Some(*partition);
+            let key = key.as_deref();
             let record = ProducerRecord {
                 partition,
                 key,
@@ -147,14 +150,12 @@ pub(super) async fn write(
 /// The event keeps its position in the log, since the row's loss has none. Its times become the present.
 fn make_delete(event: &mut Value, shows_row: bool) -> Result<(), Error> {
     let field = |name: &str| event.field(name).cloned().unwrap_or(Value::Null);
-    let (before, mut source) = (
-        if shows_row {
-            field("after")
-        } else {
-            Value::Null
-        },
-        field("source"),
-    );
+    let before = if shows_row {
+        field("after")
+    } else {
+        Value::Null
+    };
+    let mut source = field("source");
     let now_ns = jiff::Timestamp::now().as_nanosecond() as i64;
     for (name, unit_ns) in TIMES {
         replace(&mut source, name, Value::Int64(now_ns / unit_ns))?;

@@ -146,7 +146,8 @@ impl Sweeper {
             hashes,
             ..
         } = self.queue.front().expect("a sweep was announced");
-        let (consumer, topic) = (self.consumer()?, order.topic.as_str());
+        let consumer = self.consumer()?;
+        let topic = order.topic.as_str();
         pipeline.scope.require(topic)?;
         let stored = self.offsets.offset(partition).await?;
         let mark = stored
@@ -168,7 +169,8 @@ impl Sweeper {
                 "{topic} was deleted during the snapshot"
             )));
         }
-        let (mut before, mut behind) = (BTreeMap::new(), BTreeMap::new());
+        let mut before = BTreeMap::new();
+        let mut behind = BTreeMap::new();
         for (partition, end) in ends {
             let [start, marked] =
                 [&starts, &mark.ends].map(|offsets| offsets.get(&partition).copied().unwrap_or(0));
