@@ -164,7 +164,8 @@ impl RawRecord {
         topic: &'a str,
         headers: &'a [klamm_client::Header<'a>],
     ) -> ProducerRecord<'a> {
-        let (key, value) = (self.key.as_deref(), self.value.as_deref());
+        let key = self.key.as_deref();
+        let value = self.value.as_deref();
         ProducerRecord {
             topic,
             partition: None,
@@ -223,7 +224,8 @@ impl SinkRecord {
         is_log_append_time: bool,
         raw: Option<Arc<RawRecord>>,
     ) -> Self {
-        let (original_topic, original_partition) = (Arc::clone(&origin.topic), origin.partition);
+        let original_topic = Arc::clone(&origin.topic);
+        let original_partition = origin.partition;
         Self {
             record,
             offset,

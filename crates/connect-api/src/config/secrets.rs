@@ -29,7 +29,8 @@ const SECRET_WORDS: &[&str] = &[
 /// Whether a setting's name or value looks like a secret: a password, a token, a key, or an address that may
 /// hold one.
 pub fn is_secret(name: &str, value: &str) -> bool {
-    let (name, value) = (name.to_lowercase(), value.to_lowercase());
+    let name = name.to_lowercase();
+    let value = value.to_lowercase();
     // Switches have such names too, and hiding their values would garble messages.
     if matches!(value.trim(), "true" | "false") {
         return false;
@@ -82,7 +83,8 @@ impl Secrets {
 
 /// A short secret is replaced only where it is no part of a word, or a password `e` would garble every message.
 fn without(text: &str, secret: &str) -> String {
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     for (start, _) in text.match_indices(secret) {
         let end = start + secret.len();
         let is_in_word = text[..start].ends_with(char::is_alphanumeric)

@@ -75,7 +75,8 @@ impl Civil {
 
 /// The moment this many milliseconds after the beginning of 1970.
 pub fn civil_from_ms(ms: i64) -> Civil {
-    let (days, of_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
+    let days = ms.div_euclid(DAY_MS);
+    let of_day = ms.rem_euclid(DAY_MS);
     let day = EPOCH + SignedDuration::from_hours(days.rem_euclid(PERIOD_DAYS) * 24);
     Civil {
         year: i64::from(day.year()) + days.div_euclid(PERIOD_DAYS) * PERIOD_YEARS,
@@ -96,10 +97,8 @@ pub fn ms_from_civil(year: i64, month: i64, day: i64, [hour, minute, second, ms]
 }
 
 fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let (years, month) = (
-        year - 1970 + (month - 1).div_euclid(12),
-        (month - 1).rem_euclid(12) + 1,
-    );
+    let years = year - 1970 + (month - 1).div_euclid(12);
+    let month = (month - 1).rem_euclid(12) + 1;
     let first = date(1970 + years.rem_euclid(PERIOD_YEARS) as i16, month as i8, 1);
     years.div_euclid(PERIOD_YEARS) * PERIOD_DAYS + first.duration_since(EPOCH).as_hours() / 24 + day
         - 1

@@ -162,10 +162,8 @@ fn parse(text: &str) -> Option<Decimal> {
     };
     let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let (digits, count) = (
-        || whole.bytes().chain(fraction.bytes()),
-        (whole.len() + fraction.len()) as i64,
-    );
+    let digits = || whole.bytes().chain(fraction.bytes());
+    let count = (whole.len() + fraction.len()) as i64;
     if !(1..=DIGITS_MAX).contains(&count) || !digits().all(|byte| byte.is_ascii_digit()) {
         return None;
     }

@@ -25,10 +25,8 @@ impl Digits {
         if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let (exponent, significant) = (
-            i64::from(exponent.parse::<i32>().ok()?),
-            all.trim_matches('0'),
-        );
+        let exponent = i64::from(exponent.parse::<i32>().ok()?);
+        let significant = all.trim_matches('0');
         let zeros = all.len() - all.trim_end_matches('0').len();
         let exponent = if significant.is_empty() {
             0

@@ -192,7 +192,8 @@ fn number_text(scientific: &str) -> String {
 /// A `java.util.Date` as Java prints it, such as `Thu Jan 01 00:00:00 UTC 1970`.
 fn date_text(ms: i64) -> String {
     let at = civil_from_ms(ms);
-    let (weekday, month) = (at.weekday_name(), at.month_name());
+    let weekday = at.weekday_name();
+    let month = at.month_name();
     format!(
         "{} {} {:02} {:02}:{:02}:{:02} UTC {}",
         &weekday[..3],

@@ -36,7 +36,9 @@ pub fn from_slice(bytes: &[u8]) -> Result<Value, Error> {
 
 /// Returns JSON text with quotes around each number that a parser would change, so that its digits survive.
 pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
-    let (mut quoted, mut copied, mut at) = (Vec::new(), 0, 0);
+    let mut quoted = Vec::new();
+    let mut copied = 0;
+    let mut at = 0;
     while let Some(&byte) = json.get(at) {
         let start = at;
         at += 1;

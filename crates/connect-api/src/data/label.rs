@@ -10,7 +10,8 @@ pub(crate) struct Label {
 impl Label {
     /// `None` if the name is long or needs an escape.
     pub(crate) fn new(name: &str) -> Option<Self> {
-        let (mut text, length) = ([b'"'; 32], name.len() + 3);
+        let mut text = [b'"'; 32];
+        let length = name.len() + 3;
         *text.get_mut(length - 1)? = b':';
         text[1..][..name.len()].copy_from_slice(name.as_bytes());
         find_escaped(name).is_none().then_some(Self {
@@ -29,7 +30,8 @@ const fn is_escaped(byte: u8) -> bool {
 #[inline]
 pub(crate) fn find_escaped(text: &str) -> Option<usize> {
     const TABLE: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0);
+        let mut table = [false; 256];
+        let mut byte = 0;
         while byte < table.len() {
             table[byte] = is_escaped(byte as u8);
             byte += 1;

@@ -165,7 +165,8 @@ impl<'t> Tokens<'t> {
     }
 
     fn map(&mut self, depth: usize) -> Option<SchemaAndValue> {
-        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut values = Vec::new();
         while !self.accept("}") {
             keys.push(
                 self.value(depth)
@@ -236,7 +237,8 @@ fn number(text: &str) -> Option<SchemaAndValue> {
             .and_then(|whole| i64::try_from(whole.unscaled()).ok()),
         _ => None,
     };
-    let (scale, exact) = (decimal.scale(), Value::Decimal(decimal));
+    let scale = decimal.scale();
+    let exact = Value::Decimal(decimal);
     let narrowest = WIDTHS.into_iter().find_map(|kind| {
         let value = numbers::convert(&exact, kind)?;
         let fits = match value.as_i64() {

@@ -65,7 +65,8 @@ impl Map {
 
     /// Sets a value and returns the one that it replaces.
     pub fn insert(&mut self, key: impl Into<Value>, value: impl Into<Value>) -> Option<Value> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         let pairs = self.own();
         match pairs.iter_mut().find(|(known, _)| *known == key) {
             Some((_, old)) => Some(std::mem::replace(old, value)),

@@ -271,7 +271,8 @@ impl Schema {
     /// The same with one more parameter.
     #[must_use]
     pub fn parameter(self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        let (name, value) = (name.into(), value.into());
+        let name = name.into();
+        let value = value.into();
         self.changed(|definition| {
             if definition.parameters.insert(name.clone(), value).is_none() {
                 definition.parameter_order.0.push(name);

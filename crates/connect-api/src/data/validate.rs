@@ -49,10 +49,8 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
                 .try_for_each(|item| validate_at(schema, item, &place))
         }
         Value::Map(map) => {
-            let (key_place, value_place) = (
-                || format!("key of map {}", place()),
-                || format!("value of map {}", place()),
-            );
+            let key_place = || format!("key of map {}", place());
+            let value_place = || format!("value of map {}", place());
             let keys = present(schema.key_schema(), &key_place)?;
             let values = present(schema.value_schema(), &value_place)?;
             map.iter().try_for_each(|(key, value)| {

@@ -124,10 +124,8 @@ impl SourceTask for Task {
                     let _ = sender.blocking_send(Err(error));
                 }
             })?;
-        let (topic, batch_size) = (
-            config.get::<String>("topic")?.into(),
-            config.get::<i32>("batch.size")?.max(1) as usize,
-        );
+        let topic = config.get::<String>("topic")?.into();
+        let batch_size = config.get::<i32>("batch.size")?.max(1) as usize;
         Ok(Self {
             file,
             topic,

@@ -79,7 +79,8 @@ impl Outbox {
     /// Returns a future that waits until the records sent so far are in their topics, or were dropped by a
     /// transform. It does not borrow the outbox, and fails if the task stops first.
     pub fn delivery(&self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let (sent, mut delivered) = (self.sent, self.delivered.clone());
+        let sent = self.sent;
+        let mut delivered = self.delivered.clone();
         self.awaited.store(sent, Ordering::Relaxed);
         async move {
             // After the task's end, `wait_for` overlooks a count that was not announced.
@@ -172,7 +173,8 @@ pub struct ReaderTask<R> {
 impl<R: Reader> SourceTask for ReaderTask<R> {
     async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
         let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
-        let (delivered, stored) = (watch::Sender::new(0), watch::Sender::new(0));
+        let delivered = watch::Sender::new(0);
+        let stored = watch::Sender::new(0);
         let awaited = Arc::default();
         let outbox = Outbox {
             batches: sender,

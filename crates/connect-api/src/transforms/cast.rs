@@ -93,7 +93,8 @@ impl Cast {
 
 /// Carries over whether `old` is optional, and its default.
 fn inherit(new: Schema, old: &Schema) -> Result<Schema, Error> {
-    let (target, new) = (new.kind(), new.set_optional(old.is_optional()));
+    let target = new.kind();
+    let new = new.set_optional(old.is_optional());
     match old.default_value() {
         Some(default) => new.try_default(cast(Some(old), default.clone(), target)?),
         None => Ok(new),
@@ -101,7 +102,8 @@ fn inherit(new: Schema, old: &Schema) -> Result<Schema, Error> {
 }
 
 fn parse(list: &str) -> Result<Spec, String> {
-    let (mut whole, mut fields) = (None, BTreeMap::new());
+    let mut whole = None;
+    let mut fields = BTreeMap::new();
     for item in items(list) {
         match colon_parts(item)[..] {
             [name] => whole = Some(target(name.trim())?),

@@ -70,7 +70,8 @@ impl FieldPath {
 fn steps(path: &str) -> Result<Vec<String>, Error> {
     // With a dot at the end, every step is followed by one.
     let ended = format!("{path}.");
-    let (mut steps, mut rest) = (Vec::new(), ended.as_str());
+    let mut steps = Vec::new();
+    let mut rest = ended.as_str();
     while let Some((plain, after)) = rest.split_once('.') {
         let Some(quoted) = rest.strip_prefix('`') else {
             steps.push(plain.to_owned());

@@ -90,7 +90,8 @@ impl PartTransform for HeaderFrom {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        let (fields, headers): (Vec<_>, Vec<_>) = (config.get("fields")?, config.get("headers")?);
+        let fields: Vec<_> = config.get("fields")?;
+        let headers: Vec<_> = config.get("headers")?;
         if fields.len() != headers.len() {
             return Err(Error::config(
                 "'fields' config must have the same number of elements as 'headers' config.",

@@ -56,7 +56,8 @@ impl PartTransform for ReplaceField {
         }
         if part.schema.is_none() {
             let old = into_map(part.value, PURPOSE)?;
-            let (capacity, mut pairs) = (old.len(), Vec::new());
+            let capacity = old.len();
+            let mut pairs = Vec::new();
             for (key, value) in old {
                 pairs.extend(
                     self.new_name(key_name(&key)?)

@@ -122,10 +122,8 @@ impl ConverterPlugin for JsonConverter {
         let unparsed = "Failed to parse schema in converter config due to serialization error: ";
         let content =
             Text::first(content.as_bytes()).map_err(|error| node::malformed(unparsed, error))?;
-        let (has_envelope, cache_size) = (
-            config.get("schemas.enable")?,
-            config.get("schemas.cache.size")?,
-        );
+        let has_envelope = config.get("schemas.enable")?;
+        let cache_size = config.get("schemas.cache.size")?;
         let fixed_schema = rules.optional_schema(content)?.filter(|_| has_envelope);
         Ok(Self {
             has_envelope,

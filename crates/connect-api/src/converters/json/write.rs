@@ -158,7 +158,8 @@ impl Writer {
                 } else {
                     "Date"
                 };
-                let (name, class) = (name.rsplit('.').next().unwrap_or(name), class_name(value));
+                let name = name.rsplit('.').next().unwrap_or(name);
+                let class = class_name(value);
                 return Err(Error::data(format!(
                     "Invalid type for {name}, expected {expected} but was class {class}"
                 )));
@@ -168,10 +169,8 @@ impl Writer {
     }
 
     fn map(&mut self, schema: Option<&Schema>, map: &Map) -> Result<(), Error> {
-        let (keys, values) = (
-            schema.and_then(Schema::key_schema),
-            schema.and_then(Schema::value_schema),
-        );
+        let keys = schema.and_then(Schema::key_schema);
+        let values = schema.and_then(Schema::value_schema);
         let is_object = keys.map_or_else(
             || map.iter().all(|(key, _)| key.as_str().is_some()),
             |keys| keys.kind() == Type::String,
@@ -262,7 +261,8 @@ fn wrong_type(schema: Option<&Schema>, value: &Value) -> Error {
 }
 
 fn decimal_bytes(schema: &Schema, number: &Decimal) -> Result<Vec<u8>, Error> {
-    let (wanted, found) = (super::read::scale(schema)?, number.scale());
+    let wanted = super::read::scale(schema)?;
+    let found = number.scale();
     if wanted != found {
         return Err(Error::data(format!(
             "Decimal value has mismatching scale for given Decimal schema. Schema has scale {wanted}, value has scale {found}."

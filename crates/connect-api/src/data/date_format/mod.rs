@@ -34,7 +34,8 @@ enum Item {
 impl DateFormat {
     /// Compiles a pattern. Fails on an unknown letter or an open quote.
     pub fn new(pattern: &str) -> Result<Self, Error> {
-        let (mut items, mut is_quoted) = (Vec::new(), false);
+        let mut items = Vec::new();
+        let mut is_quoted = false;
         let mut chars = pattern.chars().peekable();
         while let Some(next) = chars.next() {
             if next == '\'' && chars.next_if_eq(&'\'').is_none() {
@@ -142,9 +143,7 @@ fn historic_days(year: i64, month: i64, day: i64) -> i64 {
     if gregorian_ms >= GREGORIAN_START_MS {
         return gregorian_ms / DAY_MS;
     }
-    let (year, from_march) = (
-        year + (month - 3).div_euclid(12),
-        (month - 3).rem_euclid(12),
-    );
+    let year = year + (month - 3).div_euclid(12);
+    let from_march = (month - 3).rem_euclid(12);
     (1461 * year).div_euclid(4) + (153 * from_march + 2) / 5 + day - 1 - JULIAN_EPOCH_DAYS
 }
