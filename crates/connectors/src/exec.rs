@@ -101,7 +101,8 @@ impl Reader for ExecSource {
 
 impl ExecSource {
     async fn forward(&mut self, output: ChildStdout, outbox: &mut Outbox) -> Result<(), Error> {
-        let (mut output, mut batch) = (BufReader::new(output), Vec::new());
+        let mut output = BufReader::new(output);
+        let mut batch = Vec::new();
         loop {
             let mut line = Vec::new();
             match (&mut output)

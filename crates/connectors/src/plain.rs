@@ -46,13 +46,11 @@ impl Plain {
     }
 
     fn entry(self, key: &Value, value: Typed<'_>) -> Value {
-        let (key, value) = (
-            self.value(Typed {
-                schema: None,
-                value: key,
-            }),
-            self.value(value),
-        );
+        let key = self.value(Typed {
+            schema: None,
+            value: key,
+        });
+        let value = self.value(value);
         match self.has_named_entries {
             true => Map::from([("key", key), ("value", value)]).into(),
             false => vec![key, value].into(),

@@ -115,7 +115,9 @@ impl Writer for RedisSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-        let (mut commands, mut keys, mut kept_keys) = (redis::pipe(), BTreeSet::new(), Vec::new());
+        let mut commands = redis::pipe();
+        let mut keys = BTreeSet::new();
+        let mut kept_keys = Vec::new();
         for record in records {
             let key = self.key(record)?;
             keys.extend((!self.is_stream).then(|| key.clone()));
@@ -208,10 +210,8 @@ impl RedisSink {
     }
 
     async fn check_types(&mut self, keys: &[String]) -> Result<(), Error> {
-        let (mut questions, wanted) = (
-            redis::pipe(),
-            if self.is_stream { "stream" } else { "hash" },
-        );
+        let mut questions = redis::pipe();
+        let wanted = if self.is_stream { "stream" } else { "hash" };
         for key in keys {
             questions.cmd("TYPE").arg(key);
         }

@@ -108,19 +108,15 @@ impl Cursor {
             let mut end = self.position.min(HASHED_BYTES) as usize;
             let start = self.position - end as u64;
             let bytes = read_at(file, start, size)?;
-            let (text, has_more) = (
-                encoding.decode(bytes.get(end..).unwrap_or_default()),
-                bytes.len() == size,
-            );
+            let text = encoding.decode(bytes.get(end..).unwrap_or_default());
+            let has_more = bytes.len() == size;
             let entries = syntax.entries(&text, is_settled && !has_more);
             if entries.is_empty() && has_more {
                 size *= 4;
                 continue;
             }
-            let (first, mut start_hasher) = (
-                read_at(file, 0, START_BYTES as usize)?,
-                XxHash32::with_seed(0),
-            );
+            let first = read_at(file, 0, START_BYTES as usize)?;
+            let mut start_hasher = XxHash32::with_seed(0);
             for entry in entries {
                 end += encoding.size_in_file(entry.0);
                 (self.position, self.hash) = (start + end as u64, Some(hash(&bytes[..end])));

@@ -184,7 +184,8 @@ fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
         .append(true)
         .create(true)
         .open(path)?;
-    let (size, mut last) = (file.metadata()?.len(), *b"\n");
+    let size = file.metadata()?.len();
+    let mut last = *b"\n";
     match size {
         0 => File::open(folder)?.sync_all()?,
         _ => file.read_exact_at(&mut last, size - 1)?,

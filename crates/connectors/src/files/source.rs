@@ -94,10 +94,8 @@ impl Reader for FileSource {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let path = std::path::absolute(config.get::<String>("file")?)?;
-        let (folder, name) = (
-            path.parent().unwrap_or(&path),
-            path.file_name().unwrap_or_default().to_string_lossy(),
-        );
+        let folder = path.parent().unwrap_or(&path);
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
         if path.is_dir() || folder.to_string_lossy().contains('*') {
             return Err(Error::config(
                 "file must name files of one folder, as in /var/log/app/*.log",
@@ -225,7 +223,8 @@ impl FileSource {
     }
 
     async fn catch_up(mut self, found: Found, outbox: &mut Outbox) -> Result<Self, Error> {
-        let (inode, changed) = (found.metadata.ino(), found.metadata.modified()?);
+        let inode = found.metadata.ino();
+        let changed = found.metadata.modified()?;
         let age = changed.elapsed().unwrap_or_default();
         let is_settled = self
             .rules
@@ -238,7 +237,8 @@ impl FileSource {
             .get(&inode)
             .is_some_and(|cursor| cursor.finished != Some(version));
         while has_more {
-            let (file, mut records) = (found.clone(), Vec::new());
+            let file = found.clone();
+            let mut records = Vec::new();
             let outcome;
             (outcome, records, self) =
                 blocking(move || (self.read(&file, version, &mut records), records, self)).await?;
@@ -258,7 +258,8 @@ impl FileSource {
         version: Version,
         records: &mut Vec<SourceRecord>,
     ) -> Result<bool, Error> {
-        let (inode, (size, _, is_settled)) = (found.metadata.ino(), version);
+        let inode = found.metadata.ino();
+        let (size, _, is_settled) = version;
         let file = self
             .open
             .remove(&inode)

@@ -86,7 +86,8 @@ fn rows(text: &[u8], delimiter: u8, is_final: bool) -> impl Iterator<Item = (&[u
         .flexible(true)
         .from_reader(std::io::Read::chain(text, tail));
     std::iter::from_fn(move || {
-        let (start, mut row) = (reader.position().byte() as usize, ByteRecord::new());
+        let start = reader.position().byte() as usize;
+        let mut row = ByteRecord::new();
         let is_read = reader.read_byte_record(&mut row).ok()?;
         let end = reader.position().byte() as usize;
         (is_read && end < text.len() + tail.len()).then(|| (&text[start..end.min(text.len())], row))

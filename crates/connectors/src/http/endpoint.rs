@@ -104,10 +104,8 @@ impl Endpoint {
         let mut response = sent
             .map_err(reqwest::Error::without_url)
             .retriable(&failed)?;
-        let (mut body, wait) = (
-            Vec::new(),
-            retry_after(response.headers()).unwrap_or_default(),
-        );
+        let mut body = Vec::new();
+        let wait = retry_after(response.headers()).unwrap_or_default();
         let broken = |error: Error| error.retry_after(wait);
         while let Some(chunk) = response
             .chunk()

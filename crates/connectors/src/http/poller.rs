@@ -73,7 +73,8 @@ impl Reader for Poller {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        let (initial, page_size) = (config.get("offset.initial")?, config.get("page.size")?);
+        let initial = config.get("offset.initial")?;
+        let page_size = config.get("page.size")?;
         let poller = Self {
             endpoint: Endpoint::new(config)?,
             topic: config.get("topic")?,

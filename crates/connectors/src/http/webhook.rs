@@ -92,9 +92,11 @@ impl Reader for Webhook {
         let listener = TcpListener::bind(&self.listen)
             .await
             .context(format!("could not listen on {}", self.listen))?;
-        let (webhook, outbox) = (Arc::new(self), Arc::new(Mutex::new(outbox)));
+        let webhook = Arc::new(self);
+        let outbox = Arc::new(Mutex::new(outbox));
         let handler: Handler = Arc::new(move |request| {
-            let (webhook, outbox) = (webhook.clone(), outbox.clone());
+            let webhook = webhook.clone();
+            let outbox = outbox.clone();
             Box::pin(async move {
                 let received =
                     tokio::time::timeout(PATIENCE, webhook.receive(request, &outbox)).await;

@@ -114,10 +114,8 @@ impl Layout for Confluent {
                 .get::<i64>(name)
                 .map(|ms| Some(ms).filter(|ms| *ms > 0))
         };
-        let (span_ms, scheduled_ms) = (
-            interval("rotate.interval.ms")?,
-            interval("rotate.schedule.interval.ms")?,
-        );
+        let span_ms = interval("rotate.interval.ms")?;
+        let scheduled_ms = interval("rotate.schedule.interval.ms")?;
         let wait_max = span_ms
             .into_iter()
             .chain(scheduled_ms)
@@ -153,7 +151,8 @@ impl Layout for Confluent {
     }
 
     fn file_stem(&self, partition: &TopicPartition, first_offset: i64, _: u64) -> String {
-        let (delimiter, width) = (&self.delimiter, self.offset_width);
+        let delimiter = &self.delimiter;
+        let width = self.offset_width;
         format!(
             "{}{delimiter}{}{delimiter}{first_offset:0width$}",
             partition.topic, partition.partition
@@ -180,10 +179,8 @@ fn location(config: &Config) -> Result<Location, Error> {
     let endpoint = given(config, "store.url")?
         .or(given(config, "s3.endpoint")?)
         .unwrap_or_else(|| of_aws("s3"));
-    let (login, access) = (
-        aws::credentials(config)?,
-        aws::access(config, of_aws("sts"))?,
-    );
+    let login = aws::credentials(config)?;
+    let access = aws::access(config, of_aws("sts"))?;
     let prefix =
         Path::parse(config.get::<String>("topics.dir")?).context("topics.dir is no path")?;
     let bucket: String = config.get("s3.bucket.name")?;

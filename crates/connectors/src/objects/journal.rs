@@ -146,14 +146,12 @@ impl Journal {
         next_offset: Option<i64>,
         files: Vec<(String, Vec<u8>)>,
     ) -> Result<(), Failure> {
-        let (number, mut commit) = (
-            self.next_number(),
-            Commit {
-                next_offset,
-                topic_id: self.topic_id.clone(),
-                files: Vec::new(),
-            },
-        );
+        let number = self.next_number();
+        let mut commit = Commit {
+            next_offset,
+            topic_id: self.topic_id.clone(),
+            files: Vec::new(),
+        };
         if let Err(error) = self.stage(files, &mut commit).await {
             // On a full disk, the leftovers of each attempt would take the space that the next one needs.
             for (name, _) in &commit.files {

@@ -110,10 +110,8 @@ impl<L: Layout> SinkConnector for Connector<L> {
         offsets: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> Result<bool, Error> {
         let config = Config::new(Self::config(), settings.clone())?;
-        let (store, connector) = (
-            L::new(&config)?.1.location.open().await?,
-            config.get::<String>("name")?,
-        );
+        let store = L::new(&config)?.1.location.open().await?;
+        let connector = config.get::<String>("name")?;
         for (partition, offset) in offsets {
             Journal::recover(&store, &connector, partition)
                 .await?
@@ -125,10 +123,8 @@ impl<L: Layout> SinkConnector for Connector<L> {
 
     async fn reset_offsets(settings: &Settings) -> Result<(), Error> {
         let config = Config::new(Self::config(), settings.clone())?;
-        let (store, connector) = (
-            L::new(&config)?.1.location.open().await?,
-            config.get::<String>("name")?,
-        );
+        let store = L::new(&config)?.1.location.open().await?;
+        let connector = config.get::<String>("name")?;
         Journal::reset_all(&store, &connector).await
     }
 }

@@ -35,7 +35,8 @@ impl Layout for Own {
     }
 
     fn new(config: &Config) -> Result<(Self, Plan), Error> {
-        let (location, format) = (Location::new(config)?, Format::new(config)?);
+        let location = Location::new(config)?;
+        let format = Format::new(config)?;
         Ok((
             Self(Folders::new(config)?),
             Plan {

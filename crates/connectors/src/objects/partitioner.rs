@@ -140,7 +140,8 @@ impl Partitioner {
 
     /// A name is escaped only if it would leave its folder or be no path.
     pub(super) fn place(&self, record: &SinkRecord) -> Result<Place, Error> {
-        let (mut names, mut time_ms) = (vec![record.topic.to_string()], None);
+        let mut names = vec![record.topic.to_string()];
+        let mut time_ms = None;
         match self {
             Self::Partition => names.push(format!("partition={}", record.original_partition)),
             Self::Fields(paths) => {

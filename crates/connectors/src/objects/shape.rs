@@ -117,7 +117,8 @@ impl Shape {
     /// Returns the shape as a JSON list in which each struct and list precedes its parts. It is flat, since
     /// records may be nested deeper than a JSON parser follows.
     pub(super) fn to_stored(&self) -> serde_json::Result<Vec<u8>> {
-        let (mut nodes, mut rest) = (Vec::new(), vec![("", self)]);
+        let mut nodes = Vec::new();
+        let mut rest = vec![("", self)];
         while let Some((name, shape)) = rest.pop() {
             let node = match shape {
                 Self::Unknown => Node::Unknown,
@@ -228,7 +229,8 @@ pub(super) fn of_fields(
     fields: Vec<(&str, Typed<'_>)>,
     types: Types,
 ) -> Result<(Shape, Value), Error> {
-    let (mut shapes, mut values) = (Vec::new(), Vec::new());
+    let mut shapes = Vec::new();
+    let mut values = Vec::new();
     for (name, field) in fields {
         let (shape, value) = of_value(field, types)
             .map_err(|error| Error::data(format!("field {name}: {error}")))?;
@@ -283,10 +285,8 @@ fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
 
 /// An array of mixed types is stored as JSON text.
 fn of_items(array: Typed<'_>, items: &[Value], types: Types) -> Result<(Shape, Value), Error> {
-    let (mut merged, mut values) = (
-        Shape::of_schema(array.schema.and_then(Schema::value_schema), types),
-        Vec::new(),
-    );
+    let mut merged = Shape::of_schema(array.schema.and_then(Schema::value_schema), types);
+    let mut values = Vec::new();
     for item in items {
         let (shape, value) = of_value(array.item(item), types)?;
         if !merged.admits(&shape) {

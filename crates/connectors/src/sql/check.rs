@@ -13,7 +13,8 @@ pub(super) async fn rights(
     table: &TableName,
     needed: &[&str],
 ) -> Result<Option<Problem>, Error> {
-    let (dialect, name) = (database.dialect, database.dialect.table(table));
+    let dialect = database.dialect;
+    let name = database.dialect.table(table);
     if dialect != Dialect::Postgres {
         return Ok(None);
     }
@@ -40,7 +41,8 @@ pub(super) async fn key(
     table: &TableName,
     columns: &[String],
 ) -> Result<Option<Problem>, Error> {
-    let (dialect, name) = (database.dialect, database.dialect.table(table));
+    let dialect = database.dialect;
+    let name = database.dialect.table(table);
     let query = match dialect {
         Dialect::MySql => dialect.unique_keys_query(table),
         Dialect::Postgres => format!(

@@ -246,7 +246,8 @@ impl Pager {
             page.rows.extend(self.fetch(feed, &condition).await?.rows);
         }
         let identity = self.identity.fields(dialect, &feed.order);
-        let (mut records, offset) = (feed.records(page)?, feed.style.offset(&position)?);
+        let mut records = feed.records(page)?;
+        let offset = feed.style.offset(&position)?;
         let offset = Map::merged(offset.into_iter().chain(identity));
         let last = records
             .pop()

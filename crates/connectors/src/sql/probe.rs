@@ -22,7 +22,8 @@ pub(super) struct Probes {
 impl Pager {
     /// Fails if the feed cannot be read, and warns of rows without a place in its order.
     pub(super) async fn probe(&mut self, feed: &Feed, warnings: &Warnings) -> Result<(), Error> {
-        let (name, from) = (&feed.name, &feed.from);
+        let name = &feed.name;
+        let from = &feed.from;
         let column = feed
             .order
             .first()
@@ -53,10 +54,8 @@ impl Pager {
         let [(INCREMENTING, columns)] = feed.order.as_slice() else {
             return Ok(());
         };
-        let (column, position) = (
-            self.expression(columns),
-            feed.position.get(INCREMENTING).cloned(),
-        );
+        let column = self.expression(columns);
+        let position = feed.position.get(INCREMENTING).cloned();
         let oldest = feed
             .probes
             .marks
@@ -70,7 +69,8 @@ impl Pager {
         let Some(last) = position.map(|position| self.bound(&position)) else {
             return Ok(());
         };
-        let (name, from) = (&feed.name, &feed.from);
+        let name = &feed.name;
+        let from = &feed.from;
         // PostgreSQL has no MAX of every type that it can order.
         let top = format!(
             "SELECT {column} AS top FROM {from} WHERE {column} IS NOT NULL ORDER BY 1 DESC LIMIT 1"

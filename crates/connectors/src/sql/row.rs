@@ -251,7 +251,9 @@ impl Layout {
         else {
             return self.for_jdbc_tables(cell(field), field);
         };
-        let (kind, form, text) = (logical.kind, logical.form, logical.readable());
+        let kind = logical.kind;
+        let form = logical.form;
+        let text = logical.readable();
         let mut cell = cell(Typed {
             schema: Some(&kind.schema()),
             value: &text,

@@ -164,10 +164,8 @@ impl SqlSink {
         jdbc: Option<JdbcLayout>,
     ) -> Result<Self, Error> {
         let layout = Layout::new(config, database.dialect, jdbc)?;
-        let (mode, deletes) = (
-            chosen(config, "insert.mode")?,
-            config.get("delete.enabled")?,
-        );
+        let mode = chosen(config, "insert.mode")?;
+        let deletes = config.get("delete.enabled")?;
         if mode != "insert" && layout.mode == KeyMode::None {
             return Err(Error::config(format!(
                 "insert.mode={mode} needs a primary key; set {}.mode",
@@ -332,10 +330,10 @@ impl SqlSink {
     /// Creates the table or the columns that the cells need. A null of unknown type needs none and is
     /// dropped.
     async fn fit(&mut self, table: &TableName, cells: &mut Vec<Cell>) -> Result<(), Error> {
-        let (dialect, known) = (self.database.dialect, self.tables.get(table));
-        let (exists, is_known) = (known.is_some(), |cell: &Cell| {
-            known.is_some_and(|known| known.has(cell))
-        });
+        let dialect = self.database.dialect;
+        let known = self.tables.get(table);
+        let exists = known.is_some();
+        let is_known = |cell: &Cell| known.is_some_and(|known| known.has(cell));
         cells.retain(|cell| cell.column_type.is_some() || is_known(cell));
         let missing: Vec<_> = cells.iter().filter(|cell| !is_known(cell)).collect();
         let mut columns = Vec::new();
@@ -417,12 +415,14 @@ impl SqlSink {
         cells: &mut [Cell],
         script: &mut Script,
     ) -> Result<(), Error> {
-        let (dialect, known) = (self.database.dialect, &self.tables[table]);
+        let dialect = self.database.dialect;
+        let known = &self.tables[table];
         self.adapt(table, cells)?;
         if self.upserts {
             known.check_key(table, cells)?;
         }
-        let (keys, others) = (self.names(cells, true), self.names(cells, false));
+        let keys = self.names(cells, true);
+        let others = self.names(cells, false);
         let head = format!(
             "INSERT INTO {} ({}) {}VALUES ",
             dialect.table(table),
@@ -467,7 +467,8 @@ impl SqlSink {
         script: &mut Script,
     ) -> Result<(), Error> {
         self.adapt(table, cells)?;
-        let (assignments, conditions) = (self.equations(cells, false), self.equations(cells, true));
+        let assignments = self.equations(cells, false);
+        let conditions = self.equations(cells, true);
         if !assignments.is_empty() {
             let name = self.database.dialect.table(table);
             script.statement(&format!(

@@ -75,8 +75,8 @@ impl Reader for SqlSource {
 }
 
 fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
-    let (tables, prefix): (Vec<String>, String) =
-        (config.get("tables")?, config.get("topic.prefix")?);
+    let tables: Vec<String> = config.get("tables")?;
+    let prefix: String = config.get("topic.prefix")?;
     let mode: String = config.get("mode")?;
     let order = roles(config)?.into_iter().map(|role| {
         match config.get(&format!("{role}.column.name"))? {

@@ -40,7 +40,8 @@ impl Table {
             unique_keys: HashMap::new(),
         };
         for row in database.query(dialect.columns_query(name)).await?.rows {
-            let (capacity, column_type) = (Capacity::new(dialect, &text(&row, 1)), text(&row, 1));
+            let capacity = Capacity::new(dialect, &text(&row, 1));
+            let column_type = text(&row, 1);
             table
                 .columns
                 .insert(dialect.folded(&text(&row, 0)), (column_type, capacity));

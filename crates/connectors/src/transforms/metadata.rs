@@ -55,7 +55,8 @@ impl Metadata {
             [parent, field] => (Some(parent), field),
             _ => return None,
         };
-        let (parent, new_name) = (parent.map(str::to_owned), format!("{prefix}{name}"));
+        let parent = parent.map(str::to_owned);
+        let new_name = format!("{prefix}{name}");
         (!field.is_empty() && !name.is_empty()).then(|| Self {
             parent,
             field: field.to_owned(),

@@ -93,10 +93,8 @@ impl TransformPlugin for NewRecordState {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let (deletes, keeps_tombstones) = delete_handling(config)?;
-        let (mut fields, mut headers) = (
-            Metadata::list(config, "add.fields")?,
-            Metadata::list(config, "add.headers")?,
-        );
+        let mut fields = Metadata::list(config, "add.fields")?;
+        let mut headers = Metadata::list(config, "add.headers")?;
         let source_fields: Vec<String> = config.get("add.source.fields")?;
         fields.extend(
             source_fields
@@ -107,10 +105,8 @@ impl TransformPlugin for NewRecordState {
         {
             headers.push(Metadata::fixed(None, "op"));
         }
-        let (from_key, only_optional) = (
-            config.get("drop.fields.from.key")?,
-            config.get("drop.fields.keep.schema.compatible")?,
-        );
+        let from_key = config.get("drop.fields.from.key")?;
+        let only_optional = config.get("drop.fields.keep.schema.compatible")?;
         let dropped = text_of(config, "drop.fields.header.name")?;
         Ok(Self {
             deletes,
@@ -134,10 +130,8 @@ impl TransformPlugin for NewRecordState {
 /// Returns the result of deletes, and whether tombstones stay. The older settings count only without the new
 /// one, and then with their own defaults, as in Debezium 2.
 fn delete_handling(config: &Config) -> Result<(Deletes, bool), Error> {
-    let (mode, old_mode) = (
-        word_of(config, MODE)?,
-        word_of(config, "delete.handling.mode")?,
-    );
+    let mode = word_of(config, MODE)?;
+    let old_mode = word_of(config, "delete.handling.mode")?;
     let drops_tombstones: Option<bool> = config.get("drop.tombstones")?;
     Ok(
         match (mode.as_deref(), old_mode.as_deref(), drops_tombstones) {

@@ -209,7 +209,8 @@ impl Transform for EventRouter {
             key: "id".to_owned(),
             value: column(row, &self.id_column)?,
         });
-        let (mut partition, mut fields) = (None, Vec::new());
+        let mut partition = None;
+        let mut fields = Vec::new();
         for Addition {
             column: name,
             place,
@@ -287,10 +288,8 @@ impl EventRouter {
         if self.additions.iter().all(|it| it.place != Place::Envelope) {
             return Ok(payload);
         }
-        let (mut schema, mut values) = (
-            Schema::structure().named(schema_name(row.schema(), route)),
-            Vec::new(),
-        );
+        let mut schema = Schema::structure().named(schema_name(row.schema(), route));
+        let mut values = Vec::new();
         if let Some(version) = self
             .version_column
             .as_ref()

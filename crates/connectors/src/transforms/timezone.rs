@@ -54,10 +54,8 @@ impl TransformPlugin for TimezoneConverter {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        let (included, excluded) = (
-            rules(config, "include.list")?,
-            rules(config, "exclude.list")?,
-        );
+        let included = rules(config, "include.list")?;
+        let excluded = rules(config, "exclude.list")?;
         let includes = !included.is_empty();
         if includes && !excluded.is_empty() {
             return Err(Error::config(
@@ -75,7 +73,8 @@ impl TransformPlugin for TimezoneConverter {
 
 /// An item without `source:` or `topic:` has that of the item before it.
 fn rules(config: &Config, setting: &str) -> Result<Vec<Rule>, Error> {
-    let (mut rules, mut scope) = (Vec::new(), Scope::Either);
+    let mut rules = Vec::new();
+    let mut scope = Scope::Either;
     for item in config.get::<Vec<String>>(setting)? {
         let mut parts = Vec::from_iter(item.split(':'));
         if let [prefix @ ("source" | "topic"), _, ..] = parts[..] {
@@ -212,7 +211,8 @@ impl TimezoneConverter {
 
 /// Prints an instant as Java's `ISO_OFFSET_DATE_TIME` does.
 fn with_offset(instant: Timestamp, offset: Offset) -> String {
-    let (local, seconds) = (offset.to_datetime(instant), offset.seconds().abs());
+    let local = offset.to_datetime(instant);
+    let seconds = offset.seconds().abs();
     let sign = if offset.is_negative() { '-' } else { '+' };
     match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
         (0, 0, 0) => format!("{local}Z"),

@@ -181,7 +181,8 @@ impl Bulk {
             /// Each has one entry, under the name of its action.
             items: Vec<BTreeMap<String, Outcome>>,
         }
-        let (mut stored, mut body) = (self.read(actions).await?.into_iter(), String::new());
+        let mut stored = self.read(actions).await?.into_iter();
+        let mut body = String::new();
         self.last_version = self
             .last_version
             .max(jiff::Timestamp::now().as_microsecond());

@@ -43,19 +43,23 @@ impl Conflicts {
         if self.open.is_empty() && outdated.is_empty() {
             return Ok(());
         }
-        let (mut ends, mut own) = (BTreeMap::new(), BTreeSet::from_iter(context.assignment()));
+        let mut ends = BTreeMap::new();
+        let mut own = BTreeSet::from_iter(context.assignment());
         for (record, action) in batch {
             let partition = record.origin();
             own.insert(partition.clone());
             self.pass(context, &partition, record.offset, action)?;
-            let (index, id, offset) = (action.index.clone(), action.id.clone(), record.offset);
+            let index = action.index.clone();
+            let id = action.id.clone();
+            let offset = record.offset;
             let Some(&version) = outdated.get(&(index.clone(), id.clone(), offset)) else {
                 continue;
             };
             if !ends.contains_key(&partition) {
                 ends.insert(partition.clone(), context.end_offset(&partition).await?);
             }
-            let (conflict, place) = (Conflict { index, id, offset }, (partition.clone(), version));
+            let conflict = Conflict { index, id, offset };
+            let place = (partition.clone(), version);
             if ends[&partition].is_some_and(|end| version >= end) {
                 self.lose(context, &place, &conflict)?;
             } else if self.open.len() >= CONFLICTS_MAX {

@@ -222,10 +222,8 @@ impl ElasticsearchSink {
     }
 
     fn action(&self, record: &SinkRecord) -> Result<Option<Action>, Error> {
-        let (row, uses_schema) = (
-            Typed::from(&record.value),
-            !self.ignores_schema.has(&record.topic),
-        );
+        let row = Typed::from(&record.value);
+        let uses_schema = !self.ignores_schema.has(&record.topic);
         let plain = Plain {
             has_numeric_decimals: uses_schema,
             has_named_entries: uses_schema,
@@ -311,10 +309,8 @@ fn id(key: &Value) -> Result<String, Error> {
 
 fn indexes(config: &Config) -> Result<Option<HashMap<String, String>>, Error> {
     const PAIRS: &str = "topic.to.external.resource.mapping";
-    let (indexes, is_used) = (
-        pairs(config, PAIRS)?,
-        chosen(config, "external.resource.usage")? != "disabled",
-    );
+    let indexes = pairs(config, PAIRS)?;
+    let is_used = chosen(config, "external.resource.usage")? != "disabled";
     if indexes.is_empty() == is_used {
         return Err(Error::config(format!(
             "{PAIRS} and external.resource.usage work only together"

@@ -25,7 +25,8 @@ impl Nodes {
         path: &str,
         body: String,
     ) -> Result<(u16, Result<Vec<u8>, Error>), Error> {
-        let (asked, endpoint) = (self.next, &self.endpoints[self.next]);
+        let asked = self.next;
+        let endpoint = &self.endpoints[self.next];
         // A request that times out is dropped, so the turn passes before it is sent.
         self.next = (asked + 1) % self.endpoints.len();
         let request = endpoint.request(

@@ -233,12 +233,11 @@ impl Fields {
         type_name: &str,
         cells: impl Iterator<Item = &'c [u8]>,
     ) -> Field {
-        let (dialect, declared) = (
-            self.typing.dialect,
-            self.table
-                .as_ref()
-                .and_then(|(_, table)| table.column_type(name)),
-        );
+        let dialect = self.typing.dialect;
+        let declared = self
+            .table
+            .as_ref()
+            .and_then(|(_, table)| table.column_type(name));
         let arguments = declared
             .and_then(|text| text.split(['(', ')']).nth(1))
             .unwrap_or_default();

@@ -141,7 +141,8 @@ impl Reader for JdbcSource {
             }
         });
         self.pager.identify().await?;
-        let (mut feeds, mut searched) = (self.feeds(Feeds::new(), &context).await?, Instant::now());
+        let mut feeds = self.feeds(Feeds::new(), &context).await?;
+        let mut searched = Instant::now();
         loop {
             let mut has_more = false;
             for (_, feed) in feeds.values_mut() {
@@ -221,7 +222,8 @@ impl JdbcSource {
                 .await?;
             return Ok(Feeds::from([(feed.name.clone(), (None, feed))]));
         }
-        let (mut feeds, dialect) = (Feeds::new(), self.pager.database.dialect);
+        let mut feeds = Feeds::new();
+        let dialect = self.pager.database.dialect;
         let tables = self
             .filter
             .find(&mut self.pager.database, context.warnings())
@@ -240,8 +242,8 @@ impl JdbcSource {
                         (name, "") => name,
                         (name, suffix) => subquery(&format!("SELECT * FROM {name} {suffix}")),
                     };
-                    let (order, partitions) =
-                        (self.order(&found, &table)?, offsets::partitions(&found));
+                    let order = self.order(&found, &table)?;
+                    let partitions = offsets::partitions(&found);
                     let mut feed = self
                         .feed(
                             Some((found.table.1.clone(), table.clone())),
@@ -312,7 +314,8 @@ impl JdbcSource {
         let name = table.as_ref().map(|(name, _)| name.clone());
         let zone = self.order_zone(&from, &order).await?;
         let (partition, offset) = self.stored(partitions, context).await?;
-        let (typing, warnings) = (self.typing.clone(), context.warnings().clone());
+        let typing = self.typing.clone();
+        let warnings = context.warnings().clone();
         let feed = Feed {
             topic: topic_name(&format!(
                 "{}{}",

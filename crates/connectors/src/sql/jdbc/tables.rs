@@ -107,7 +107,8 @@ impl Filter {
         database: &mut Database,
         warnings: &Warnings,
     ) -> Result<Vec<Found>, Error> {
-        let (mut tables, mut by_topic) = (Vec::<Found>::new(), HashMap::new());
+        let mut tables = Vec::<Found>::new();
+        let mut by_topic = HashMap::new();
         for row in database.query(self.query(database.dialect)).await?.rows {
             let [catalog, schema, name, kind] = [0, 1, 2, 3].map(|index| cell_text(&row, index));
             let parts: Vec<_> = [&catalog, &schema, &name]
