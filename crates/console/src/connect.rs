@@ -125,10 +125,8 @@ impl Connect {
             return known.are_complete.then(|| known.all.clone());
         };
         for config in &sinks {
-            let (target, topics) = (
-                text(&config[DEAD_LETTERS]).trim(),
-                named_topics(config, "topics"),
-            );
+            let target = text(&config[DEAD_LETTERS]).trim();
+            let topics = named_topics(config, "topics");
             if !target.is_empty() {
                 let is_known = !topics.is_empty() && !text(&config["topics"]).contains("${");
                 let sources = if is_known {

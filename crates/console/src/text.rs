@@ -45,7 +45,8 @@ pub(crate) fn per_second(bytes: f64) -> String {
 }
 
 fn scaled(number: f64, units: [&str; 6]) -> String {
-    let (mut number, mut step) = (number.abs(), 0);
+    let mut number = number.abs();
+    let mut step = 0;
     while number >= 999.5 && step + 1 < units.len() {
         (number, step) = (number / 1000.0, step + 1);
     }
@@ -123,7 +124,8 @@ pub(crate) fn hex_dump(bytes: &[u8]) -> String {
 /// `maud` escapes `<` and `>` in all text, so each one that is left belongs to a tag.
 pub(crate) fn without_controls(html: &str) -> String {
     let mut out = String::with_capacity(html.len());
-    let (mut is_tag, mut is_text_area) = (false, false);
+    let mut is_tag = false;
+    let mut is_text_area = false;
     for (at, c) in html.char_indices() {
         match c {
             '<' => (is_tag, is_text_area) = (true, html[at..].starts_with("<textarea")),

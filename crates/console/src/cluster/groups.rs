@@ -159,7 +159,8 @@ pub(super) async fn measure_ages(
     admin: &Admin,
     groups: &mut [(String, GroupSample)],
 ) -> Result<()> {
-    let (now_ms, mut wanted) = (now_ms(), Vec::new());
+    let now_ms = now_ms();
+    let mut wanted = Vec::new();
     for (_, group) in groups {
         let mut own = Vec::new();
         for mark in group.marks.values_mut() {

@@ -87,7 +87,9 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
 
 impl<'s> Plan<'s> {
     fn new(history: &mut History, sample: &'s Sample) -> Self {
-        let (shown, asked, mut plan) = (history.shown(), &mut history.asked, Self::default());
+        let shown = history.shown();
+        let asked = &mut history.asked;
+        let mut plan = Self::default();
         let is_wanted =
             |name: &str| sample.partition_count <= PAST_PARTITIONS_MAX || shown.contains(name);
         asked.topics.retain(|name| sample.topics.contains_key(name));

@@ -154,7 +154,8 @@ fn log_failure(problem: &Problem) {
 
 /// Ends the visitor's sessions with all clusters, and then that with the provider.
 pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
-    let (mut cookies, mut grants) = (Vec::new(), Vec::new());
+    let mut cookies = Vec::new();
+    let mut grants = Vec::new();
     for console in &site.consoles {
         cookies.extend(set_cookies(console, request, console.sessions.cookies(None).await).0);
         let token = console.sessions.token(request).await.unwrap_or_default();
@@ -245,7 +246,8 @@ fn attempt_cookie(
     value: &str,
     seconds: u64,
 ) -> String {
-    let (base, attributes) = (&console.place.base, attributes(console, request));
+    let base = &console.place.base;
+    let attributes = attributes(console, request);
     format!(
         "klamm-login-{state}={value}; Max-Age={seconds}; Path={base}/login/callback; {attributes}"
     )

@@ -81,7 +81,8 @@ impl Server {
     #[inline(never)]
     pub fn serve(self) -> BoxFuture<'static, io::Result<Infallible>> {
         Box::pin(async move {
-            let (socket, site) = (TcpListener::from_std(self.socket)?, self.site);
+            let socket = TcpListener::from_std(self.socket)?;
+            let site = self.site;
             let _scans = ScansAllowed(site.budgets.clone());
             let handler: Handler =
                 Arc::new(move |request| Box::pin(answer::answer(site.clone(), request)));

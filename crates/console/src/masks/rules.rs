@@ -52,7 +52,8 @@ impl Masks {
     /// optionally `NAME.shown`.
     pub fn parse(bytes: &[u8]) -> Result<Self, MasksError> {
         let properties = properties::parse(bytes).map_err(|error| MasksError(error.to_string()))?;
-        let (mut rules, mut lines) = (BTreeMap::<&str, Rule>::new(), BTreeMap::new());
+        let mut rules = BTreeMap::<&str, Rule>::new();
+        let mut lines = BTreeMap::new();
         for Property { key, value, line } in &properties {
             let wrong = |problem| MasksError(format!("line {line}: {problem}"));
             if let Some(first) = lines.insert(key, line) {

@@ -141,10 +141,8 @@ impl Grant {
 
     /// Takes the tokens that another console has got since. Returns whether the token for the brokers is new.
     pub(crate) fn catch_up(&mut self, stored: &Value) -> bool {
-        let (answers, refresh_token) = (
-            stored["answers"].as_u64().unwrap_or(0),
-            stored["refresh_token"].as_str(),
-        );
+        let answers = stored["answers"].as_u64().unwrap_or(0);
+        let refresh_token = stored["refresh_token"].as_str();
         // If two consoles have refreshed at once, the one whose cookie the browser has kept prevails.
         let is_rival = answers == self.answers
             && refresh_token.is_some_and(|other| Some(other) != self.refresh_token.as_deref());

@@ -141,17 +141,16 @@ impl Provider {
         if (endpoints.names_issuer || !issuer.is_empty()) && issuer != endpoints.issuer {
             return Err(refused("The answer comes from another issuer."));
         }
-        let (callback, verifier) = (self.callback(), attempt.derive("verifier"));
+        let callback = self.callback();
+        let verifier = attempt.derive("verifier");
         let form = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", &callback),
             ("code_verifier", &verifier),
         ];
-        let (asked, answer) = (
-            Instant::now(),
-            self.post(&endpoints, &endpoints.token, &form).await?,
-        );
+        let asked = Instant::now();
+        let answer = self.post(&endpoints, &endpoints.token, &form).await?;
         let id_token = answer["id_token"]
             .as_str()
             .ok_or_else(|| refused("The provider sent no ID token."))?;
@@ -193,7 +192,8 @@ impl Provider {
             .refresh_token
             .as_deref()
             .ok_or_else(|| refused("The provider sent no refresh token."))?;
-        let (endpoints, asked) = (self.endpoints().await?, Instant::now());
+        let endpoints = self.endpoints().await?;
+        let asked = Instant::now();
         let form = [("grant_type", "refresh_token"), ("refresh_token", token)];
         let answer = self.post(&endpoints, &endpoints.token, &form).await?;
         // The refresh token may be spent by now, so the answer is not lost over a second call for the keys.
@@ -272,7 +272,8 @@ impl Provider {
 
     /// Posts a form as this client.
     async fn post(&self, endpoints: &Endpoints, url: &Url, form: &[(&str, &str)]) -> Result<Value> {
-        let (id, mut form) = (self.settings.client_id.as_str(), form.to_vec());
+        let id = self.settings.client_id.as_str();
+        let mut form = form.to_vec();
         let mut request = self
             .http
             .post(url.clone())

@@ -106,10 +106,8 @@ fn read<'f>(field: impl Fn(&str) -> &'f str) -> Result<Acl> {
             },
         );
         let resource = (kind, PatternType::from_name(field("pattern"))?, name);
-        let (permission, operation) = (
-            Permission::from_name(field("permission"))?,
-            AclOperation::from_name(field("operation"))?,
-        );
+        let permission = Permission::from_name(field("permission"))?;
+        let operation = AclOperation::from_name(field("operation"))?;
         Some(Acl::new(
             permission,
             principal,
@@ -146,11 +144,9 @@ fn resource(acl: &Acl) -> String {
 }
 
 fn removal(acl: &Acl, number: usize) -> Markup {
-    let (permission, operation, principal) = (
-        acl.permission.name(),
-        acl.operation.name(),
-        acl.principal.to_string(),
-    );
+    let permission = acl.permission.name();
+    let operation = acl.operation.name();
+    let principal = acl.principal.to_string();
     let fields = [
         ("permission", permission),
         ("principal", &principal),

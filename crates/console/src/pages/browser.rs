@@ -59,8 +59,10 @@ pub(super) fn form(visit: &Visit) -> Markup {
 }
 
 pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
-    let (mut found, fields) = (search(visit, topic).await?, &visit.fields);
-    let (columns, is_committed) = (columns(fields)?, !fields.has("uncommitted"));
+    let mut found = search(visit, topic).await?;
+    let fields = &visit.fields;
+    let columns = columns(fields)?;
+    let is_committed = !fields.has("uncommitted");
     let states = if is_committed {
         States::new()
     } else {
@@ -99,10 +101,8 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
 }
 
 pub(crate) fn tail_rows(topic: &str, news: &News) -> Markup {
-    let (labels, gap) = (
-        labels(&news.columns),
-        "Records were skipped here to keep up with the topic.",
-    );
+    let labels = labels(&news.columns);
+    let gap = "Records were skipped here to keep up with the topic.";
     html! {
         @for note in news.oversize_note.as_deref().into_iter().chain(news.has_gap.then_some(gap)) {
             tr.gap { td colspan=(FIXED_COLUMNS + labels.len()) { (note) } }
@@ -155,10 +155,8 @@ pub(super) fn mask_notice(mask: &Mask) -> Markup {
 
 /// The script follows `data-href` while the page has room, so the search goes on without a click.
 fn progress(visit: &Visit, found: &Found) -> Result<Markup> {
-    let (total, done) = (
-        found.offsets_total,
-        (found.offsets_total - found.offsets_left).max(0),
-    );
+    let total = found.offsets_total;
+    let done = (found.offsets_total - found.offsets_left).max(0);
     let read = visit
         .fields
         .number::<usize>("read")?
@@ -229,7 +227,8 @@ fn exports(visit: &Visit, topic: &str) -> Markup {
 }
 
 async fn states(visit: &Visit, topic: &str, rows: &[Row]) -> Result<States> {
-    let (mut picker, mut states) = (Picker::new(visit, topic)?, States::new());
+    let mut picker = Picker::new(visit, topic)?;
+    let mut states = States::new();
     for (partition, offset) in
         BTreeSet::from_iter(rows.iter().map(|row| (row.partition, row.offset)))
     {

@@ -19,7 +19,8 @@ const DEFAULT: &str = "<default>";
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::DescribeConfigs).await?;
-    let (sample, fields) = (visit.cluster.sample().await, &visit.fields);
+    let sample = visit.cluster.sample().await;
+    let fields = &visit.fields;
     let clients = sample
         .nodes
         .clients
@@ -61,10 +62,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 }
 
 pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
-    let (all, fields) = (
-        visit.cluster.admin.describe_client_quotas().await?,
-        &visit.fields,
-    );
+    let all = visit.cluster.admin.describe_client_quotas().await?;
+    let fields = &visit.fields;
     let chosen = all
         .iter()
         .filter(|(entity, _)| fields.selects(&entity.to_string()));
@@ -121,7 +120,8 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
 pub(super) async fn change_quota(visit: &Visit) -> Result<String> {
     let removed = form::read_exact(&visit.fields, "remove");
     let fields = removed.as_ref().unwrap_or(&visit.fields);
-    let (entity, quota) = (entity(fields, removed.is_some()), fields.required("quota")?);
+    let entity = entity(fields, removed.is_some());
+    let quota = fields.required("quota")?;
     if entity == QuotaEntity::default() {
         return Err(Problem::invalid(
             "Fill in a user, a client id or an IP address.",

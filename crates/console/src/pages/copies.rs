@@ -74,14 +74,10 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
             .collect();
         let partitions: Vec<_> = tiered.iter().flat_map(|it| led_partitions(it)).collect();
         let list = |spec| list_offsets(&cluster.background, &partitions, spec);
-        let (starts, local) = (
-            list(OffsetSpec::Earliest).await?,
-            list(OffsetSpec::EarliestLocal).await?,
-        );
-        let (copied, ends) = (
-            list(OffsetSpec::LatestTiered).await?,
-            list(OffsetSpec::Latest).await?,
-        );
+        let starts = list(OffsetSpec::Earliest).await?;
+        let local = list(OffsetSpec::EarliestLocal).await?;
+        let copied = list(OffsetSpec::LatestTiered).await?;
+        let ends = list(OffsetSpec::Latest).await?;
         let tiers = tiered.iter().map(|topic| {
             let uncopied = |name| {
                 Some(

@@ -20,7 +20,8 @@ const MEASURED: Duration = Duration::from_secs(3);
 
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::DescribeConfigs).await?;
-    let (cluster, fields) = (visit.cluster.clone(), &visit.fields);
+    let cluster = visit.cluster.clone();
+    let fields = &visit.fields;
     let form = price_form(fields);
     let prices = match prices(fields) {
         Ok(prices) => prices,

@@ -35,7 +35,8 @@ struct Position<'g> {
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let mut groups = visit.cluster.admin.list_groups(&[], &[]).await?;
-    let (sample, fields) = (visit.cluster.sample().await, &visit.fields);
+    let sample = visit.cluster.sample().await;
+    let fields = &visit.fields;
     groups.retain(|it| {
         fields.selects(&it.id)
             && (fields.get("show") != "troubled" || fault(&sample, &it.id).is_some())
@@ -230,14 +231,10 @@ async fn positions<'g>(
     let starts = list_offsets(admin, &led, OffsetSpec::Earliest).await?;
     let ends = list_offsets(admin, &led, OffsetSpec::Latest).await?;
     let positions = all.into_iter().map(|(name, members)| {
-        let (end, progress) = (
-            ends.get(&name).copied().or(sample.partition(&name).end),
-            progress.get(&name),
-        );
-        let (start, offset) = (
-            starts.get(&name).copied().or(sample.partition(&name).start),
-            progress.and_then(|it| it.offset),
-        );
+        let end = ends.get(&name).copied().or(sample.partition(&name).end);
+        let progress = progress.get(&name);
+        let start = starts.get(&name).copied().or(sample.partition(&name).start);
+        let offset = progress.and_then(|it| it.offset);
         Position {
             offset,
             lag: stored_lag(progress.and_then(|it| it.lag(end)), start, end),

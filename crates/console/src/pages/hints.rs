@@ -80,7 +80,8 @@ async fn unknown_fields(visit: &Visit, topic: &Topic) -> Option<Vec<String>> {
     members.dedup();
     let is_unknown = |column: usize| rows.iter().all(|row| row.cells[column].0.0.is_empty());
     let hint = |column: usize| {
-        let (path, sampled) = (paths[column], plural(rows.len(), "record"));
+        let path = paths[column];
+        let sampled = plural(rows.len(), "record");
         format!(
             "The field {path} is in none of the newest {sampled}.{}",
             advice(path, &members)

@@ -67,7 +67,8 @@ pub(super) async fn list(
     let receipt = |row: &Row| visit.console.receipts.get(&Place::of(row).letter(name));
     let is_unsent = |row: &Row| details[&Place::of(row)].origin.is_some() && receipt(row).is_none();
     let rows = found.rows.iter().map(|row| {
-        let (details, send) = (&details[&Place::of(row)], browser::record_address(name, row.partition, row.offset) + "/send");
+        let details = &details[&Place::of(row)];
+        let send = browser::record_address(name, row.partition, row.offset) + "/send";
         cells![
             html! {
                 input.changes type="checkbox" form="ticked" name="letters" value=(Place::of(row).written())
@@ -115,11 +116,10 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
     let topic = visit.cluster.topic(topic).await?;
     let places = posted_places(&visit.fields)?;
     visit.record("letters", places.len());
-    let (sender, mut picker) = (
-        Sender::new(visit, &topic.name).await?,
-        Picker::new(visit, &topic.name)?,
-    );
-    let (mut sent, deadline) = (Vec::new(), Instant::now() + BULK_TIME);
+    let sender = Sender::new(visit, &topic.name).await?;
+    let mut picker = Picker::new(visit, &topic.name)?;
+    let mut sent = Vec::new();
+    let deadline = Instant::now() + BULK_TIME;
     let mut outcome = Ok(());
     for place in places {
         match send_one(visit, &sender, &mut picker, place, deadline).await {
@@ -164,7 +164,8 @@ pub(super) async fn sent_notice(
     partition: i32,
     record: &Record<'_>,
 ) -> Option<Markup> {
-    let (origin, receipts) = (dead_letter::origin(record)?, &visit.console.receipts);
+    let origin = dead_letter::origin(record)?;
+    let receipts = &visit.console.receipts;
     let letter = LetterId::new(topic, partition, record.offset, record.timestamp);
     if !matches!(receipts.get(&letter), Some(Receipt::Sent { .. })) {
         let mut copies = CopySearch::default();
@@ -195,7 +196,8 @@ async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
     } else {
         PAGE_ROWS
     };
-    let (mut own, deadline) = (visit.clone(), Instant::now() + SEARCH_TIME);
+    let mut own = visit.clone();
+    let deadline = Instant::now() + SEARCH_TIME;
     let mut all = Found {
         cursor: visit.fields.get("cursor").to_owned(),
         ..Found::default()
@@ -232,7 +234,8 @@ async fn details(
         .iter()
         .map(|row| (Place::of(row), Details::default()))
         .collect();
-    let (mut picker, mut reader) = (Picker::new(visit, topic)?, Reader::new(visit, topic).await?);
+    let mut picker = Picker::new(visit, topic)?;
+    let mut reader = Reader::new(visit, topic).await?;
     let mut copies = CopySearch::default();
     for (place, details) in &mut all {
         let Ok(batch) = picker.pick(place.partition, place.offset).await? else {

@@ -25,15 +25,13 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         facts::connectors(visit),
         facts::connector_topics(visit)
     );
-    let (all, fields, unknown) = (all?, &visit.fields, connectors.as_ref().err().cloned());
-    let (connectors, used) = (
-        connectors.ok().flatten().unwrap_or_default(),
-        used.ok().flatten().unwrap_or_default(),
-    );
-    let (writers, readers) = (
-        writers(&sample, &connectors.all, &used),
-        readers(&sample, &connectors.all),
-    );
+    let all = all?;
+    let fields = &visit.fields;
+    let unknown = connectors.as_ref().err().cloned();
+    let connectors = connectors.ok().flatten().unwrap_or_default();
+    let used = used.ok().flatten().unwrap_or_default();
+    let writers = writers(&sample, &connectors.all, &used);
+    let readers = readers(&sample, &connectors.all);
     let parties = || writers.iter().chain(&readers);
     let connected: BTreeSet<_> = parties().flat_map(|it| it.1.keys()).copied().collect();
     let sought: BTreeSet<_> = parties()
@@ -68,8 +66,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
             path(&["topics", name]),
         )
     });
-    let ((writers, more_writers), (readers, more_readers)) =
-        (around(writers, &names), around(readers, &names));
+    let (writers, more_writers) = around(writers, &names);
+    let (readers, more_readers) = around(readers, &names);
     let content = html! {
         @if let Some(problem) = unknown { p.notice.warning { "Connectors are not drawn. " (problem.text) } }
         @if !sample.exists() { p.notice.plain { "Asking the cluster… Producers and readers are not drawn yet." } }

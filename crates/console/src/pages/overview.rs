@@ -27,7 +27,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         visit.cluster.sample(),
         super::facts::connectors(visit)
     );
-    let (cluster, topics) = (cluster?, topics?);
+    let cluster = cluster?;
+    let topics = topics?;
     let census = Census::new(&topics, &cluster.brokers, &sample);
     let stored = sample
         .log_dirs

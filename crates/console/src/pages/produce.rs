@@ -119,10 +119,8 @@ pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
 
 /// Returns the address of the page that shows a new record.
 pub(super) async fn address_of_written(visit: &Visit, topic: &str, delivered: Delivered) -> String {
-    let (partition, offset) = (
-        delivered.partition.to_string(),
-        delivered.offset.unwrap_or(-1).to_string(),
-    );
+    let partition = delivered.partition.to_string();
+    let offset = delivered.offset.unwrap_or(-1).to_string();
     // A user who may write but not read must not take the next page's refusal for a failed write.
     match read_at(visit, topic, &partition, &offset).await {
         Ok(_) => done(

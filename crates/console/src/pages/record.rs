@@ -30,7 +30,8 @@ pub(super) async fn show(
     offset: &str,
 ) -> Result<Page> {
     let batch = read_at(visit, topic, partition, offset).await?;
-    let (record, name) = (first(&batch), batch.partition());
+    let record = first(&batch);
+    let name = batch.partition();
     let seen = Reader::new(visit, topic)
         .await?
         .read(name.partition, &record)

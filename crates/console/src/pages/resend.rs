@@ -47,7 +47,8 @@ pub(super) async fn show(
     offset: &str,
 ) -> Result<Page> {
     let batch = read_at(visit, topic, partition, offset).await?;
-    let (record, index) = (first(&batch), batch.partition().partition);
+    let record = first(&batch);
+    let index = batch.partition().partition;
     let origin = dead_letter::origin(&record);
     let title = if origin.is_some() {
         "Send a dead letter back"
@@ -105,7 +106,8 @@ pub(super) async fn send(
     offset: &str,
 ) -> Result<String> {
     let batch = read_at(visit, topic, partition, offset).await?;
-    let (record, fields) = (first(&batch), &visit.fields);
+    let record = first(&batch);
+    let fields = &visit.fields;
     if fields.number("timestamp")? != Some(record.timestamp) {
         return Err(Problem::invalid(
             "Another record has this offset now. Look at it before you send it.",
@@ -147,7 +149,8 @@ pub(super) async fn target(visit: &Visit, name: &str) -> Result<std::sync::Arc<T
 
 impl<'v> Sender<'v> {
     pub(super) async fn new(visit: &'v Visit, topic: &'v str) -> Result<Self> {
-        let (reader, producer) = (Reader::new(visit, topic).await?, produce::producer(visit)?);
+        let reader = Reader::new(visit, topic).await?;
+        let producer = produce::producer(visit)?;
         Ok(Self {
             visit,
             topic,
@@ -255,7 +258,8 @@ impl<'v> Sender<'v> {
     /// Returns the record's mask.
     fn check_masks(&self, record: &Record<'_>, target: &str, keeps_origins: bool) -> Result<Mask> {
         let sight = &self.reader.sight;
-        let (mask, there) = (self.reader.mask_of(record), sight.of_topic(target));
+        let mask = self.reader.mask_of(record);
+        let there = sight.of_topic(target);
         let there = if keeps_origins {
             sight.of_record(&there, record)
         } else {

@@ -26,7 +26,8 @@ const TARGETS: [(&str, &str); 5] = [
 ];
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
-    let (admin, fields) = (&visit.cluster.admin, &visit.fields);
+    let admin = &visit.cluster.admin;
+    let fields = &visit.fields;
     let group = admin.describe_group(id).await?;
     let committed = GroupOffsets::new(admin, id, &group.protocol_type)
         .list()
@@ -101,7 +102,8 @@ pub(super) fn planned_topics(visit: &Visit) -> BTreeSet<Arc<str>> {
 }
 
 async fn plan(visit: &Visit, committed: &Offsets) -> Result<Vec<Reset>> {
-    let (fields, partitions) = (&visit.fields, chosen_partitions(visit, committed).await?);
+    let fields = &visit.fields;
+    let partitions = chosen_partitions(visit, committed).await?;
     let number = || {
         fields
             .number::<i64>("at")?

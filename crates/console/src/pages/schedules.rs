@@ -109,10 +109,8 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
             .flat_map(|topic| sight.of_topic(topic).0)
             .collect(),
     );
-    let (shows_key, shows_id) = (
-        mask.shows_key(),
-        mask.shows_header(klamm_client::schedule::SCHEDULE_ID),
-    );
+    let shows_key = mask.shows_key();
+    let shows_id = mask.shows_header(klamm_client::schedule::SCHEDULE_ID);
     let wanted = |name: &str| {
         visit
             .fields

@@ -81,10 +81,8 @@ fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagr
             .iter()
             .flat_map(|it| &it.tasks.active)
             .filter(|(of, _)| *of == subtopology.id);
-        let (name, detail) = (
-            format!("Subtopology {}", subtopology.id),
-            plural(tasks.count(), "active task"),
-        );
+        let name = format!("Subtopology {}", subtopology.id);
+        let detail = plural(tasks.count(), "active task");
         let own = diagram.add(Node {
             label: name.clone(),
             name,

@@ -29,11 +29,9 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         visit.cluster.sample(),
         facts::policies(visit)
     );
-    let (all, fields, policies) = (
-        all?,
-        &visit.fields,
-        policies.ok().flatten().unwrap_or_default(),
-    );
+    let all = all?;
+    let fields = &visit.fields;
+    let policies = policies.ok().flatten().unwrap_or_default();
     let (is_shown, nothing): (fn(&Topic, &Sample) -> bool, _) = match fields.get("show") {
         "all" => (|_, _| true, none_yet()),
         "unhealthy" => (
@@ -113,7 +111,8 @@ pub(super) fn form(visit: &Visit) -> Page {
 }
 
 pub(super) async fn create(visit: &Visit) -> Result<String> {
-    let (fields, name) = (&visit.fields, visit.fields.required("name")?);
+    let fields = &visit.fields;
+    let name = visit.fields.required("name")?;
     visit.record("topic", name);
     let mut topic = NewTopic {
         partitions: fields.number("partitions")?,

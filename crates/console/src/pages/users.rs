@@ -58,7 +58,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 }
 
 pub(super) async fn change(visit: &Visit) -> Result<String> {
-    let (admin, fields) = (&visit.cluster.admin, &visit.fields);
+    let admin = &visit.cluster.admin;
+    let fields = &visit.fields;
     if let Some(deleted) = form::read_exact(fields, "delete") {
         visit.record("delete", deleted.get("user"));
         admin

@@ -152,7 +152,8 @@ impl Export {
     }
 
     async fn piece(&mut self) -> Result<String> {
-        let (mut lines, pause) = (String::new(), Instant::now() + FILTER_STEP);
+        let mut lines = String::new();
+        let pause = Instant::now() + FILTER_STEP;
         while !self.ends.is_empty() && lines.len() < EXPORT_PIECE_BYTES && Instant::now() < pause {
             let event = timeout(STEP_TIMEOUT / 2, self.consumer.next()).await.ok();
             let late =
@@ -299,7 +300,8 @@ fn json_line(topic: &str, seen: &Seen<'_>) -> String {
         ..
     } = seen;
     let place = format!(r#""partition":{partition},"offset":{offset},"timestamp":{timestamp_ms}"#);
-    let (key, value) = (member("key", &seen.key), member("value", &seen.value));
+    let key = member("key", &seen.key);
+    let value = member("value", &seen.value);
     format!(
         r#"{{"topic":{},{place},"headers":{},{key},{value}}}"#,
         json!(topic),

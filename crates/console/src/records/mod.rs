@@ -112,7 +112,8 @@ fn oversize_note(records: &Records) -> Option<String> {
     let Some(Err(RecordError::BatchTooLarge { max })) = records.iter().next() else {
         return None;
     };
-    let (first, last) = (records.header().base_offset, records.next_offset() - 1);
+    let first = records.header().base_offset;
+    let last = records.next_offset() - 1;
     Some(format!(
         "The offsets {first} to {last} of partition {} are not shown: their batch has more than {} MiB once \
          it is decompressed. Read them with klamm consume.",

@@ -74,7 +74,8 @@ impl Picker {
 
     async fn last_stable_offset(&mut self, name: &TopicPartition) -> Result<i64> {
         if !self.last_stable_offsets.contains_key(name) {
-            let (admin, partitions) = (self.consumer.admin(), std::slice::from_ref(name));
+            let admin = self.consumer.admin();
+            let partitions = std::slice::from_ref(name);
             let found = look_up(
                 &admin,
                 partitions,

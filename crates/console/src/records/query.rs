@@ -128,10 +128,8 @@ impl Query {
         visit: &Visit,
     ) -> Result<BTreeMap<TopicPartition, Range<i64>>> {
         let list = |spec| look_up(&visit.cluster.admin, &self.partitions, spec, self.isolation);
-        let (starts, ends) = (
-            list(OffsetSpec::Earliest).await?,
-            list(OffsetSpec::Latest).await?,
-        );
+        let starts = list(OffsetSpec::Earliest).await?;
+        let ends = list(OffsetSpec::Latest).await?;
         let positions = match visit.fields.get("from") {
             "time" => list(OffsetSpec::Timestamp(time::parse(visit.fields.get("at"))?)).await?,
             "offset" => {
@@ -333,14 +331,12 @@ pub(crate) fn partitions(topic: &Topic, list: &str) -> Result<Vec<TopicPartition
     let last = topic.partitions.len() as i32 - 1;
     let range = |item: &str| {
         let (from, to) = item.split_once('-').unwrap_or((item, item));
-        let (from, to) = (
-            from.parse().ok()?,
-            if to.is_empty() {
-                last
-            } else {
-                to.parse().ok()?
-            },
-        );
+        let from = from.parse().ok()?;
+        let to = if to.is_empty() {
+            last
+        } else {
+            to.parse().ok()?
+        };
         (from <= to && to <= last).then_some(from..=to)
     };
     let ranges: Option<Vec<_>> = list

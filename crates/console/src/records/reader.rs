@@ -76,11 +76,10 @@ impl Reader {
             tokio::task::yield_now().await;
             self.paused = Instant::now();
         }
-        let (key_payload, value_payload) = (Payload::key_of(record), Payload::value_of(record));
-        let (key, value) = (
-            self.decoder.decode(key_payload).await,
-            self.decoder.decode(value_payload).await,
-        );
+        let key_payload = Payload::key_of(record);
+        let value_payload = Payload::value_of(record);
+        let key = self.decoder.decode(key_payload).await;
+        let value = self.decoder.decode(value_payload).await;
         let headers = record
             .headers
             .take(HEADERS_MAX)

@@ -58,7 +58,8 @@ impl Schemas {
 }
 
 async fn marks(registry: &Client, id: SchemaId, masks: &Masks) -> Result<Marks, Error> {
-    let (schema, mut latest) = (registry.schema(id).await?, Vec::new());
+    let schema = registry.schema(id).await?;
+    let mut latest = Vec::new();
     if masks.hidden_tags().next().is_some() {
         for subject in subjects(registry, id).await? {
             if let Some(version) = if_found(registry.latest(&subject).await)? {

@@ -183,10 +183,8 @@ impl Search {
                 .map(|(name, it)| (name.clone(), StartAt::Offset(it.range.start))),
         )?;
         self.consumer.resume(&self.consumer.assignment())?;
-        let (mut bytes, share) = (
-            BTreeMap::<_, usize>::new(),
-            ROUND_BYTES / windows.len().min(16),
-        );
+        let mut bytes = BTreeMap::<_, usize>::new();
+        let share = ROUND_BYTES / windows.len().min(16);
         while !windows.is_empty() {
             let partition = match self.consumer.next().await? {
                 Event::Records(records) => {
@@ -259,7 +257,8 @@ impl Search {
             .values()
             .map(|lane| lane.left(self.is_backward))
             .sum();
-        let (cursor, mask) = (write_cursor(open), self.query.reader.mask().clone());
+        let cursor = write_cursor(open);
+        let mask = self.query.reader.mask().clone();
         Found {
             cursor,
             offsets_left,

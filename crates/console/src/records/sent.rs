@@ -98,7 +98,8 @@ impl CopySearch {
             .cloned()
             .collect();
         let rights = admin.authorized_operations_on_names(&names).await?;
-        let (mut starts, mut searched) = (BTreeMap::new(), BTreeSet::new());
+        let mut starts = BTreeMap::new();
+        let mut searched = BTreeSet::new();
         for (name, _) in names
             .iter()
             .zip(rights)
@@ -125,12 +126,11 @@ impl CopySearch {
         }
         let partitions: Vec<_> = starts.keys().cloned().collect();
         let list = |spec| look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted);
-        let (log_starts, ends) = (
-            list(OffsetSpec::Earliest).await?,
-            list(OffsetSpec::Latest).await?,
-        );
+        let log_starts = list(OffsetSpec::Earliest).await?;
+        let ends = list(OffsetSpec::Latest).await?;
         let ranges = starts.into_iter().filter_map(|(name, start)| {
-            let (log_start, end) = (*log_starts.get(&name)?, *ends.get(&name)?);
+            let log_start = *log_starts.get(&name)?;
+            let end = *ends.get(&name)?;
             // An original beyond the end was in an earlier topic of this name.
             Some((
                 name,
@@ -154,7 +154,8 @@ impl CopySearch {
                 .last();
             let named = header.and_then(|header| str::from_utf8(header.value?).ok());
             if let Some(letter) = named.and_then(|text| self.letters.get(&LetterId(text.into()))) {
-                let (partition, offset) = (batch.partition().partition, Some(record.offset));
+                let partition = batch.partition().partition;
+                let offset = Some(record.offset);
                 let receipt = Receipt::Sent {
                     partition,
                     offset,

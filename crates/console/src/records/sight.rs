@@ -159,7 +159,8 @@ impl Sight {
         let Some(feeds) = &self.feeds else {
             return rules.clone();
         };
-        let (mut open, mut seen) = (vec![topic], BTreeSet::new());
+        let mut open = vec![topic];
+        let mut seen = BTreeSet::new();
         while let Some(topic) = open.pop() {
             if !seen.insert(topic) {
                 continue;

@@ -77,13 +77,11 @@ impl Tail {
     async fn read(&mut self) -> Result<News> {
         self.query.reader.refresh().await?;
         let deadline = Instant::now() + TAIL_INTERVAL;
-        let (mut news, mut bytes) = (
-            News {
-                columns: self.query.columns.clone(),
-                ..News::default()
-            },
-            0,
-        );
+        let mut news = News {
+            columns: self.query.columns.clone(),
+            ..News::default()
+        };
+        let mut bytes = 0;
         while !news.has_gap && Instant::now() < deadline {
             let Ok(event) = timeout_at(deadline, self.consumer.next()).await else {
                 break;
@@ -124,7 +122,8 @@ impl Tail {
     }
 
     async fn seek(&mut self, wanted: Offsets) -> Result<()> {
-        let (admin, query) = (self.consumer.admin(), &self.query);
+        let admin = self.consumer.admin();
+        let query = &self.query;
         self.positions = look_up(
             &admin,
             &query.partitions,

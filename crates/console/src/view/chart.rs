@@ -56,7 +56,8 @@ pub(crate) fn sparkline(Series { points, .. }: &Series, figure: &str) -> Markup 
 }
 
 fn curve(placed: &[(f64, f64)]) -> Markup {
-    let (line, left) = (line(placed), placed.first().map_or(100.0, |(x, _)| *x));
+    let line = line(placed);
+    let left = placed.first().map_or(100.0, |(x, _)| *x);
     html! { polygon points=(format!("{left:.2},100 {line} 100,100")) {} polyline points=(line) {} }
 }
 

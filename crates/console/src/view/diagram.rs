@@ -123,10 +123,8 @@ impl Diagram {
 }
 
 fn arrow(from: (usize, usize), to: (usize, usize)) -> String {
-    let ((x1, y1), (x2, y2)) = (
-        (from.0 + WIDTH / 2, from.1 + HEIGHT),
-        (to.0 + WIDTH / 2, to.1),
-    );
+    let (x1, y1) = (from.0 + WIDTH / 2, from.1 + HEIGHT);
+    let (x2, y2) = (to.0 + WIDTH / 2, to.1);
     let middle = y1.midpoint(y2);
     format!("M{x1} {y1}C{x1} {middle} {x2} {y1} {x2} {y2}m-4 -7l4 6l4 -6")
 }

@@ -59,11 +59,10 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
         .zip(new[start..].iter().rev())
         .take_while(is_same)
         .count();
-    let (before, after) = (&old[start..old.len() - end], &new[start..new.len() - end]);
-    let (width, is_small) = (
-        after.len() + 1,
-        before.len() * after.len() <= DIFF_PAIRS_MAX,
-    );
+    let before = &old[start..old.len() - end];
+    let after = &new[start..new.len() - end];
+    let width = after.len() + 1;
+    let is_small = before.len() * after.len() <= DIFF_PAIRS_MAX;
     let mut common = vec![
         0u16;
         if is_small {
@@ -85,7 +84,8 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
         .iter()
         .map(|line| (Change::Kept, *line))
         .collect();
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     while i < before.len() || j < after.len() {
         let change = match before.get(i).zip(after.get(j)) {
             None if i == before.len() => Change::Added,

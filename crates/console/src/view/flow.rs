@@ -21,7 +21,8 @@ pub(crate) struct Node {
 
 pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Markup {
     // A topic gets as many rows as it has neighbours on one side, so that these can lie beside it.
-    let (mut places, mut next) = ([Vec::new(), Vec::new()], 0);
+    let mut places = [Vec::new(), Vec::new()];
+    let mut next = 0;
     let mut middle = Vec::new();
     for (topic, own) in topics.iter().enumerate() {
         let mut height = 1;

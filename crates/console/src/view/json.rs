@@ -28,7 +28,9 @@ pub(crate) fn indented(text: &str) -> Option<String> {
 /// `write` gets each token with its class.
 fn lay_out(text: &str, write: impl Fn(&str, &str) -> String) -> Option<String> {
     let text = Some(text.trim()).filter(|text| text.starts_with(['{', '[']))?;
-    let (mut out, mut depth, mut previous) = (String::new(), 0, None);
+    let mut out = String::new();
+    let mut depth = 0;
+    let mut previous = None;
     let laid_out = tokens(text, &mut |token, spelling| {
         let has_opened = matches!(previous, Some(Token::BeginArray | Token::BeginObject));
         let closes = token == Token::End;

@@ -66,7 +66,8 @@ impl Visit {
                 .entry(topic.to_owned())
                 .or_default()
                 .insert(mask.to_owned());
-            let (who, place) = (self.who(), self.place());
+            let who = self.who();
+            let place = self.place();
             tracing::info!(target: TARGET, "console unmasked {who} {place} topic={} mask={}", quoted(topic), quoted(mask));
         }
     }
@@ -115,12 +116,10 @@ impl Export {
     }
 
     fn write(&self, result: &str) {
-        let (who, place, topic, records) = (
-            self.visit.who(),
-            self.visit.place(),
-            quoted(&self.topic),
-            self.records,
-        );
+        let who = self.visit.who();
+        let place = self.visit.place();
+        let topic = quoted(&self.topic);
+        let records = self.records;
         tracing::info!(target: TARGET, "console export {who} {place} topic={topic} records={records} result={result:?}");
     }
 }
@@ -177,7 +176,9 @@ pub(crate) fn session(
     user: &str,
     problem: Option<&Problem>,
 ) {
-    let (user, host, cluster) = (quoted(user), peer(request), quoted(&console.label()));
+    let user = quoted(user);
+    let host = peer(request);
+    let cluster = quoted(&console.label());
     let result = quoted(problem.map_or("done", |it| &it.text));
     tracing::info!(target: TARGET, "console {event} user={user} host={host} cluster={cluster} result={result}");
 }

@@ -84,7 +84,8 @@ impl Place {
     /// Moves the addresses in a page. `maud` escapes quotes in all texts and values, so `="` always opens an
     /// attribute or ends a value, and no `/` follows the end of a value.
     pub(crate) fn markup(&self, html: &str) -> String {
-        let (mut moved, mut rest) = (String::with_capacity(html.len() * 9 / 8), html);
+        let mut moved = String::with_capacity(html.len() * 9 / 8);
+        let mut rest = html;
         while let Some(at) = rest.find("=\"/") {
             let is_address = ADDRESS_ATTRIBUTES
                 .iter()

@@ -44,9 +44,11 @@ async fn run<T: Send + 'static>(
     let wakeup = Arc::new(Wakeup::default());
     loop {
         let turn = budgets.scan_threads.turn(user).await;
-        let (budgets, waker) = (budgets.clone(), Waker::from(wakeup.clone()));
+        let budgets = budgets.clone();
+        let waker = Waker::from(wakeup.clone());
         let step = tokio::task::spawn_blocking(move || {
-            let (_turn, is_stopped) = (turn, budgets.is_stopped.read());
+            let _turn = turn;
+            let is_stopped = budgets.is_stopped.read();
             (!*is_stopped)
                 .then(move || (scan.as_mut().poll(&mut Context::from_waker(&waker)), scan))
         });

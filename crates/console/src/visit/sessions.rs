@@ -91,8 +91,10 @@ impl Sessions {
             .is_some_and(|it| it.starts_with("SASL_"));
         let check_passwords =
             |all: &[&str]| !all.is_empty() && all.iter().all(|it| PASSWORD_MECHANISMS.contains(it));
-        let (mut mechanisms, mut provider, mut everybody, mut seal) =
-            (Vec::new(), None, None, None);
+        let mut mechanisms = Vec::new();
+        let mut provider = None;
+        let mut everybody = None;
+        let mut seal = None;
         match &config.access {
             Access::Shared => everybody = Some(User::new(None, client.clone(), None)),
             Access::Login(all) if has_sasl && check_passwords(all) => mechanisms.clone_from(all),
@@ -306,10 +308,8 @@ impl Sessions {
             .await);
         }
         let basic = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
-        let (token, user) = (
-            random()?,
-            User::new(Some(name.to_owned()), client, Some(basic)),
-        );
+        let token = random()?;
+        let user = User::new(Some(name.to_owned()), client, Some(basic));
         self.begin(
             token,
             Session::new(user, name, Instant::now() + SESSION_LIFE),
@@ -319,7 +319,8 @@ impl Sessions {
 
     /// Opens a session for the tokens of the OpenID provider, if the cluster takes them.
     pub(crate) async fn admit(&self, provider: &Provider, mut grant: Grant) -> Result<Token> {
-        let (client, _turn) = (self.client_of_grant(&grant), self.logins.acquire().await);
+        let client = self.client_of_grant(&grant);
+        let _turn = self.logins.acquire().await;
         let mut reason = refusal(&client).await?;
         if reason.is_some() && provider.fall_back(&mut grant)? {
             reason = refusal(&client).await?;

@@ -14,10 +14,8 @@ use crate::view::{empty, link};
 const CONTEXT: &str = "errors.deadletterqueue.context.headers.enable";
 
 pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
-    let (visit, name) = (
-        connector.visit,
-        text(&connector.config[DEAD_LETTERS]).trim(),
-    );
+    let visit = connector.visit;
+    let name = text(&connector.config[DEAD_LETTERS]).trim();
     if name.is_empty() {
         let advice = html! {
             "To keep the records that the sink cannot take, set " code { "errors.tolerance=all" } ", "

@@ -71,10 +71,8 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
             "Somebody has changed the settings meanwhile. {advice}"
         )));
     }
-    let ((validation, secrets), settings) = (
-        validate(&connect, &draft, draft.settings(), false).await?,
-        draft.settings()?,
-    );
+    let (validation, secrets) = validate(&connect, &draft, draft.settings(), false).await?;
+    let settings = draft.settings()?;
     let new_name = settings.get("name").map_or("", |name| name.trim());
     visit.record("connector", new_name);
     visit.record("settings", draft.changed(&settings).join(","));
@@ -132,10 +130,8 @@ async fn validate(
     settings: Result<Settings>,
     is_thorough: bool,
 ) -> Result<(Value, Secrets)> {
-    let (settings, path) = (
-        settings?,
-        ["connector-plugins", draft.class(), "config", "validate"],
-    );
+    let settings = settings?;
+    let path = ["connector-plugins", draft.class(), "config", "validate"];
     let call = connect.send(
         Method::PUT,
         &path,

@@ -53,7 +53,8 @@ pub(super) fn fields<'a>(
             known.errors.extend(messages("errors"));
             continue;
         }
-        let (definition, typed) = (&config["definition"], draft.typed.get(name));
+        let definition = &config["definition"];
+        let typed = draft.typed.get(name);
         let is_fixed = name == CLASS || name == "name" && draft.name.is_some();
         // Converters require this setting, and the worker supplies it.
         let is_offered =
@@ -138,10 +139,8 @@ impl Field<'_> {
     }
 
     fn input(&self) -> Markup {
-        let (name, kind) = (
-            format!("{PREFIX}{}", self.name),
-            text(&self.definition["type"]),
-        );
+        let name = format!("{PREFIX}{}", self.name);
+        let kind = text(&self.definition["type"]);
         let default = Some(text(&self.definition["default_value"]))
             .filter(|it| !it.is_empty() && *it != HIDDEN);
         let is_long = self.typed.contains(['\n', '\r'])
@@ -152,10 +151,8 @@ impl Field<'_> {
         } else {
             self.recommended.clone()
         };
-        let (invalid, list) = (
-            (!self.errors.is_empty()).then_some("true"),
-            format!("choices.{}", self.name),
-        );
+        let invalid = (!self.errors.is_empty()).then_some("true");
+        let list = format!("choices.{}", self.name);
         // A URL counts as a password since it may hold one, but nobody can type it blindly.
         let is_obscured =
             kind == "PASSWORD" && !self.name.ends_with(".url") && !self.name.ends_with(".uri");

@@ -206,10 +206,8 @@ impl<'a> Connector<'a> {
     ///
     /// If the page has such data and shows it, this writes the audit line for the masks that it sees through.
     async fn is_masked(&self, has_data: bool) -> Result<bool> {
-        let (sight, topics) = (
-            Sight::of(self.visit).await?,
-            named_topics(&self.config, "topics"),
-        );
+        let sight = Sight::of(self.visit).await?;
+        let topics = named_topics(&self.config, "topics");
         let is_known =
             self.is_sink() && !topics.is_empty() && !text(&self.config["topics"]).contains("${");
         let is_masked = match is_known {

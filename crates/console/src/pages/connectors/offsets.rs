@@ -30,10 +30,8 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     let mut all = stored(connector).await?;
     all.sort_by_cached_key(|it| (partition_of(it), it["partition"].to_string()));
     let is_stopped = connector.status["connector"]["state"] == "STOPPED";
-    let (page, nothing) = (
-        Paged::new(connector.visit, &all),
-        empty("No offsets", "The connector has committed none."),
-    );
+    let page = Paged::new(connector.visit, &all);
+    let nothing = empty("No offsets", "The connector has committed none.");
     let table = if connector.is_sink() {
         sink_table(connector, &page, nothing, is_stopped).await
     } else {
@@ -71,10 +69,8 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
 
 pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
     let connector = Connector::of(visit, name, AclOperation::Alter).await?;
-    let (path, next) = (
-        ["connectors", name, "offsets"],
-        done(&["connectors", name, "offsets"], "saved"),
-    );
+    let path = ["connectors", name, "offsets"];
+    let next = done(&["connectors", name, "offsets"], "saved");
     let redacted =
         |problem: Problem| Problem::new(problem.status, connector.secrets.redact(&problem.text));
     if visit.fields.has("reset") {
@@ -149,7 +145,8 @@ async fn sink_table(
     .await
     .unwrap_or_default();
     page.table([Long("Topic"), Number("Partition"), Number("Next offset"), Number("Lag"), Action], nothing, |it| {
-        let (name, offset) = (partition_of(it), it["offset"]["kafka_offset"].as_i64());
+        let name = partition_of(it);
+        let offset = it["offset"]["kafka_offset"].as_i64();
         let field = html! { label { "Next offset of " (name) input name="offset" value=[offset] inputmode="numeric"; } };
         cells![
             link("topics", &name.topic),

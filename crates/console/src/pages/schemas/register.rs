@@ -23,10 +23,8 @@ const FORMATS: [(&str, &str); 3] = [
 
 /// The form for a subject that exists begins with its latest version.
 pub(crate) async fn show(visit: &Visit) -> Result<Page> {
-    let (registry, subject) = (
-        Registry::of(visit, AclOperation::Describe).await?,
-        visit.fields.get("subject"),
-    );
+    let registry = Registry::of(visit, AclOperation::Describe).await?;
+    let subject = visit.fields.get("subject");
     let is_fresh = !subject.is_empty() && !visit.fields.contains("schema");
     let latest = if is_fresh {
         latest(&registry, subject).await?
@@ -37,7 +35,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page> {
         return Ok(page(&visit.fields, html! {}));
     };
     let references = Vec::from_iter(latest.references.iter().map(line)).join("\n");
-    let (format, text) = (latest.schema_type.to_string(), laid_out(&latest));
+    let format = latest.schema_type.to_string();
+    let text = laid_out(&latest);
     let pairs = [
         ("subject", subject),
         ("format", &format),
@@ -60,7 +59,8 @@ pub(crate) async fn check(visit: &Visit) -> Result<Page> {
 
 pub(crate) async fn register(visit: &Visit) -> Result<String> {
     let registry = Registry::of(visit, AclOperation::Alter).await?;
-    let (subject, schema) = (visit.fields.required("subject")?, posted(&visit.fields)?);
+    let subject = visit.fields.required("subject")?;
+    let schema = posted(&visit.fields)?;
     visit.record("subject", subject);
     let answer = registry
         .call(
@@ -91,7 +91,8 @@ pub(super) fn line(reference: &Reference) -> String {
 }
 
 async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
-    let (subject, new) = (visit.fields.required("subject")?, posted(&visit.fields)?);
+    let subject = visit.fields.required("subject")?;
+    let new = posted(&visit.fields)?;
     let path = ["compatibility", "subjects", subject, "versions"];
     let answer = registry
         .call("POST", &path, "verbose=true", json!(new))

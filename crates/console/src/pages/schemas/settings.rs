@@ -101,15 +101,14 @@ pub(super) async fn forms(
 }
 
 pub(crate) async fn change(visit: &Visit, subject: Option<&str>) -> Result<String> {
-    let (registry, fields) = (
-        Registry::of(visit, AclOperation::Alter).await?,
-        &visit.fields,
-    );
+    let registry = Registry::of(visit, AclOperation::Alter).await?;
+    let fields = &visit.fields;
     let call =
         async |method, setting, body| registry.call(method, &at(setting, subject), "", body).await;
     match (fields.get("save"), fields.get("inherit"), subject) {
         ("config", ..) => {
-            let (level, normalizes) = (chosen(visit, "level", &LEVELS)?, fields.has("normalize"));
+            let level = chosen(visit, "level", &LEVELS)?;
+            let normalizes = fields.has("normalize");
             visit.record("normalize", normalizes);
             call(
                 "PUT",

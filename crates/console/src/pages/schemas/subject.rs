@@ -126,9 +126,11 @@ impl Subject<'_> {
             ));
         };
         let version = self.fetch(number).await?;
-        let (schema, is_live) = (schema(&version)?, self.versions.contains(&number));
+        let schema = schema(&version)?;
+        let is_live = self.versions.contains(&number);
         let registered = version["ts"].as_i64().map(stamp);
-        let (format, id) = (format_name(&schema.schema_type), version["id"].to_string());
+        let format = format_name(&schema.schema_type);
+        let id = version["id"].to_string();
         let shown_number =
             html! { (number) @if !is_live { " " (badge(Tone::Warning, "Deleted")) } };
         let mut known: Vec<(&str, &dyn maud::Render)> =
@@ -206,10 +208,8 @@ impl Subject<'_> {
                 "A subject has changes from its second version on.",
             ));
         };
-        let (old, new) = (
-            schema(&self.fetch(from).await?)?,
-            schema(&self.fetch(to).await?)?,
-        );
+        let old = schema(&self.fetch(from).await?)?;
+        let new = schema(&self.fetch(to).await?)?;
         let numbers: Vec<_> = self.versions.iter().rev().map(i64::to_string).collect();
         let select = |chosen: i64, name, label| {
             form::select_with(

@@ -20,7 +20,8 @@ use crate::view::{empty, link, section};
 use crate::visit::Visit;
 
 pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
-    let (topics, sample) = (topics(subject).await?, subject.visit.cluster.sample().await);
+    let topics = topics(subject).await?;
+    let sample = subject.visit.cluster.sample().await;
     let connectors = connectors(subject.visit).await;
     let rows = topics.iter().take(PAGE_ROWS).map(|(topic, part)| {
         let groups = sample
