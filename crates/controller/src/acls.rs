@@ -107,8 +107,8 @@ impl Controller {
                 .or_default()
                 .push((id, entry));
         }
-        let (mut comparisons_left, mut listed) =
-            (COMPARISONS_BASE + FULL_SEARCHES_MAX * all.len(), 0);
+        let mut comparisons_left = COMPARISONS_BASE + FULL_SEARCHES_MAX * all.len();
+        let mut listed = 0;
         for filter in &request.filters {
             let filter = AclFilter::from(filter);
             let candidates = match filter

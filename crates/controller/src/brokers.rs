@@ -189,7 +189,8 @@ impl Controller {
         };
         for feature in features {
             let level = self.image.features.level(&feature.name);
-            let (min, max) = (feature.min_supported_version, feature.max_supported_version);
+            let min = feature.min_supported_version;
+            let max = feature.max_supported_version;
             if !(min..=max).contains(&level) {
                 return unsupported(&feature.name, level, min, max);
             }

@@ -136,7 +136,8 @@ impl Controller {
         quorum: &KRaftVersion<'_>,
         proposed: &BTreeMap<String, i16>,
     ) -> Result<(), Refusal> {
-        let (name, level) = (update.feature.as_ref(), update.max_version_level);
+        let name = update.feature.as_ref();
+        let level = update.max_version_level;
         let invalid = |reason: String| {
             let message = format!("Invalid update version {level} for feature {name}: {reason}");
             Err(Refusal::new(ErrorCode::INVALID_UPDATE_VERSION, message))

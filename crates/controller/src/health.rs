@@ -116,7 +116,8 @@ impl Reports {
     /// Keeps a report, and returns it as it is kept. Returns `None` if the broker is well, or if a later report has
     /// overtaken this one: the broker may have ended its preparation for a hand-over since.
     pub(crate) fn keep(&mut self, request: &ReportHealthRequest, now_ms: i64) -> Option<Report> {
-        let (broker_id, sequence) = (request.broker_id, (request.broker_epoch, request.sequence));
+        let broker_id = request.broker_id;
+        let sequence = (request.broker_epoch, request.sequence);
         if self
             .sequences
             .get(&broker_id)

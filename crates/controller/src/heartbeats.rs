@@ -44,7 +44,8 @@ impl Heartbeats {
     /// Starts a session afresh. A broker that this controller only knows from the log may not be there any
     /// more.
     pub(crate) fn begin(&mut self, broker_id: i32, epoch: i64, now_ms: i64, is_alive: bool) {
-        let (metadata_offset, shutdown_offset) = (-1, None);
+        let metadata_offset = -1;
+        let shutdown_offset = None;
         let session = Session {
             epoch,
             contact_ms: now_ms,

@@ -129,10 +129,8 @@ impl<'a> PartitionChange<'a> {
                 .filter(|id| !self.removing.contains(id))
                 .collect()
         };
-        let (isr, replicas) = (
-            without_removing(&self.isr),
-            without_removing(&self.replicas),
-        );
+        let isr = without_removing(&self.isr);
+        let replicas = without_removing(&self.replicas);
         if !self.removing.is_empty() && (isr.is_empty() || replicas.is_empty()) {
             return;
         }

@@ -206,10 +206,8 @@ impl Controller {
     ) -> Option<PartitionChangeRecord> {
         let topic = self.image.topics.by_id(id.topic_id)?;
         let partition = topic.partition(id.partition)?;
-        let (leads, has_failed) = (
-            partition.leader == broker_id,
-            self.replica_health(partition, broker_id) == Health::Failed,
-        );
+        let leads = partition.leader == broker_id;
+        let has_failed = self.replica_health(partition, broker_id) == Health::Failed;
         let must_leave = has_failed || is_stale && leads;
         let leaves = must_leave
             && self.may_be_absent(broker_id)
