@@ -148,7 +148,8 @@ impl Describer<'_> {
     }
 
     fn map_entry(&mut self, map: &Schema) -> Result<Json, String> {
-        let (keys, values) = (inner(map.key_schema())?, inner(map.value_schema())?);
+        let keys = inner(map.key_schema())?;
+        let values = inner(map.value_schema())?;
         let pair = Schema::structure()
             .field("key", keys.clone())
             .field("value", values.clone());

@@ -248,7 +248,8 @@ impl Interpreter<'_> {
         id: Id,
         default: Option<&Json>,
     ) -> Result<Schema, String> {
-        let (of, has_metadata) = (&self.avro.types[id], self.format.has_metadata);
+        let of = &self.avro.types[id];
+        let has_metadata = self.format.has_metadata;
         let properties = &of.notes.properties;
         self.budget.spend(
             properties

@@ -167,7 +167,8 @@ impl Format for AvroFormat {
             return reader.written.read(bytes);
         };
         // Writing by name into the latest schema applies Avro's rules for schema resolution.
-        let (data, mut projected) = (reader.written.read_typed(bytes)?, Vec::new());
+        let data = reader.written.read_typed(bytes)?;
+        let mut projected = Vec::new();
         Encoder {
             format: self,
             avro: &latest.avro,

@@ -69,7 +69,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn record(&mut self, id: Id, schema: &Schema) -> Result<Value, String> {
-        let (fields, whole) = (self.avro.types[id].fields(), self.recursive.get(&id));
+        let fields = self.avro.types[id].fields();
+        let whole = self.recursive.get(&id);
         let schema = whole.unwrap_or(schema);
         // This happens only for a default within the record that is still being interpreted.
         if schema.fields().len() != fields.len() {
@@ -92,7 +93,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn union(&mut self, branches: &[Id], schema: &Schema) -> Result<Value, String> {
-        let (index, types) = (self.count()?, &self.avro.types);
+        let index = self.count()?;
+        let types = &self.avro.types;
         let branch = *branches.get(index).ok_or(DAMAGED)?;
         if is_null(&types[branch]) {
             return Ok(Value::Null);

@@ -30,7 +30,8 @@ pub(super) struct Encoder<'a> {
 
 impl Encoder<'_> {
     pub(super) fn root(&mut self, data: &SchemaAndValue) -> Result<(), String> {
-        let (root, schema) = (&self.avro.types[self.avro.root], data.schema.as_ref());
+        let root = &self.avro.types[self.avro.root];
+        let schema = data.schema.as_ref();
         if self.avro.is_bare_bytes() {
             self.out.extend(bytes(root, schema, &data.value)?);
             Ok(())
@@ -156,10 +157,8 @@ impl Encoder<'_> {
     }
 
     fn map(&mut self, of: &Type, schema: Option<&Schema>, map: &Map) -> Result<(), String> {
-        let (keys, values) = (
-            schema.and_then(Schema::key_schema),
-            schema.and_then(Schema::value_schema),
-        );
+        let keys = schema.and_then(Schema::key_schema);
+        let values = schema.and_then(Schema::value_schema);
         self.block(&in_java_order(map), |encoder, (key, value)| match of.kind {
             Kind::Map(of) => {
                 encoder.out.put_bytes(
@@ -179,10 +178,8 @@ impl Encoder<'_> {
     }
 
     fn record(&mut self, fields: &[Field], value: &Struct) -> Result<(), String> {
-        let (own, keeps_nulls) = (
-            value.schema().fields(),
-            self.format.keeps_nulls || self.is_projection,
-        );
+        let own = value.schema().fields();
+        let keeps_nulls = self.format.keeps_nulls || self.is_projection;
         if fields.len() == own.len()
             && fields
                 .iter()
@@ -373,10 +370,8 @@ fn bytes(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, S
                 .unwrap_or(0)
                 .try_into()
                 .unwrap_or(i32::MAX);
-            let (number, precision) = (
-                values::rescaled(number, scale)?,
-                number_property(of, "precision"),
-            );
+            let number = values::rescaled(number, scale)?;
+            let precision = number_property(of, "precision");
             match precision.filter(|precision| values::digits(&number) as i64 > *precision) {
                 Some(precision) => Err(format!(
                     "a decimal has more than the {precision} digits of its schema"

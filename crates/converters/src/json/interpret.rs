@@ -19,10 +19,8 @@ pub(super) fn schema(format: &JsonFormat, source: &Source) -> Result<Option<Sche
         .imports
         .iter()
         .map(|import| Ok((import.name.as_str(), parse(&import.text)?)));
-    let (root, imports) = (
-        parse(&source.text)?,
-        imports.collect::<Result<Vec<_>, String>>()?,
-    );
+    let root = parse(&source.text)?;
+    let imports = imports.collect::<Result<Vec<_>, String>>()?;
     let mut interpreter = Interpreter {
         format,
         addresses: Addresses::new(&root, &imports),

@@ -55,10 +55,8 @@ impl Encoder<'_> {
                 }
             }
             Value::Array(items) => {
-                let (schema, registered) = (
-                    schema.and_then(Schema::value_schema),
-                    registered.and_then(Schema::value_schema),
-                );
+                let schema = schema.and_then(Schema::value_schema);
+                let registered = registered.and_then(Schema::value_schema);
                 self.list(['[', ']'], items, |encoder, item| {
                     encoder.any(schema, item, registered)
                 })?

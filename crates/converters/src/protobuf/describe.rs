@@ -115,7 +115,8 @@ impl Describer<'_> {
 
     /// `has_labels` is false for the entry of a map.
     fn body(&mut self, schema: &Schema, has_labels: bool) -> Result<String, String> {
-        let (mut scope, mut text) = (Scope::default(), String::new());
+        let mut scope = Scope::default();
+        let mut text = String::new();
         for field in schema.fields() {
             if !is_union(&field.schema) {
                 text += &self

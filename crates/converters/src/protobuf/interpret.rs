@@ -84,10 +84,8 @@ impl Interpreter<'_> {
             return Ok(Schema::structure());
         }
         self.open.push(message.clone());
-        let (mut schema, members) = (
-            Schema::structure().named(self.name(&full_name, message.name())),
-            self.members(message),
-        );
+        let mut schema = Schema::structure().named(self.name(&full_name, message.name()));
+        let members = self.members(message);
         for member in &members {
             let (name, of) = match member {
                 Member::Field(field, _) => (

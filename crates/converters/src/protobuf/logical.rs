@@ -86,7 +86,9 @@ pub(super) fn value(
     };
     let value = match schema.name() {
         Some(DATE) => {
-            let (year, month, day) = (number(1), number(2), number(3));
+            let year = number(1);
+            let month = number(2);
+            let day = number(3);
             let ms = (year.abs() < 1_000_000)
                 .then(|| ms_from_civil(year, month.clamp(1, 12), day.clamp(1, 31), [0; 4]));
             let civil = ms
@@ -118,10 +120,8 @@ pub(super) fn value(
         Some(FINE_TIMESTAMP) => ((-62_135_596_800..=253_402_300_799).contains(&number(1))
             && (0..1000 * NANOS_PER_MS).contains(&number(2)))
         .then(|| {
-            let (day, second) = (
-                civil_from_ms(number(1) * 1000),
-                number(1).rem_euclid(86_400),
-            );
+            let day = civil_from_ms(number(1) * 1000);
+            let second = number(1).rem_euclid(86_400);
             let nanos = if rounds {
                 number(2) / 1000 * 1000
             } else {

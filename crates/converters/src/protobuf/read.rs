@@ -66,7 +66,8 @@ impl Decoder<'_> {
                 field.number()
             ));
         }
-        let (of, name) = (self.of, descriptor.full_name());
+        let of = self.of;
+        let name = descriptor.full_name();
         let schema = of.recursive.get(name).unwrap_or(schema);
         let mut values = Vec::with_capacity(schema.fields().len());
         for (member, own) in of.members[name].iter().zip(schema.fields()) {
@@ -162,7 +163,8 @@ impl Decoder<'_> {
                     .into()
             }
             Proto::Map(map) => {
-                let (keys, values) = (inner(schema.key_schema())?, inner(schema.value_schema())?);
+                let keys = inner(schema.key_schema())?;
+                let values = inner(schema.value_schema())?;
                 let of = kind
                     .as_message()
                     .ok_or("a map has no entries")?

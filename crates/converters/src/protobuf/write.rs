@@ -102,7 +102,8 @@ fn field(
     value: &Value,
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
-    let (kind, is_repeated) = (of.kind(), of.is_list() || of.is_map());
+    let kind = of.kind();
+    let is_repeated = of.is_list() || of.is_map();
     match (value, &kind) {
         (Value::Map(map), Kind::Message(entry)) if is_repeated => {
             in_java_order(map).into_iter().try_for_each(|(key, value)| {
