@@ -227,7 +227,8 @@ impl<'p> Translation<'p> {
 
     /// `(?i-s:` and the like, and `(?i-s)`, which holds until the end of the group around it.
     fn flags(&mut self) -> Result<(), PatternError> {
-        let (mut flags, mut unset) = (String::new(), None);
+        let mut flags = String::new();
+        let mut unset = None;
         loop {
             match self.rest.next() {
                 Some(flag @ ('i' | 'm' | 's' | 'U')) if !flags.contains(flag) => flags.push(flag),
@@ -292,10 +293,8 @@ impl<'p> Translation<'p> {
             return self.literal('{');
         }
         let count = |digits: &str| digits.parse().unwrap_or(u32::MAX);
-        let (low, high) = (
-            count(least),
-            most.map_or(0, |most| if most.is_empty() { 0 } else { count(most) }),
-        );
+        let low = count(least);
+        let high = most.map_or(0, |most| if most.is_empty() { 0 } else { count(most) });
         let runs_backwards = most.is_some_and(|most| !most.is_empty()) && high < low;
         if low.max(high) > PATTERN_REPEAT_MAX || runs_backwards {
             return Err(PatternError::Repetition);
@@ -440,7 +439,8 @@ impl<'p> Translation<'p> {
         if self.lacks_named_end {
             return Ok(false);
         }
-        let (mut rest, mut ahead) = (self.rest.clone().skip(1), String::new());
+        let mut rest = self.rest.clone().skip(1);
+        let mut ahead = String::new();
         while !ahead.ends_with(":]")
             && let Some(next) = rest.next()
         {

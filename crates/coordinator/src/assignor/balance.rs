@@ -75,10 +75,8 @@ impl Balance {
         let mut topics: Vec<Topic> = subscribed.into_iter().map(topic).collect();
         // Those first whose subscribers have to take most, and of these the ones that fewest can take.
         topics.sort_by(|left, right| {
-            let (left_weight, right_weight) = (
-                left.owners.len() * right.subscribers.len(),
-                right.owners.len() * left.subscribers.len(),
-            );
+            let left_weight = left.owners.len() * right.subscribers.len();
+            let right_weight = right.owners.len() * left.subscribers.len();
             let by_weight = right_weight.cmp(&left_weight);
             by_weight
                 .then(left.subscribers.len().cmp(&right.subscribers.len()))

@@ -70,7 +70,8 @@ impl<L: PartialOrd + Copy> LeastLoaded<L> {
     }
 
     fn lesser_child(&self, place: usize) -> Option<usize> {
-        let (left, right) = (2 * place + 1, 2 * place + 2);
+        let left = 2 * place + 1;
+        let right = 2 * place + 2;
         match (self.heap.get(left), self.heap.get(right)) {
             (Some(of_left), Some(of_right)) if of_left.0 > of_right.0 => Some(right),
             (Some(_), _) => Some(left),

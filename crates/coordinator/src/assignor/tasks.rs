@@ -302,10 +302,8 @@ impl<'g> Assignment<'g> {
             if role == Role::Standby && self.has_task(member, task) {
                 continue;
             }
-            let (load, count) = (
-                self.processes[self.process_of[member]].load(),
-                self.counts[member],
-            );
+            let load = self.processes[self.process_of[member]].load();
+            let count = self.counts[member];
             if best.is_none_or(|(_, best_load, best_count)| load < best_load && count < best_count)
             {
                 best = Some((member, load, count));

@@ -164,7 +164,8 @@ impl Step<'_> {
 
     /// What the member has: that which is in its target, and the rest.
     fn split_assigned(&self) -> (EpochedPartitions, EpochedPartitions) {
-        let (mut kept, mut left) = (EpochedPartitions::new(), EpochedPartitions::new());
+        let mut kept = EpochedPartitions::new();
+        let mut left = EpochedPartitions::new();
         for (topic, partitions) in &self.member.assigned {
             let (staying, going): (BTreeMap<i32, i32>, BTreeMap<i32, i32>) = partitions
                 .iter()

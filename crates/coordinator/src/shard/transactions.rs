@@ -78,7 +78,8 @@ impl Shard {
     ) -> Result<CommitRight, ErrorCode> {
         self.unavailable_to_members(&request.group_id)
             .map_or(Ok(()), Err)?;
-        let (member_id, generation) = (&*request.member_id, request.generation_id_or_member_epoch);
+        let member_id = &*request.member_id;
+        let generation = request.generation_id_or_member_epoch;
         let instance_id = request.group_instance_id.as_deref();
         let is_nobody = generation < 0 && member_id.is_empty() && instance_id.is_none();
         match self.groups.get(request.group_id.as_ref()) {

@@ -46,7 +46,9 @@ impl Draft<'_> {
         topics: &[AlterShareGroupOffsetsRequestTopic<'_>],
     ) -> Result<Altered, ShareRefusal> {
         self.refuse_members()?;
-        let (mut starting, mut partitions, mut answers) = (Topics::new(), Vec::new(), Vec::new());
+        let mut starting = Topics::new();
+        let mut partitions = Vec::new();
+        let mut answers = Vec::new();
         for wanted in topics {
             let topic = cluster.topic(&wanted.topic_name);
             let count = topic.map_or(0, |topic| topic.partition_count() as i32);
@@ -86,7 +88,8 @@ impl Draft<'_> {
         if !starting.is_empty() {
             self.change_partitions(|partitions| partitions.start(&starting));
         }
-        let (group_id, state_epoch) = (self.group_id.into(), self.state.epoch);
+        let group_id = self.group_id.into();
+        let state_epoch = self.state.epoch;
         Ok((
             answers,
             ShareStateStart {
@@ -107,7 +110,8 @@ impl Draft<'_> {
     ) -> Result<Ended, ShareRefusal> {
         self.refuse_members()?;
         let known = self.partitions();
-        let (mut ending, mut answers) = (BTreeMap::new(), Vec::new());
+        let mut ending = BTreeMap::new();
+        let mut answers = Vec::new();
         for name in names {
             let topic = cluster.topic(name);
             let partitions = topic.and_then(|topic| match known.initialized.get(&topic.id) {

@@ -85,7 +85,8 @@ pub(super) fn subscription_tombstone(group_id: &str, member_id: &str) -> Record 
 }
 
 fn subscription_key(group_id: &str, member_id: &str) -> ShareGroupMemberMetadataKey<'static> {
-    let (group_id, member_id) = (group_id.to_owned().into(), member_id.to_owned().into());
+    let group_id = group_id.to_owned().into();
+    let member_id = member_id.to_owned().into();
     ShareGroupMemberMetadataKey {
         group_id,
         member_id,
@@ -121,7 +122,8 @@ pub(super) fn target_tombstone(group_id: &str, member_id: &str) -> Record {
 }
 
 fn target_key(group_id: &str, member_id: &str) -> ShareGroupTargetAssignmentMemberKey<'static> {
-    let (group_id, member_id) = (group_id.to_owned().into(), member_id.to_owned().into());
+    let group_id = group_id.to_owned().into();
+    let member_id = member_id.to_owned().into();
     ShareGroupTargetAssignmentMemberKey {
         group_id,
         member_id,
@@ -179,7 +181,8 @@ pub(super) fn current_tombstone(group_id: &str, member_id: &str) -> Record {
 }
 
 fn current_key(group_id: &str, member_id: &str) -> ShareGroupCurrentMemberAssignmentKey<'static> {
-    let (group_id, member_id) = (group_id.to_owned().into(), member_id.to_owned().into());
+    let group_id = group_id.to_owned().into();
+    let member_id = member_id.to_owned().into();
     ShareGroupCurrentMemberAssignmentKey {
         group_id,
         member_id,

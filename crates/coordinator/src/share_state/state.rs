@@ -27,8 +27,11 @@ impl ShareStateKey {
     #[must_use]
     pub fn from_coordinator_key(text: &str) -> Option<Self> {
         let mut parts = text.rsplitn(3, ':');
-        let (partition, topic_id, group_id) = (parts.next()?, parts.next()?, parts.next()?);
-        let (partition, topic_id) = (partition.parse().ok()?, topic_id.parse().ok()?);
+        let partition = parts.next()?;
+        let topic_id = parts.next()?;
+        let group_id = parts.next()?;
+        let partition = partition.parse().ok()?;
+        let topic_id = topic_id.parse().ok()?;
         (!group_id.trim().is_empty()).then(|| Self {
             group_id: group_id.to_owned(),
             topic_id,

@@ -41,7 +41,8 @@ impl StreamsGroup {
 
     fn describe_member(&self, member: &Member) -> DescribedMember<'static> {
         let profile = &member.profile;
-        let (assigned, target) = (&member.assigned, self.state.target(&member.id));
+        let assigned = &member.assigned;
+        let target = self.state.target(&member.id);
         let offsets = self.task_offsets(&member.id).cloned().unwrap_or_default();
         let tag =
             |tag: &klamm_protocol::messages::streams_group_member_metadata_value::KeyValue<

@@ -220,7 +220,8 @@ impl Draft<'_> {
         context: &RequestContext<'_>,
         request: &StreamsGroupHeartbeatRequest<'_>,
     ) -> bool {
-        let (old, new) = (&*member.profile, updated(&member.profile, context, request));
+        let old = &*member.profile;
+        let new = updated(&member.profile, context, request);
         let is_new = !self.state.members.contains_key(&member.id);
         if !is_new && *old == new {
             return false;

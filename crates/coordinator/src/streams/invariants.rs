@@ -31,7 +31,8 @@ impl StreamsGroup {
             for task in &active {
                 assert!(running.insert(*task), "task {task:?} runs twice");
             }
-            let (assigned, revoking) = (&member.assigned, &member.revoking);
+            let assigned = &member.assigned;
+            let revoking = &member.revoking;
             let copies = [
                 &assigned.standby,
                 &assigned.warmup,

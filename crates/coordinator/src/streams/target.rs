@@ -26,7 +26,8 @@ impl Draft<'_> {
         if self.state.assignment_epoch >= self.state.group.epoch {
             return true;
         }
-        let (assigned_ms, interval_ms) = (self.state.assigned_ms, terms.assignment_interval_ms);
+        let assigned_ms = self.state.assigned_ms;
+        let interval_ms = terms.assignment_interval_ms;
         let now_ms = surroundings.now.wall_ms;
         let is_due = surroundings.now.has_waited(assigned_ms, interval_ms);
         if is_due {
