@@ -166,7 +166,8 @@ impl Cluster {
 
 /// Small internal topics and short waits suit a test.
 fn defaults(count: usize) -> Vec<String> {
-    let (replicas, min_isr) = (count.min(3), if count < 3 { 1 } else { 2 });
+    let replicas = count.min(3);
+    let min_isr = if count < 3 { 1 } else { 2 };
     let mut settings = vec![
         format!("default.replication.factor={replicas}"),
         format!("min.insync.replicas={min_isr}"),

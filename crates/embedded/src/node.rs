@@ -123,7 +123,8 @@ impl Node {
         };
         klamm_broker::format(&environment, &loaded.node, &format)
             .map_err(|error| failure(self.id, error))?;
-        let ((stop, stopped), (report, reports)) = (oneshot::channel(), mpsc::channel());
+        let (stop, stopped) = oneshot::channel();
+        let (report, reports) = mpsc::channel();
         let launch = with_services(loaded, environment.clone())?;
         environment.spawn(Place::Control, move || async move {
             let _ = report.send(serve(launch, &report, stopped).await);
