@@ -122,7 +122,8 @@ impl Mirror {
 
 /// Returns an ACL as a literal one for this resource, if it is to be copied for it.
 fn narrowed(acl: &Acl, kind: AclResourceType, name: &str) -> Option<Acl> {
-    let (pattern, denies) = (&*acl.resource_name, acl.permission == Permission::Deny);
+    let pattern = &*acl.resource_name;
+    let denies = acl.permission == Permission::Deny;
     let applies = match acl.pattern_type == PatternType::Literal {
         true => pattern == name || denies && pattern == "*",
         false => denies && name.starts_with(pattern),

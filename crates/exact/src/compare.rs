@@ -58,10 +58,8 @@ struct Scan {
 async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Result<Scan, Error> {
     let Range { start, end } = overlap(source, copy);
     let offsets = start.max(end - count)..end;
-    let (mut ours, mut theirs) = (
-        Reader::new(copy, offsets.clone()),
-        Reader::new(source, offsets),
-    );
+    let mut ours = Reader::new(copy, offsets.clone());
+    let mut theirs = Reader::new(source, offsets);
     let mut scan = Scan::default();
     while let (Some(our), Some(their)) = (ours.peek().await?, theirs.peek().await?) {
         let order = our.last_offset().cmp(&their.last_offset());
@@ -88,7 +86,8 @@ async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Resul
 /// Whether two batches stem from the same append; `None` if they have no offset or no record in common.
 pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
     if let (AnyBatch::V2(a), AnyBatch::V2(b)) = (a, b) {
-        let (a, b) = (a.header(), b.header());
+        let a = a.header();
+        let b = b.header();
         if a.count == 0
             || b.count == 0
             || a.last_offset() < b.base_offset
@@ -121,8 +120,10 @@ pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool
 
 fn have_same_records(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
     let limits = DecompressLimits::default();
-    let (mut a, mut b) = (a.records(limits)?, b.records(limits)?);
-    let (mut next_a, mut next_b) = (a.next_record()?, b.next_record()?);
+    let mut a = a.records(limits)?;
+    let mut b = b.records(limits)?;
+    let mut next_a = a.next_record()?;
+    let mut next_b = b.next_record()?;
     let mut verdict = None;
     while let (Some(of_a), Some(of_b)) = (next_a, next_b) {
         match of_a.offset.cmp(&of_b.offset) {

@@ -155,7 +155,8 @@ impl Mirror {
         &self,
         are_final: bool,
     ) -> Result<(Surveys, BTreeMap<TopicPartition, i64>), Error> {
-        let (site, surveys) = (&self.source, self.surveys().await?);
+        let site = &self.source;
+        let surveys = self.surveys().await?;
         let pairs = self.ready_pairs(&surveys)?;
         let places: Vec<_> = pairs.iter().flat_map(|pair| pair.source.places()).collect();
         if are_final {

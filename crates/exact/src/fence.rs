@@ -62,7 +62,8 @@ impl Mirror {
             let surveys = self.surveys().await?;
             let mut lifted = Vec::new();
             for name in self.copied_topics(&surveys) {
-                let (source, copy) = (&surveys.source.topics[name], &surveys.target.topics[name]);
+                let source = &surveys.source.topics[name];
+                let copy = &surveys.target.topics[name];
                 let changes = if source.state.as_ref().is_some_and(|it| {
                     it.role == MirrorRole::Fenced && it.peer_topic_id == copy.topic.id
                 }) {

@@ -143,10 +143,8 @@ impl<'m> Lane<'m> {
         removals: Removals,
         reader: &mut Reader,
     ) -> Result<Infallible, Error> {
-        let (source, target) = (
-            connect(&mirror.source, &routes[0].source).await?,
-            connect(&mirror.target, &routes[0].copy).await?,
-        );
+        let source = connect(&mirror.source, &routes[0].source).await?;
+        let target = connect(&mirror.target, &routes[0].copy).await?;
         let mut lane = Self {
             mirror,
             source,
@@ -241,7 +239,9 @@ impl<'m> Lane<'m> {
         }
         let mut lost = Vec::new();
         if source.start > copy.end && copy.end > 0 {
-            let (name, from, to) = (route.name(), copy.end, source.start - 1);
+            let name = route.name();
+            let from = copy.end;
+            let to = source.start - 1;
             tracing::warn!(
                 "{}: {name}: the source deleted offsets {from} to {to} before they were copied",
                 mirror.flow
@@ -355,7 +355,8 @@ impl<'m> Lane<'m> {
         response: &Fetched,
         is_follower: bool,
     ) -> Result<Round<'m>, Error> {
-        let (mirror, now_ms) = (self.mirror, self.mirror.now_ms());
+        let mirror = self.mirror;
+        let now_ms = self.mirror.now_ms();
         let mut round = Round::default();
         if !is_follower {
             self.seen.renew(now_ms);

@@ -131,7 +131,8 @@ impl Leftovers {
                  not, so deleted keys cannot be ruled out"
             ));
         }
-        let (count, first) = (self.alive.len(), self.alive.values().min()?);
+        let count = self.alive.len();
+        let first = self.alive.values().min()?;
         Some(format!(
             "the copy has values that the source has deleted or aborted: {count}, the first at offset {first}"
         ))
@@ -139,7 +140,8 @@ impl Leftovers {
 }
 
 fn offsets_of(batch: &AnyBatch<'_>) -> Result<BTreeSet<i64>, RecordError> {
-    let (mut records, mut offsets) = (batch.records(DecompressLimits::default())?, BTreeSet::new());
+    let mut records = batch.records(DecompressLimits::default())?;
+    let mut offsets = BTreeSet::new();
     while let Some(record) = records.next_record()? {
         offsets.insert(record.offset);
     }

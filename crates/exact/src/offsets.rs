@@ -229,7 +229,9 @@ impl Mirror {
                 .await?
                 == Commit::HasMembers
             {
-                let (group, site, (place, end)) = (group.name, self.target.name(), &beyond[0]);
+                let group = group.name;
+                let site = self.target.name();
+                let (place, end) = &beyond[0];
                 return Err(Error::new(format!(
                     "group {group} has read {} beyond offset {}; stop its members in {site}",
                     place.name, end.offset

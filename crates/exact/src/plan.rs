@@ -76,7 +76,8 @@ impl Surveys {
                 Step::Leave
             };
         }
-        let (source, copy) = (self.source.topics.get(name), self.target.topics.get(name));
+        let source = self.source.topics.get(name);
+        let copy = self.target.topics.get(name);
         // The role of each topic towards the other cluster.
         let ours = copy.and_then(|copy| towards(copy, &self.source));
         let theirs = source.and_then(|source| towards(source, &self.target));

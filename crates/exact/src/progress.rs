@@ -299,7 +299,8 @@ impl Mirror {
     pub(super) async fn record_progress(&self) -> Infallible {
         let mut recorded_ms = 0;
         loop {
-            let (mut recorded, began) = (BTreeMap::new(), Instant::now());
+            let mut recorded = BTreeMap::new();
+            let began = Instant::now();
             while began.elapsed() < OFFSETS_RECHECK {
                 sleep(PROGRESS_INTERVAL).await;
                 self.progress.note(
@@ -321,7 +322,9 @@ impl Mirror {
         let Some(seen_ms) = shared_time(&all) else {
             return Ok(());
         };
-        let (mut commits, mut changes, mut has_time) = (Vec::new(), Vec::new(), false);
+        let mut commits = Vec::new();
+        let mut changes = Vec::new();
+        let mut has_time = false;
         for (route, standing) in all {
             let Some(source_end) = standing.source_end_offset else {
                 continue;

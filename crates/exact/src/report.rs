@@ -276,7 +276,8 @@ impl Mirror {
         readings: &Readings,
         report: &mut Report,
     ) {
-        let (name, pair) = (copy.name(), surveys.pair(copy));
+        let name = copy.name();
+        let pair = surveys.pair(copy);
         let state = copy
             .role()
             .map(MirrorRole::name)
@@ -531,7 +532,9 @@ impl Readings {
     }
 
     fn group_status(&self, source: &Group, copy: Option<&Group>) -> GroupStatus {
-        let (mut repeated, mut is_ahead, mut lacks_offsets) = (0, false, false);
+        let mut repeated = 0;
+        let mut is_ahead = false;
+        let mut lacks_offsets = false;
         for (name, committed) in &source.offsets {
             let Some(end) = known(&self.copy_ends, name) else {
                 continue;

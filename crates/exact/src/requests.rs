@@ -56,8 +56,8 @@ impl Site {
     ) -> Each<i64> {
         let timestamp = if bound == Bound::LogStart { -2 } else { -1 };
         let partitions = places.iter().map(|place| {
-            let (partition_index, current_leader_epoch) =
-                (place.name.partition, place.leader_epoch);
+            let partition_index = place.name.partition;
+            let current_leader_epoch = place.leader_epoch;
             (
                 place,
                 ListOffsetsPartition {

@@ -65,7 +65,8 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        let (often, rarely) = (Duration::from_secs(2), Duration::from_secs(30));
+        let often = Duration::from_secs(2);
+        let rarely = Duration::from_secs(30);
         Self {
             is_enabled: true,
             codec: Codec::new(Compression::None),

@@ -272,7 +272,8 @@ impl TopicView {
         role: MirrorRole,
         epoch: i32,
     ) -> MirrorState {
-        let (peer_cluster_id, peer_alias) = (survey.cluster_id.clone(), site.alias.clone());
+        let peer_cluster_id = survey.cluster_id.clone();
+        let peer_alias = site.alias.clone();
         MirrorState {
             role,
             epoch,

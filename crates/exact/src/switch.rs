@@ -77,10 +77,8 @@ impl Mirror {
             )
             .await?;
             let settle_offsets = async || {
-                let (surveys, ends) = (
-                    self.surveys().await?,
-                    self.ends_in_role(MirrorRole::Copy).await?,
-                );
+                let surveys = self.surveys().await?;
+                let ends = self.ends_in_role(MirrorRole::Copy).await?;
                 self.follow_starts(&surveys, &ends).await?;
                 self.copy_offsets(&surveys.source.brokers, &ends).await?;
                 self.follow_resets(&surveys, &ends).await

@@ -34,7 +34,8 @@ impl Mirror {
     pub(super) async fn truncate(&self, surveys: &Surveys, pair: Pair<'_>) -> Result<(), Error> {
         let count = pair.copy.topic.partitions.len();
         if count > pair.source.topic.partitions.len() {
-            let (old, new) = (self.target.name(), self.source.name());
+            let old = self.target.name();
+            let new = self.source.name();
             return Err(Error::new(format!(
                 "it has {count} partitions in {old}; add the missing ones in {new}"
             )));
@@ -71,10 +72,8 @@ impl Mirror {
     }
 
     async fn find_tail(&self, route: &Route) -> Result<Tail, Error> {
-        let (ours, theirs) = (
-            self.target.leader_of(&route.copy).await?,
-            self.source.leader_of(&route.source).await?,
-        );
+        let ours = self.target.leader_of(&route.copy).await?;
+        let theirs = self.source.leader_of(&route.source).await?;
         let offsets = self
             .target
             .write(&ours, &route.copy, MirrorAction::Probe)
@@ -128,7 +127,9 @@ impl Mirror {
                 .place_for_tail(surveys, topic, place.name.partition)
                 .await?;
             self.save(&log, &saved).await?;
-            let (from, to, site) = (log.offsets.start, offsets.end - 1, self.target.name());
+            let from = log.offsets.start;
+            let to = offsets.end - 1;
+            let site = self.target.name();
             tracing::warn!(
                 "{}: offsets {from} to {to} of {} exist only in {site}; they are saved there in topic {}",
                 self.flow,

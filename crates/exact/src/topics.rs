@@ -43,7 +43,9 @@ impl Mirror {
         let target = self.target.survey(&self.flow, None).await?;
         let source = self.source.survey(&self.flow, None).await?;
         if source.cluster_id == target.cluster_id {
-            let (a, b, id) = (&self.source.alias, &self.target.alias, source.cluster_id);
+            let a = &self.source.alias;
+            let b = &self.target.alias;
+            let id = source.cluster_id;
             return Err(Error::new(format!(
                 "{a} and {b} both have the cluster id {id}; check their bootstrap.servers"
             )));
@@ -234,7 +236,8 @@ impl Mirror {
         state: &MirrorState,
         validate_only: bool,
     ) -> Result<(), Error> {
-        let (site, name) = (self.target.name(), topic.name.clone());
+        let site = self.target.name();
+        let name = topic.name.clone();
         topic
             .configs
             .insert(MIRROR_STATE.to_owned(), state.to_string());

@@ -76,9 +76,11 @@ impl Mirror {
         progress: &'a mut dyn FnMut(u64, usize),
     ) -> LocalBoxFuture<'a, Result<Comparison, Error>> {
         Box::pin(async move {
-            let (surveys, mut comparison) = (self.surveys().await?, Comparison::default());
+            let surveys = self.surveys().await?;
+            let mut comparison = Comparison::default();
             let pairs = self.compare_topics(&surveys, &mut comparison).await?;
-            let (total, mut ends) = (pairs.len(), BTreeMap::new());
+            let total = pairs.len();
+            let mut ends = BTreeMap::new();
             let compared = stream::iter(&pairs).map(|(source, copy, cleaning)| async move {
                 (
                     &source.name,
@@ -121,10 +123,8 @@ impl Mirror {
                 let compared = self.compare_partition(source, copy, *cleaning, None).await;
                 compared.context(format!("{} cannot be compared", source.name))
             });
-            let (mut compared, mut stale) = (
-                compared.buffer_unordered(PARTITIONS_AT_ONCE),
-                BTreeSet::new(),
-            );
+            let mut compared = compared.buffer_unordered(PARTITIONS_AT_ONCE);
+            let mut stale = BTreeSet::new();
             while let Some(outcome) = compared.next().await {
                 stale.extend(outcome?.0.stale_topics);
             }
@@ -147,10 +147,8 @@ impl Mirror {
                 .map(|(name, error)| format!("topic {name}: {error}")),
         );
         let names: Vec<&str> = surveys.source.topics.keys().map(|name| &**name).collect();
-        let (sources, copies) = (
-            describe(&self.source, None, &names, None).await?,
-            describe(&self.target, None, &names, None).await?,
-        );
+        let sources = describe(&self.source, None, &names, None).await?;
+        let copies = describe(&self.target, None, &names, None).await?;
         differences.extend(
             self.outdated(surveys)
                 .map(|name| format!("the copy of {name} is that of a deleted topic")),
@@ -169,10 +167,8 @@ impl Mirror {
                 continue;
             };
             comparison.topics += 1;
-            let (wanted, present) = (
-                pair.source.topic.partitions.len(),
-                pair.copy.topic.partitions.len(),
-            );
+            let wanted = pair.source.topic.partitions.len();
+            let present = pair.copy.topic.partitions.len();
             differences.extend(
                 (wanted != present).then(|| {
                     format!("topic {name} has {wanted} partitions, and its copy {present}")
@@ -209,10 +205,8 @@ impl Mirror {
         cleaning: Cleaning,
         last: Option<i64>,
     ) -> Result<(Comparison, i64), Error> {
-        let (leader, copy_leader) = (
-            self.source.leader_of(source).await?,
-            self.target.leader_of(copy).await?,
-        );
+        let leader = self.source.leader_of(source).await?;
+        let copy_leader = self.target.leader_of(copy).await?;
         let offsets = self
             .source
             .ranges(&leader, std::slice::from_ref(source))
@@ -250,7 +244,8 @@ impl Mirror {
                 .await?
                 .is_some_and(is_young)
             {
-                let (first, last) = (erased.start, erased.end - 1);
+                let first = erased.start;
+                let last = erased.end - 1;
                 walk.result.differences.push(format!(
                     "the copy keeps the deleted offsets {first} to {last}"
                 ));
@@ -271,10 +266,8 @@ impl Mirror {
             place: copy,
             offsets: start.max(copied.start)..copied.end,
         };
-        let (mut theirs, mut ours) = (
-            Reader::new(&source, source.offsets.clone()),
-            Reader::new(&copy, copy.offsets.clone()),
-        );
+        let mut theirs = Reader::new(&source, source.offsets.clone());
+        let mut ours = Reader::new(&copy, copy.offsets.clone());
         while let Some(their) = theirs
             .peek()
             .await?
