@@ -48,7 +48,8 @@ impl Filter {
 impl Path {
     /// Reads fields with commas between them; none from a blank text.
     pub fn parse_list(text: &str) -> Result<Vec<Self>> {
-        let (mut parser, mut paths) = (Parser::new(text, &|_| None)?, Vec::new());
+        let mut parser = Parser::new(text, &|_| None)?;
+        let mut paths = Vec::new();
         while *parser.peek() != Token::End {
             paths.push(parser.path()?);
             if !parser.takes(",") {

@@ -34,7 +34,8 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(Token<'_>, &str)>, Error> {
             format!("the text has more than {FILTER_BYTES_MAX} bytes"),
         ));
     }
-    let (mut tokens, mut rest) = (Vec::new(), text.trim_start());
+    let mut tokens = Vec::new();
+    let mut rest = text.trim_start();
     while !rest.is_empty() {
         let (token, length) = first(rest).map_err(|problem| Error::at(text, rest, problem))?;
         tokens.push((token, rest));
@@ -94,7 +95,8 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
 
 /// Reads a quoted text in which the quote is written twice. Returns it with its length in the filter.
 fn doubling(text: &str, quote: char) -> Option<(String, usize)> {
-    let (mut inner, mut rest) = (String::new(), &text[1..]);
+    let mut inner = String::new();
+    let mut rest = &text[1..];
     loop {
         let (part, after) = rest.split_once(quote)?;
         inner.push_str(part);
