@@ -48,7 +48,9 @@ impl Allowance {
 
 /// Fails if the parsed JSON would take more than `bytes_max`.
 pub fn check_json(text: &[u8], bytes_max: usize) -> Result<(), String> {
-    let (mut values, mut is_quoted, mut bytes) = (1_usize, false, text.iter());
+    let mut values = 1_usize;
+    let mut is_quoted = false;
+    let mut bytes = text.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_quoted = !is_quoted,

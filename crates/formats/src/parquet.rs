@@ -75,7 +75,8 @@ impl Column {
     }
 
     fn write(&self, writer: &mut ColumnWriter<'_>) -> Result<usize> {
-        let (definitions, repetitions) = (Some(&self.definitions[..]), Some(&self.repetitions[..]));
+        let definitions = Some(&self.definitions[..]);
+        let repetitions = Some(&self.repetitions[..]);
         macro_rules! write_as {
             ($($values:ident $writer:ident),*) => {
                 match (&self.values, writer) {

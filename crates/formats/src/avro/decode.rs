@@ -105,7 +105,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn branch(&mut self, id: Id) -> Option<Value> {
-        let (value, label) = (self.any(id)?, self.avro.types[id].label());
+        let value = self.any(id)?;
+        let label = self.avro.types[id].label();
         if self.form != Form::Standard || label == "null" {
             return Some(value);
         }
@@ -157,7 +158,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn bytes(&mut self, id: Id, size: usize) -> Option<Value> {
-        let (bytes, logical) = (self.take(size)?, self.logical(id));
+        let bytes = self.take(size)?;
+        let logical = self.logical(id);
         if let Some(shown) = logical.and_then(|logical| logical.show_bytes(bytes)) {
             self.allowance
                 .spend(shown.as_str().map_or(3 * VALUE_BYTES, str::len))?;

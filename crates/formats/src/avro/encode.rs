@@ -177,7 +177,8 @@ impl Encoder<'_> {
         let wrapper = value.as_object().filter(|members| members.len() == 1);
         let named = (0..branches.len())
             .filter_map(|index| Some((index, wrapper?.get(types[branches[index]].label())?)));
-        let (start, mut nested_error) = (self.out.len(), None);
+        let start = self.out.len();
+        let mut nested_error = None;
         let mut order: Vec<_> = (0..branches.len()).collect();
         if !self.is_default && digits::of(value).is_some() {
             order.sort_by_key(|index| loss(&types[branches[*index]], value));

@@ -158,10 +158,12 @@ struct Header<'f> {
 
 impl<'f> Header<'f> {
     fn take(input: &mut &'f [u8]) -> Option<Self> {
-        let (mut schema, mut codec) = (None, "null");
+        let mut schema = None;
+        let mut codec = "null";
         while let count @ 1.. = take_item_count(input)? {
             for _ in 0..count {
-                let (name, value) = (take_bytes(input)?, take_bytes(input)?);
+                let name = take_bytes(input)?;
+                let value = take_bytes(input)?;
                 match str::from_utf8(name) {
                     Ok(SCHEMA) => schema = str::from_utf8(value).ok(),
                     Ok(CODEC) => codec = str::from_utf8(value).ok()?,

@@ -94,7 +94,8 @@ impl Logical {
             Self::Decimal { scale, .. } => decimal_text(bytes, scale)?.into(),
             Self::BigDecimal => {
                 let size = take_long(&mut bytes)?.try_into().ok()?;
-                let (unscaled, scale) = (bytes.split_off(..size)?, take_long(&mut bytes)?);
+                let unscaled = bytes.split_off(..size)?;
+                let scale = take_long(&mut bytes)?;
                 decimal_text(unscaled, scale)
                     .filter(|_| bytes.is_empty())?
                     .into()
@@ -182,7 +183,8 @@ impl Logical {
             Self::Time(_) => EPOCH.date().to_datetime(text.parse().ok()?),
             _ => text.parse().ok().filter(|_| !has_zone)?,
         };
-        let (nanoseconds, unit) = (at.duration_since(EPOCH).as_nanos(), self.unit_ns()?);
+        let nanoseconds = at.duration_since(EPOCH).as_nanos();
+        let unit = self.unit_ns()?;
         i64::try_from(nanoseconds / unit)
             .ok()
             .filter(|_| nanoseconds % unit == 0)
@@ -266,10 +268,8 @@ fn split_decimal(text: &str) -> Option<(&str, String, i64)> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (sign, mantissa) = mantissa.split_at(usize::from(mantissa.starts_with(['-', '+'])));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let (digits, scale) = (
-        [whole, fraction].concat(),
-        fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?),
-    );
+    let digits = [whole, fraction].concat();
+    let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
     let is_bounded = (1..=DECIMAL_DIGITS_MAX).contains(&(digits.len() as u64))
         && scale.unsigned_abs() <= DECIMAL_DIGITS_MAX;
     (is_bounded && digits.bytes().all(|byte| byte.is_ascii_digit()))

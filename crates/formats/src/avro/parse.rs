@@ -310,8 +310,10 @@ fn distinct<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Result<
 
 /// Line ends within comments stay, so that errors name the right line.
 fn without_comments(text: &str) -> String {
-    let (mut kept, mut rest) = (String::new(), text);
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut kept = String::new();
+    let mut rest = text;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     while let Some(c) = rest.chars().next() {
         let end = match rest.get(..2).filter(|_| !is_quoted) {
             Some("//") => "\n",

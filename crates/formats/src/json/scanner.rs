@@ -79,7 +79,8 @@ pub fn tokens<'j>(text: &'j str, visit: &mut dyn FnMut(Token, &'j str)) -> Resul
 
 /// Returns well-formed JSON without the white space between its tokens.
 pub fn compact(json: &str) -> String {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let is_kept = |c: &char| {
         is_quoted ^= *c == '"' && !is_escaped;
         is_escaped = *c == '\\' && !is_escaped;
@@ -91,7 +92,8 @@ pub fn compact(json: &str) -> String {
 /// Returns the length of the string at the start of a text, with its quotes; `None` if it does not end. Its
 /// escapes are not checked.
 pub fn string_length(text: &str) -> Option<usize> {
-    let (bytes, mut end) = (text.as_bytes(), 1);
+    let bytes = text.as_bytes();
+    let mut end = 1;
     while *bytes.get(end)? != b'"' {
         end += if bytes[end] == b'\\' { 2 } else { 1 };
     }

@@ -88,7 +88,8 @@ impl Sink for Recorder<'_> {
     // Each call has a constant token, so inlining leaves one arm of the match.
     #[inline(always)]
     fn take(&mut self, token: Token, mut span: Range<usize>) -> Result<(), Problem> {
-        let (tape, mut is_unescaped) = (&mut *self.tape, false);
+        let tape = &mut *self.tape;
+        let mut is_unescaped = false;
         let kind = match token {
             Token::Null => Kind::Null,
             Token::Boolean(true) => Kind::True,

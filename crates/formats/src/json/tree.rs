@@ -26,7 +26,8 @@ pub enum Json<'t> {
 impl<'t> Json<'t> {
     /// `None` if the text is no JSON, is nested more than 128 deep, or has more than 500,000 values.
     pub fn parse(text: &'t str) -> Option<Self> {
-        let (text, mut values_left) = (text.trim_start_matches('\u{feff}'), JSON_VALUES_MAX);
+        let text = text.trim_start_matches('\u{feff}');
+        let mut values_left = JSON_VALUES_MAX;
         Self::of(
             Tape::default()
                 .parse(text.as_bytes(), JSON_DEPTH_MAX)
