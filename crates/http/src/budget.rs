@@ -78,7 +78,8 @@ impl Budget {
     /// # Errors
     /// If the user has its part already, or no share is free.
     pub fn take(&self, user: Option<&str>) -> Result<Share, Spent> {
-        let (what, mut held) = (self.what, self.held());
+        let what = self.what;
+        let mut held = self.held();
         let free = self.all_max - held.all;
         if free == 0 {
             return Err(Spent::OfAll {

@@ -33,7 +33,8 @@ impl Bodies {
         bytes_max: usize,
     ) -> Result<(Vec<u8>, Turn<'_>), StatusCode> {
         let reading = async {
-            let (mut bytes, mut turn) = (Vec::new(), None);
+            let mut bytes = Vec::new();
+            let mut turn = None;
             while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
                 let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else {
                     continue;

@@ -47,7 +47,8 @@ pub fn serve(
         budget: connection_budget(),
     };
     Box::pin(async move {
-        let (_running, mut places) = (running, Places::default());
+        let _running = running;
+        let mut places = Places::default();
         loop {
             match socket.accept().await {
                 Ok((stream, peer)) => {
