@@ -27,7 +27,8 @@ pub(crate) type Marks = BTreeMap<String, BTreeMap<i32, i64>>;
 impl Tables {
     /// Opens the catalog that the settings of an `iceberg-sink` name, without contacting it.
     pub(crate) fn open(settings: &config::Settings) -> Result<Self, Error> {
-        let (settings, (waiter, _owner)) = (Settings::parse(settings)?, Waiter::new());
+        let settings = Settings::parse(settings)?;
+        let (waiter, _owner) = Waiter::new();
         Ok(Self {
             catalog: settings.open_catalog(&waiter)?,
             settings,
@@ -66,11 +67,9 @@ impl Tables {
         successor: &str,
         kept: &str,
     ) -> Result<(), Error> {
-        let (table, successor, kept) = (
-            TableName::parse(table)?,
-            TableName::parse(successor)?,
-            TableName::parse(kept)?,
-        );
+        let table = TableName::parse(table)?;
+        let successor = TableName::parse(successor)?;
+        let kept = TableName::parse(kept)?;
         let catalog = Arc::clone(&self.catalog);
         Job::start(move || catalog.replace(&table, &successor, &kept))
             .outcome()

@@ -38,7 +38,8 @@ pub fn serve_folder(
 ) -> BoxFuture<'static, Infallible> {
     let shared = Arc::new((Folder(folder), Guard::new(hosts, &[])));
     let handler = move |request: Request| -> BoxFuture<'static, Response> {
-        let (shared, head) = (Arc::clone(&shared), request.into_parts().0);
+        let shared = Arc::clone(&shared);
+        let head = request.into_parts().0;
         let answering = tokio::task::spawn_blocking(move || {
             let (folder, guard) = &*shared;
             let answer = match (guard.check_head(&head), &head.method) {

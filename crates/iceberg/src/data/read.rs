@@ -206,7 +206,8 @@ impl Node {
     }
 
     fn new(field: &Stored, definition: i16, lists: i16, next_leaf: &mut usize) -> Parsed<Self> {
-        let (info, first_leaf) = (field.get_basic_info(), *next_leaf);
+        let info = field.get_basic_info();
+        let first_leaf = *next_leaf;
         if !info.has_id() || info.repetition() == Repetition::REPEATED {
             return Err(unsupported(field, "has no id, or is a list of an old form"));
         }

@@ -46,10 +46,8 @@ impl Node {
         } else {
             lists
         };
-        let (mut parts, mut end) = (
-            Vec::new(),
-            first_leaf + usize::from(matches!(kind, Kind::Leaf(_))),
-        );
+        let mut parts = Vec::new();
+        let mut end = first_leaf + usize::from(matches!(kind, Kind::Leaf(_)));
         for part in field.of.parts() {
             let part = Self::new(part, end, lists);
             end = part.leaves.end;
@@ -146,7 +144,8 @@ impl Shredder<'_> {
         definition: i16,
         repetition: i16,
     ) -> Result<()> {
-        let (mut few, mut many) = ([0_u64; 4], Vec::new());
+        let mut few = [0_u64; 4];
+        let mut many = Vec::new();
         if parts.len() > 64 * few.len() {
             many.resize(parts.len().div_ceil(64), 0);
         }
@@ -155,7 +154,8 @@ impl Shredder<'_> {
         } else {
             &mut many[..]
         };
-        let (mut next, mut count) = (0, 0);
+        let mut next = 0;
+        let mut count = 0;
         for (id, cell) in fields {
             let Some(at) = (next..parts.len())
                 .chain(0..next)

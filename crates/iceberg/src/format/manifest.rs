@@ -138,10 +138,8 @@ fn range(entries: &[Entry], at: usize, of: Primitive) -> Range {
             .filter_map(|entry| Cells(&entry.file.partition).nth(at))
     };
     let values = || cells().filter(|cell| *cell != Cell::Null && !cell.is_nan());
-    let (lower, upper) = (
-        values().min_by(|a, b| a.order(*b)),
-        values().max_by(|a, b| a.order(*b)),
-    );
+    let lower = values().min_by(|a, b| a.order(*b));
+    let upper = values().max_by(|a, b| a.order(*b));
     Range {
         has_null: cells().any(|cell| cell == Cell::Null),
         has_nan: Some(cells().any(Cell::is_nan)),

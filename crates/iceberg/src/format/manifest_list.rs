@@ -143,7 +143,8 @@ pub(crate) fn decode(file: &[u8]) -> Result<Vec<Manifest>, Error> {
 }
 
 fn decode_range(it: Record<'_>) -> Option<Range> {
-    let (lower, upper) = (it.bytes("lower_bound"), it.bytes("upper_bound"));
+    let lower = it.bytes("lower_bound");
+    let upper = it.bytes("upper_bound");
     Some(Range {
         has_null: it.truth("contains_null")?,
         has_nan: it.truth("contains_nan"),

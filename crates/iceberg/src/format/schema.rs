@@ -136,7 +136,8 @@ impl Type {
 impl Schema {
     /// Returns the fields at all levels.
     pub(crate) fn all_fields(&self) -> Vec<&Field> {
-        let (mut all, mut done): (Vec<_>, _) = (self.fields.iter().collect(), 0);
+        let mut all: Vec<_> = self.fields.iter().collect();
+        let mut done = 0;
         while let Some(field) = all.get(done).copied() {
             all.extend(field.of.parts());
             done += 1;
@@ -148,10 +149,8 @@ impl Schema {
     pub(crate) fn scalars(&self) -> Vec<Scalar> {
         fn add(fields: &[Field], name: &str, path: &[i32], all: &mut Vec<Scalar>) {
             for field in fields {
-                let (name, path) = (
-                    format!("{name}{}", field.name),
-                    [path, &[field.id]].concat(),
-                );
+                let name = format!("{name}{}", field.name);
+                let path = [path, &[field.id]].concat();
                 match &field.of {
                     Type::Primitive(of) => all.push(Scalar {
                         id: field.id,
@@ -355,7 +354,8 @@ impl From<Type> for StoredType {
             },
             Type::Map(pair) => {
                 let [key, value] = *pair;
-                let (value_id, value_required) = (value.id, value.required);
+                let value_id = value.id;
+                let value_required = value.required;
                 Self::Map {
                     key_id: key.id,
                     key: key.of,

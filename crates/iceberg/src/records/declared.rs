@@ -52,7 +52,8 @@ fn parse_type(text: &str, depth: usize) -> Result<Type, String> {
 
 /// Splits at the commas outside of brackets and backticks.
 fn items(text: &str) -> Vec<&str> {
-    let (mut depth, mut is_quoted) = (0_i64, false);
+    let mut depth = 0_i64;
+    let mut is_quoted = false;
     let items = text.split(|c| {
         is_quoted ^= c == '`';
         depth +=

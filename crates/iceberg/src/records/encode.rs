@@ -167,7 +167,9 @@ impl<'w> StructWriter<'w> {
                 return Err(Misfit::new("the table has no such column").in_field(name));
             }
         };
-        let (field, before, mut rescued) = (&self.fields[at], self.out.len(), None);
+        let field = &self.fields[at];
+        let before = self.out.len();
+        let mut rescued = None;
         if Some(field.id) == self.shape.rescue_id {
             return Err(Misfit::new("its column is the rescue column").in_field(name));
         }

@@ -79,11 +79,9 @@ pub(super) fn row<'r>(event: Input<'r>, record: &SinkRecord) -> Result<Input<'r>
 /// A dead letter would leave all old rows in a table that looks healthy. The event has no order with the records of
 /// other partitions, so the sink cannot tell which rows it removes.
 fn truncated(record: &SinkRecord) -> Error {
-    let (topic, partition, offset) = (
-        &record.original_topic,
-        record.original_partition,
-        record.offset,
-    );
+    let topic = &record.original_topic;
+    let partition = record.original_partition;
+    let offset = record.offset;
     Error::halt(format!(
         "offset {offset} of {topic}-{partition} is a TRUNCATE, which the sink cannot apply. To go on, run klamm table \
          rebuild {topic} --from {partition}:{}, and name the first offset after the TRUNCATE of each other \

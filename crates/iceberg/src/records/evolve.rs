@@ -26,7 +26,8 @@ pub(crate) struct Wanted {
 impl Wanted {
     /// Returns the shape with the wanted columns.
     pub(crate) fn applied_to(&self, shape: &Shape) -> Result<Shape, Error> {
-        let (mut changed, is_new) = (shape.clone(), shape.schema.fields.is_empty());
+        let mut changed = shape.clone();
+        let is_new = shape.schema.fields.is_empty();
         let Shape {
             schema,
             names,

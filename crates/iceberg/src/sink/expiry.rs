@@ -55,10 +55,8 @@ impl Expiry {
                 ..Reading::default()
             },
         };
-        let (partitions, now) = (
-            partitions.map(|it| (it, reading(it))).collect(),
-            Instant::now(),
-        );
+        let partitions = partitions.map(|it| (it, reading(it))).collect();
+        let now = Instant::now();
         Self {
             partitions,
             retention: None,
@@ -89,7 +87,8 @@ impl Expiry {
         position: i64,
         end: Option<i64>,
     ) {
-        let (now, now_ms) = (Instant::now(), crate::now_ms());
+        let now = Instant::now();
+        let now_ms = crate::now_ms();
         if now - std::mem::replace(&mut self.stepped, now) > PAUSE_MIN {
             self.steady_since = now;
         }
@@ -151,7 +150,8 @@ impl Expiry {
             .iter()
             .find_map(|(it, of)| Some((it, of.missed_from?)))
         {
-            let (table, topic) = (&target.name, &target.topic);
+            let table = &target.name;
+            let topic = &target.topic;
             let message = format!(
                 "the table {table} may keep deleted rows: its task was behind for longer than delete.retention.ms, and \
                  {topic}-{partition} lacks records after offset {offset}, which may have been tombstones. Run klamm \

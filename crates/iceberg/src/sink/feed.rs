@@ -213,10 +213,8 @@ impl Feed {
     /// Warns once, since each change of a warning is logged.
     fn warn_of_rescue(&mut self, reason: &Error) {
         if !std::mem::replace(&mut self.has_rescued, true) {
-            let (table, column) = (
-                &self.target.name,
-                self.settings.declared.rescue.as_deref().unwrap_or_default(),
-            );
+            let table = &self.target.name;
+            let column = self.settings.declared.rescue.as_deref().unwrap_or_default();
             let message = format!(
                 "the table {table} has values in its column {column}, such as for {reason}"
             );
@@ -232,7 +230,8 @@ impl Feed {
             self.rewind();
         }
         for partition in self.assigned().into_iter().filter(|_| self.rows.is_some()) {
-            let (number, end) = (partition.partition, self.context.high_watermark(&partition));
+            let number = partition.partition;
+            let end = self.context.high_watermark(&partition);
             if let Some(position) = self.context.position(&partition)
                 && self.resume.on_position(&self.context, partition, position)
             {
@@ -313,7 +312,8 @@ impl Feed {
 
     /// Iceberg's snapshots must not go back in time, so each later commit inherits a date from the future.
     fn warn_of_clock(&self) {
-        let (table, topic) = (&self.target.name, &self.target.topic);
+        let table = &self.target.name;
+        let topic = &self.target.topic;
         let subject = format!("clock of {topic}");
         if self
             .figures
@@ -350,8 +350,9 @@ impl Feed {
             .shaping
             .is_upsert
             .then(|| Expiry::new(&mark, self.partitions.iter().copied()));
-        let (topic, mut offsets, mut witnesses) =
-            (&self.target.topic, mark.offsets, mark.witnesses);
+        let topic = &self.target.topic;
+        let mut offsets = mark.offsets;
+        let mut witnesses = mark.witnesses;
         witnesses.retain(|partition, _| self.partitions.contains(partition));
         offsets.retain(|partition, _| self.partitions.contains(partition));
         self.span = Span {
@@ -400,14 +401,10 @@ impl Feed {
     async fn load(&mut self) -> Result<(), Error> {
         // The group has only offsets that the table had, so it remembers a table that is gone.
         let consumed = self.context.committed_offsets(&self.assigned()).await?;
-        let (target, topic_id) = (
-            self.target.clone(),
-            self.context.topic_id(&self.target.topic),
-        );
-        let (is_own_table, settings) = (
-            self.settings.has_table_for_each_topic(),
-            Arc::clone(&self.settings),
-        );
+        let target = self.target.clone();
+        let topic_id = self.context.topic_id(&self.target.topic);
+        let is_own_table = self.settings.has_table_for_each_topic();
+        let settings = Arc::clone(&self.settings);
         self.start(move |writer| {
             let table = writer.load()?;
             let mark = table.map(|it| it.mark()).transpose()?.unwrap_or_default();
@@ -444,17 +441,16 @@ impl Feed {
             return;
         };
         self.job_memory = rows.memory;
-        let (batch, span, is_due) = (
-            rows.take(),
-            self.span.clone(),
-            Instant::now() >= self.commit_due,
-        );
+        let batch = rows.take();
+        let span = self.span.clone();
+        let is_due = Instant::now() >= self.commit_due;
         if is_due {
             self.commit_due = Instant::now() + self.settings.commit_interval;
         }
         self.waiting_since_ms = [self.waiting_since_ms.into_iter().flatten().min(), None];
         self.load_due = Instant::now() + CHECK_INTERVAL;
-        let (context, waiter) = (self.context.clone(), self.target.waiter.clone());
+        let context = self.context.clone();
+        let waiter = self.target.waiter.clone();
         let reject = move |record: &SinkRecord| {
             let reason = "the event leaves out a value as unchanged, and the table has no row with its key. \
                           With unavailable.values=null the row gets null there";

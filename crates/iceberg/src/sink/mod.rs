@@ -126,7 +126,8 @@ async fn for_each_table<T: Send + 'static, R: Send + 'static>(
     topics: BTreeMap<String, T>,
     work: fn(&Settings, &Target, T) -> Result<R, Error>,
 ) -> Result<Vec<R>, Error> {
-    let (settings, (waiter, _owner)) = (Settings::new(config)?, Waiter::new());
+    let settings = Settings::new(config)?;
+    let (waiter, _owner) = Waiter::new();
     let catalog = settings.open_catalog(&waiter)?;
     let each = move |(topic, it): (String, T)| {
         work(&settings, &settings.target(&topic, &catalog, &waiter), it)

@@ -119,10 +119,8 @@ impl Proposal<'_> {
     }
 
     fn for_later(&self, mut visit: impl FnMut(&Change<'_>)) {
-        let (has_events, mut tapes) = (
-            self.shape.has_events.or(Some(self.change.is_event)),
-            Default::default(),
-        );
+        let has_events = self.shape.has_events.or(Some(self.change.is_event));
+        let mut tapes = Default::default();
         for record in self.records.iter().take(SAMPLE_RECORDS).skip(1) {
             if let Ok(Some(other)) = self.settings.shaping.change(record, has_events, &mut tapes) {
                 visit(&other);

@@ -145,7 +145,8 @@ impl Resume {
         {
             return Ok(true);
         }
-        let (partition, topic) = (record.origin(), &record.original_topic);
+        let partition = record.origin();
+        let topic = &record.original_topic;
         let otherwise = match offset == check.witness.offset {
             true => String::new(),
             false => format!(

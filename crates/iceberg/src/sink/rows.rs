@@ -71,7 +71,9 @@ impl Rows {
 
     /// Adds the first of these records. The others help to find the types of new columns.
     pub(super) fn add(&mut self, records: &[SinkRecord]) -> Result<Added, Error> {
-        let (settings, record, start) = (&*self.settings, &records[0], self.batch.bytes.len());
+        let settings = &*self.settings;
+        let record = &records[0];
+        let start = self.batch.bytes.len();
         let has_events = self
             .columns
             .as_ref()
@@ -163,11 +165,9 @@ impl Rows {
         target: &Target,
         wanted: Wanted,
     ) -> Result<Arc<Columns>, Error> {
-        let (settings, target, known) = (
-            Arc::clone(&self.settings),
-            target.clone(),
-            self.columns.clone(),
-        );
+        let settings = Arc::clone(&self.settings);
+        let target = target.clone();
+        let known = self.columns.clone();
         let work = move || {
             let mut table = None;
             for _ in 0..SCHEMA_ATTEMPTS {
@@ -218,10 +218,8 @@ fn create(settings: &Settings, target: &Target, wanted: &Wanted) -> Result<(), E
             wanted.is_event.to_string(),
         );
     }
-    let (partition_spec, location) = (
-        declared::spec(&settings.partitioning, &schema)?,
-        settings.location(&target.name),
-    );
+    let partition_spec = declared::spec(&settings.partitioning, &schema)?;
+    let location = settings.location(&target.name);
     target.catalog.create(
         &target.name,
         &NewTable {

@@ -39,7 +39,8 @@ type Round = (Upkeep, Result<bool, Error>);
 impl SinkTask for Task {
     async fn start(config: Config, context: SinkTaskContext) -> Result<Self, Error> {
         context.keep_offsets();
-        let (settings, (waiter, _owner)) = (Settings::new(&config)?, Waiter::new());
+        let settings = Settings::new(&config)?;
+        let (waiter, _owner) = Waiter::new();
         Ok(Self {
             catalog: settings.open_catalog(&waiter)?,
             settings: Arc::new(settings),
@@ -145,7 +146,8 @@ impl Task {
 
     /// Returns false if the buffer is still full after a while.
     async fn make_room(&mut self) -> Result<bool, Error> {
-        let (half, deadline) = (self.settings.buffer_bytes / 2, Instant::now() + ROOM_WAIT);
+        let half = self.settings.buffer_bytes / 2;
+        let deadline = Instant::now() + ROOM_WAIT;
         while self.feeds.values().map(Feed::memory).sum::<usize>() >= half {
             let may_start = self
                 .feeds
@@ -226,7 +228,8 @@ impl Task {
             && let Some((_, mut upkeep)) = self.upkeeps.remove(&topic)
         {
             let round = move || {
-                let (_turn, outcome) = (turn, upkeep.run());
+                let _turn = turn;
+                let outcome = upkeep.run();
                 (upkeep, outcome)
             };
             self.running_upkeep = Some((topic, Job::start(round)));

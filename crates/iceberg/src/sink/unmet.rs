@@ -12,8 +12,10 @@ use crate::table::Table;
 
 /// Returns one sentence with all such settings and the way out. `None` if the table follows all.
 pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<String>, Error> {
-    let (metadata, topic) = (&table.metadata, &table.target.topic);
-    let (shape, mut unmet) = (Shape::of(metadata, topic, &settings.declared)?, Vec::new());
+    let metadata = &table.metadata;
+    let topic = &table.target.topic;
+    let shape = Shape::of(metadata, topic, &settings.declared)?;
+    let mut unmet = Vec::new();
     let declared = Columns {
         shape: &shape,
         evolves: settings.evolves,

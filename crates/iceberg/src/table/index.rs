@@ -154,7 +154,8 @@ impl Index {
         self.buffer.sort();
         hashes.iter().for_each(|hash| find_in(&self.buffer, hash));
         for run in &self.runs {
-            let (mut block, mut loaded) = (Block::new(), None);
+            let mut block = Block::new();
+            let mut loaded = None;
             for hash in hashes.iter().filter(|hash| run.filter.may_have(hash)) {
                 let first = run.firsts.partition_point(|it| it < hash).saturating_sub(1);
                 for at in (first..run.firsts.len()).take_while(|at| run.firsts[*at] <= *hash) {
@@ -221,7 +222,9 @@ impl Index {
         level: u32,
     ) -> io::Result<Run> {
         let mut out = BufWriter::with_capacity(256 << 10, tempfile::tempfile_in(&self.folder)?);
-        let (mut count, mut firsts, mut filter) = (0, Vec::new(), Filter::new(count_max));
+        let mut count = 0;
+        let mut firsts = Vec::new();
+        let mut filter = Filter::new(count_max);
         for entry in entries {
             let Entry {
                 hash,

@@ -124,10 +124,8 @@ impl Table {
 
     /// Sets the schema and its name mapping. Returns false if another writer has changed the schema first.
     pub(crate) fn set_schema(&mut self, schema: Schema, names: &Names) -> Result<bool, Error> {
-        let (current_schema_id, last_id) = (
-            self.metadata.schema().schema_id,
-            self.metadata.last_column_id,
-        );
+        let current_schema_id = self.metadata.schema().schema_id;
+        let last_id = self.metadata.last_column_id;
         let mut updates = vec![set_mapping(&schema, names)];
         if schema != *self.metadata.schema() {
             let last_column_id = schema
@@ -191,7 +189,8 @@ impl Table {
     /// Returns a URL in the folder for `data` or `metadata`. Its name tells the table and the time, which the removal
     /// of orphans goes by.
     pub(crate) fn new_url(&self, kind: &str, extension: &str) -> String {
-        let (folder, uuid) = (self.metadata.folder(kind), &self.metadata.table_uuid);
+        let folder = self.metadata.folder(kind);
+        let uuid = &self.metadata.table_uuid;
         format!(
             "{folder}/{:016x}-{}-{uuid}.{extension}",
             crate::random(),

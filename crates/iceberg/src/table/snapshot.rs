@@ -217,7 +217,8 @@ impl Table {
         complete: Complete<'_>,
     ) -> Result<bool, Error> {
         draft.write_manifests(self)?;
-        let (began, mut pause_max_ms) = (Instant::now(), 20);
+        let began = Instant::now();
+        let mut pause_max_ms = 20;
         loop {
             self.refresh()?;
             // A proxy may have repeated the last attempt, and passed on the refusal of the repeat.
@@ -235,7 +236,8 @@ impl Table {
                     self.target.name
                 )));
             }
-            let (mut attempt, manifests) = (draft.clone(), self.manifests()?);
+            let mut attempt = draft.clone();
+            let manifests = self.manifests()?;
             let kept: Vec<_> = manifests
                 .iter()
                 .filter(|it| !draft.replaced.contains(&it.path))
@@ -269,10 +271,8 @@ impl Table {
                 "the files of a commit are older than upkeep.orphan.age.ms, or this machine's clock is behind",
             ));
         }
-        let (parent, sequence_number) = (
-            self.metadata.current(),
-            self.metadata.last_sequence_number + 1,
-        );
+        let parent = self.metadata.current();
+        let sequence_number = self.metadata.last_sequence_number + 1;
         let added = draft.added.iter().map(|it| Manifest {
             sequence_number,
             min_sequence_number: it.min_sequence_number.min(sequence_number),

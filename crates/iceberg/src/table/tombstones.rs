@@ -56,11 +56,10 @@ pub(super) fn add(
     if keys.is_empty() {
         return Ok(());
     }
-    let (mut files, layout) = (
-        listed(table)?,
-        Layout::of_keys(&table.metadata, &table.target.scratch)?,
-    );
-    let (mut writer, mut rows) = (FileWriter::new(&layout)?, keys.len() as u64);
+    let mut files = listed(table)?;
+    let layout = Layout::of_keys(&table.metadata, &table.target.scratch)?;
+    let mut writer = FileWriter::new(&layout)?;
+    let mut rows = keys.len() as u64;
     keys.iter()
         .try_for_each(|place| writer.add(bytes, slice(bytes, place)))?;
     // Each file is more than twice as long as the next, so the list stays short and a key is copied only a few times.
@@ -70,12 +69,11 @@ pub(super) fn add(
         last.scan(table, &mut |_, memory, row| writer.add(memory, row))?;
         rows += last.rows;
     }
-    let (written, mut output) = (writer.finish()?, Output::new(table));
-    let (rows, bytes, path) = (
-        written.file.rows,
-        written.file.bytes,
-        table.new_url("metadata", "parquet"),
-    );
+    let written = writer.finish()?;
+    let mut output = Output::new(table);
+    let rows = written.file.rows;
+    let bytes = written.file.bytes;
+    let path = table.new_url("metadata", "parquet");
     output.upload(&path, written.content)?;
     output.finish()?;
     draft.note_age(table, &path);
@@ -89,7 +87,8 @@ pub(super) fn add(
 impl Tombstones {
     /// A missing file has no rows: another engine's removal of orphans does not know the property.
     pub(super) fn scan(&self, table: &Table, visit: Visit<'_>) -> Result<(), Error> {
-        let (path, format) = (self.path.clone(), "PARQUET".to_owned());
+        let path = self.path.clone();
+        let format = "PARQUET".to_owned();
         let file = DataFile {
             path,
             format,

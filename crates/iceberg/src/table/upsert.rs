@@ -95,7 +95,8 @@ impl Upserts {
         self.indexed
             .retain(|number| self.view.data.contains_key(number));
         self.index_tombstones(table)?;
-        let (view, mut buffer) = (&self.view, Vec::new());
+        let view = &self.view;
+        let mut buffer = Vec::new();
         self.index.keep_files(&|file| {
             view.data.contains_key(&file) || self.tombstones.contains_key(&file)
         });
@@ -151,7 +152,8 @@ impl Upserts {
     }
 
     fn index_tombstones(&mut self, table: &Table) -> Result<(), Error> {
-        let (listed, mut buffer) = (tombstones::listed(table)?, Vec::new());
+        let listed = tombstones::listed(table)?;
+        let mut buffer = Vec::new();
         self.tombstones
             .retain(|_, path| listed.iter().any(|file| file.path == *path));
         for file in listed {
@@ -165,7 +167,8 @@ impl Upserts {
                 entry.file == number || is_live(&self.view, &self.tombstones, entry)
             };
             file.scan(table, &mut |_, _, row| {
-                let (hash, stamp) = (self.hasher.hash(row, &mut buffer), Stamp::stored(row));
+                let hash = self.hasher.hash(row, &mut buffer);
+                let stamp = Stamp::stored(row);
                 let added = self.index.add(
                     Entry {
                         hash,
@@ -226,10 +229,8 @@ impl Upserts {
         {
             return Ok(None);
         }
-        let (rows, mut output) = (
-            self.rows(keys.iter().flat_map(|key| of_key(&found, key.hash))),
-            Output::new(table),
-        );
+        let rows = self.rows(keys.iter().flat_map(|key| of_key(&found, key.hash)));
+        let mut output = Output::new(table);
         output.add_deletes(
             rows.iter()
                 .map(|(number, positions)| (&*self.view.data[number].file, positions))
@@ -286,7 +287,8 @@ impl Upserts {
         wanted: &BTreeMap<u32, Positions>,
         bytes: &mut Vec<u8>,
     ) -> Result<HashMap<Hash, Range<u32>>, Error> {
-        let (mut rows, mut buffer) = (HashMap::new(), Vec::new());
+        let mut rows = HashMap::new();
+        let mut buffer = Vec::new();
         for (number, positions) in wanted {
             read::scan(
                 &table.files,
@@ -313,7 +315,8 @@ impl Reduced {
         mut latest: Option<Range<u32>>,
         changes: &[(Hash, usize)],
     ) -> Result<(), Error> {
-        let (mut last_applied, mut unfilled) = (None, Vec::new());
+        let mut last_applied = None;
+        let mut unfilled = Vec::new();
         for (_, at) in changes {
             let row = &batch.rows[*at];
             let stamp = Stamp::at_end(slice(&batch.bytes, &row.place));

@@ -271,8 +271,8 @@ fn write_files(
     mut upserts: Option<&mut Upserts>,
 ) -> Result<Vec<DataFile>, Error> {
     let partitioner = table.metadata.partitioner(table.metadata.default_spec_id)?;
-    let (mut partitions, mut buffer): (BTreeMap<Partition, Vec<Range<u32>>>, _) =
-        (BTreeMap::new(), Vec::new());
+    let mut partitions: BTreeMap<Partition, Vec<Range<u32>>> = BTreeMap::new();
+    let mut buffer = Vec::new();
     // Without partition fields all rows go into one file, and their list needs no copy.
     if partitioner.spec.fields.is_empty() && !rows.is_empty() {
         partitions.insert(Partition::new(), std::mem::take(&mut rows));
@@ -285,15 +285,11 @@ fn write_files(
             None => drop(partitions.insert(buffer.clone(), vec![place])),
         }
     }
-    let (layout, mut output) = (
-        Layout::of_data(&table.metadata, &table.target.scratch)?,
-        Output::new(table),
-    );
+    let layout = Layout::of_data(&table.metadata, &table.target.scratch)?;
+    let mut output = Output::new(table);
     for (partition, places) in partitions {
-        let (rows, mut file) = (
-            places.iter().map(|place| slice(bytes, place)),
-            FileWriter::new(&layout)?,
-        );
+        let rows = places.iter().map(|place| slice(bytes, place));
+        let mut file = FileWriter::new(&layout)?;
         rows.clone().try_for_each(|row| file.add(bytes, row))?;
         let url = output.add(file.finish()?, (partitioner.spec.spec_id, partition))?;
         if let Some(upserts) = &mut upserts {

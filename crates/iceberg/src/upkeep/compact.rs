@@ -69,7 +69,8 @@ pub(super) fn run(
         return Ok(false);
     }
     let merged = write_groups(table, &plan.groups, unreadable)?;
-    let (mut draft, mut output) = (Draft::new(true), Output::new(table));
+    let mut draft = Draft::new(true);
+    let mut output = Output::new(table);
     output.add_deletes(
         plan.staying
             .iter()
@@ -129,7 +130,9 @@ fn plan(view: &View, target: u64, unreadable: &HashSet<String>) -> Plan {
             .1
             .push(Arc::clone(file));
     }
-    let (mut plan, mut bytes, mut count) = (Plan::default(), 0, 0);
+    let mut plan = Plan::default();
+    let mut bytes = 0;
+    let mut count = 0;
     for (mut data, delete_files) in partitions.into_values() {
         data.sort_unstable();
         let readable = data.iter().map(|it| (*it, &view.data[it]));
@@ -165,8 +168,8 @@ fn groups<'v>(files: impl Iterator<Item = (u32, &'v LiveFile)>, target: u64) -> 
     let is_sparse = |file: &DataFile, deleted: &Positions| {
         deleted.count() * 100 >= file.rows * DELETED_PERCENT_MAX
     };
-    let (mut open, mut groups): (BTreeMap<u32, (u64, Vec<Source>)>, _) =
-        (BTreeMap::new(), Vec::new());
+    let mut open: BTreeMap<u32, (u64, Vec<Source>)> = BTreeMap::new();
+    let mut groups = Vec::new();
     for (number, LiveFile { file, deleted }) in files {
         let bytes = live_bytes(file, deleted);
         if bytes < target / 4 * 3 || is_sparse(file, deleted) {
@@ -223,10 +226,8 @@ fn write_groups<'g>(
         .iter()
         .map(Vec::as_slice)
         .filter(|group| group.iter().any(|it| has_rows(&it)));
-    let (layout, mut output) = (
-        Layout::of_data(&table.metadata, &table.target.scratch)?,
-        Output::new(table),
-    );
+    let layout = Layout::of_data(&table.metadata, &table.target.scratch)?;
+    let mut output = Output::new(table);
     for group in groups.clone() {
         let mut writer = FileWriter::new(&layout)?;
         for Source { file, deleted, .. } in group.iter().filter(has_rows) {
@@ -256,7 +257,8 @@ fn write_groups<'g>(
 
 /// Returns the positions in a group's merged file of the rows that were deleted since the merge began.
 fn late_deletes(group: &[Source], view: &View) -> Option<Positions> {
-    let (mut late, mut next) = (Positions::default(), 0);
+    let mut late = Positions::default();
+    let mut next = 0;
     for Source {
         number,
         file,

@@ -48,7 +48,8 @@ impl Reach {
         table: &mut Table,
         before_ms: i64,
     ) -> Result<(), Error> {
-        let (needed, mut orphans) = (self.needed(table)?, Vec::new());
+        let needed = self.needed(table)?;
+        let mut orphans = Vec::new();
         let is_orphan = |name: &str| {
             table.written_ms(name).is_some_and(|ms| ms < before_ms) && !needed.contains(&hash(name))
         };
@@ -76,7 +77,8 @@ impl Reach {
 
     /// Returns the hashes of all files that the table's snapshots have.
     fn needed(&mut self, table: &Table) -> Result<HashSet<u64>, Error> {
-        let (mut needed, mut reached) = (HashSet::new(), HashSet::new());
+        let mut needed = HashSet::new();
+        let mut reached = HashSet::new();
         for snapshot in &table.metadata.snapshots {
             let list = key(&snapshot.manifest_list);
             if !self.0.contains_key(&list) {

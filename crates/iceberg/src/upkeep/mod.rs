@@ -53,7 +53,8 @@ impl Upkeep {
         let Some(orphan_age) = self.orphan_age.filter(|_| is_collected) else {
             return merged;
         };
-        let (now_ms, age_ms) = (crate::now_ms(), orphan_age.as_millis() as i64);
+        let now_ms = crate::now_ms();
+        let age_ms = orphan_age.as_millis() as i64;
         self.reach.expire(table, now_ms)?;
         if now_ms - self.swept_ms >= age_ms {
             self.reach.remove_orphans(table, now_ms - age_ms)?;

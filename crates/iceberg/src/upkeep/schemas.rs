@@ -13,7 +13,8 @@ use crate::table::{Table, set_mapping};
 /// The same commit stores the earlier names of columns in the name mapping, since these schemas have told them so far.
 /// If another writer comes first, the next round tries again.
 pub(super) fn remove_unused(table: &mut Table) -> Result<(), Error> {
-    let (metadata, schema_ids) = (&table.metadata, unused(&table.metadata));
+    let metadata = &table.metadata;
+    let schema_ids = unused(&table.metadata);
     if schema_ids.is_empty() {
         return Ok(());
     }
