@@ -94,10 +94,8 @@ impl ContainerCommand {
 }
 
 fn run_in_strimzi() -> Result<(), Failure> {
-    let (began, stop) = (
-        Instant::now(),
-        Box::pin(crate::signals::asked_to_stop_or(None)),
-    );
+    let began = Instant::now();
+    let stop = Box::pin(crate::signals::asked_to_stop_or(None));
     let ready = Box::new(move |server: &klamm_broker::Server| start::tell_ready(server, began));
     Ok(klamm_node::strimzi::run(
         crate::logging::level(),

@@ -132,10 +132,8 @@ impl Parts {
 impl Export {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let is_asked = self.registry.is_named() || self.parts.only.contains(&Part::Schemas);
-        let (admin, registry) = (
-            self.connection.admin()?,
-            is_asked.then(|| self.registry.client()).transpose()?,
-        );
+        let admin = self.connection.admin()?;
+        let registry = is_asked.then(|| self.registry.client()).transpose()?;
         let cluster = Cluster {
             admin: &admin,
             registry: registry.as_ref(),

@@ -57,7 +57,8 @@ pub(crate) struct Doctor {
 
 impl Doctor {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (admin, mut options) = (self.connection.admin()?, Options::default());
+        let admin = self.connection.admin()?;
+        let mut options = Options::default();
         options.lag_ms_max = self.max_lag.unwrap_or(options.lag_ms_max);
         options.transaction_ms_max = self.max_transaction.unwrap_or(options.transaction_ms_max);
         options.sample = Duration::from_millis(self.sample.unwrap_or(0).unsigned_abs());

@@ -99,7 +99,8 @@ impl Format {
             ..Options::default()
         };
         let loaded = load(&options).map_err(all_problems)?;
-        let (options, users) = (self.options(), initial_users(&self.add_scram)?);
+        let options = self.options();
+        let users = initial_users(&self.add_scram)?;
         let formatted = process::format(&loaded.node, &options, &users)?;
         self.print(&options.cluster_id, &formatted)
     }

@@ -187,7 +187,8 @@ impl List {
 
 impl Delete {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let (entity, admin) = (self.entity.required()?, self.connection.admin()?);
+        let entity = self.entity.required()?;
+        let admin = self.connection.admin()?;
         let present = admin
             .describe_client_quotas()
             .await?

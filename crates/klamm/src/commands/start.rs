@@ -60,7 +60,8 @@ pub(crate) struct Start {
 impl Start {
     /// Runs the broker until it is asked to stop, or cannot go on.
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let (began, loaded) = (Instant::now(), self.load()?);
+        let began = Instant::now();
+        let loaded = self.load()?;
         let stop = signals::asked_to_stop_or(self.stop_with_stdin.then(signals::stdin_closed));
         run_node(loaded, stop, move |server| tell_ready(server, began))
     }
@@ -108,8 +109,10 @@ pub(crate) fn tell_ready(server: &Server, began: Instant) {
         .iter()
         .map(|(name, address)| format!("{name}://{address}"))
         .collect();
-    let (node, cluster) = (server.node_id(), server.cluster_id());
-    let (addresses, took) = (addresses.join(", "), began.elapsed().as_millis());
+    let node = server.node_id();
+    let cluster = server.cluster_id();
+    let addresses = addresses.join(", ");
+    let took = began.elapsed().as_millis();
     note(&format!(
         "node {node} of cluster {cluster} is ready on {addresses} after {took} ms"
     ));

@@ -130,7 +130,8 @@ impl Create {
             .admin()?
             .create_delegation_token(&new)
             .await?;
-        let (id, hmac) = (&token.id, BASE64_STANDARD.encode(&token.hmac));
+        let id = &token.id;
+        let hmac = BASE64_STANDARD.encode(&token.hmac);
         if self.json {
             let mut document = as_json(&token);
             document["hmac"] = hmac.into();

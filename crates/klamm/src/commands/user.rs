@@ -131,7 +131,8 @@ impl Create {
             .is_none()
             .then(|| format!("{:032x}", SystemRandom.next_u128()));
         let password = given.or(generated.clone()).unwrap_or_default();
-        let (admin, name) = (self.connection.admin()?, &self.name);
+        let admin = self.connection.admin()?;
+        let name = &self.name;
         let exists = !mechanisms_of(&admin, name, self.mechanism)
             .await?
             .is_empty();
@@ -194,7 +195,8 @@ impl List {
 
 impl Delete {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let (admin, name) = (self.connection.admin()?, &self.name);
+        let admin = self.connection.admin()?;
+        let name = &self.name;
         let mechanisms = mechanisms_of(&admin, name, self.mechanism).await?;
         if mechanisms.is_empty() {
             return Err(Failure::new(format!(

@@ -66,10 +66,8 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let pattern = pattern
         .given()
         .or((!resources.named().is_empty()).then_some(PatternFilter::Only(PatternType::Literal)));
-    let (selected, admin) = (
-        filters(&resources.named(), pattern.unwrap_or_default()),
-        flags.connection()?.admin()?,
-    );
+    let selected = filters(&resources.named(), pattern.unwrap_or_default());
+    let admin = flags.connection()?.admin()?;
     match action {
         "list" => list(flags, &find(&admin, &selected).await?),
         "add" => {
@@ -193,14 +191,10 @@ fn parse<T: Parser>(flags: &Flags, names: &[&[&str]], more: Option<&str>) -> Res
 fn by_resource<'a>(title: &str, padding: &str, acls: impl Iterator<Item = &'a Acl>) -> Vec<String> {
     let mut resources: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for acl in acls {
-        let (kind, pattern) = (
-            constant(acl.resource_type.name()),
-            constant(acl.pattern_type.name()),
-        );
-        let (operation, permission) = (
-            constant(acl.operation.name()),
-            constant(acl.permission.name()),
-        );
+        let kind = constant(acl.resource_type.name());
+        let pattern = constant(acl.pattern_type.name());
+        let operation = constant(acl.operation.name());
+        let permission = constant(acl.permission.name());
         let resource = format!(
             "ResourcePattern(resourceType={kind}, name={}, patternType={pattern})",
             acl.resource_name

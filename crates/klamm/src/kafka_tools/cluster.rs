@@ -148,10 +148,8 @@ pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
             "kafka-metadata-quorum has describe here; klamm quorum adds and removes voters",
         ));
     }
-    let (action, admin) = (
-        flags.action(&["status", "replication"])?,
-        flags.connection()?.admin()?,
-    );
+    let action = flags.action(&["status", "replication"])?;
+    let admin = flags.connection()?.admin()?;
     let quorum = admin.describe_quorum().await?;
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
     let leader = leader.ok_or_else(|| Failure::new("the metadata quorum has no leader"))?;

@@ -40,7 +40,8 @@ struct Entity {
 }
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
-    let (action, entities) = (flags.action(&["describe", "alter"])?, entities(flags)?);
+    let action = flags.action(&["describe", "alter"])?;
+    let entities = entities(flags)?;
     let admin = flags.connection()?.admin()?;
     let with_settings = entities[0].resource.map(|kind| (kind, &entities[0]));
     if action == "describe" {
@@ -98,7 +99,8 @@ fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
             .into_iter()
             .find(|(kind, _)| word.strip_suffix('s').unwrap_or(word) == *kind)
     };
-    let (mut kinds, mut names) = (Vec::new(), Vec::new());
+    let mut kinds = Vec::new();
+    let mut names = Vec::new();
     let is_long = ["entity-type", "entity-name", "entity-default"]
         .iter()
         .any(|option| flags.has(option));
@@ -290,7 +292,8 @@ async fn alter_quotas(
     entities: &[Entity],
     changes: &[Change],
 ) -> Result<(), Failure> {
-    let (mut quotas, mut credentials) = (Vec::new(), Vec::new());
+    let mut quotas = Vec::new();
+    let mut credentials = Vec::new();
     for (name, value) in changes {
         match ScramMechanism::ALL
             .iter()

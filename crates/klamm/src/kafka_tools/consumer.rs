@@ -24,7 +24,8 @@ pub(super) const OPTIONS: &str = "topic= include= whitelist= partition= offset= 
 const DESERIALIZERS: &str = "org.apache.kafka.common.serialization.";
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
-    let (formatter, count) = (Formatter::new(flags)?, Rc::new(Cell::new(0_u64)));
+    let formatter = Formatter::new(flags)?;
+    let count = Rc::new(Cell::new(0_u64));
     let counted = count.clone();
     let style = Style::Function(Box::new(move |record, out| {
         counted.set(counted.get() + 1);
@@ -38,7 +39,8 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         .and_then(|ms| u64::try_from(ms).ok())
         .map(Duration::from_millis);
     let printer = Printer::new(style, None, Output::stdout(), max_count);
-    let (consumer, is_member) = (begin(flags)?, !flags.has("partition"));
+    let consumer = begin(flags)?;
+    let is_member = !flags.has("partition");
     let result = Reader {
         consumer,
         printer,
@@ -58,10 +60,8 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 fn begin(flags: &Flags) -> Result<Consumer, Failure> {
-    let (source, partition) = (
-        flags.action(&["topic", "include", "whitelist"])?,
-        flags.number("partition")?,
-    );
+    let source = flags.action(&["topic", "include", "whitelist"])?;
+    let partition = flags.number("partition")?;
     if partition.is_none() && flags.has("offset")
         || partition.is_some() && (source != "topic" || flags.has("group"))
     {

@@ -171,10 +171,8 @@ async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>,
     )
     .await?;
     let rows = owners.into_iter().map(|(partition, member)| {
-        let (offset, end) = (
-            committed.get(partition).map(|it| it.offset),
-            ends.get(partition).copied(),
-        );
+        let offset = committed.get(partition).map(|it| it.offset);
+        let end = ends.get(partition).copied();
         let lag = end.zip(offset).map(|(end, offset)| end - offset);
         let names = member.map_or([MISSING; 3], |it| {
             [&*it.id, &*it.client_host, &*it.client_id]

@@ -29,7 +29,8 @@ const SETTINGS: [(&str, &str); 8] = [
 pub(super) struct TextProperties(BTreeMap<String, String>);
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
-    let (topic, format) = (flags.required("topic")?, format(flags)?);
+    let topic = flags.required("topic")?;
+    let format = format(flags)?;
     let mut settings = Vec::new();
     for (option, name) in SETTINGS {
         settings.extend(flags.value(option)?.map(|value| (name, value.to_owned())));
@@ -46,10 +47,8 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
 
 fn format(flags: &Flags) -> Result<TextFormat, Failure> {
     let mut given = TextProperties::new(flags, "reader-config", &["property", "reader-property"])?;
-    let (key_separator, delimiter) = (
-        given.bytes("key.separator", "\t")?,
-        given.bytes("headers.delimiter", "\t")?,
-    );
+    let key_separator = given.bytes("key.separator", "\t")?;
+    let delimiter = given.bytes("headers.delimiter", "\t")?;
     let signs = (
         given.bytes("headers.separator", ",")?,
         given.bytes("headers.key.separator", ":")?,

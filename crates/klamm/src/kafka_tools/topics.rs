@@ -85,7 +85,8 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
 }
 
 async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), Failure> {
-    let (pattern, id) = (flags.value("topic")?, flags.value("topic-id")?);
+    let pattern = flags.value("topic")?;
+    let id = flags.value("topic-id")?;
     let mut topics = matching(
         admin,
         pattern.filter(|_| id.is_none()),
@@ -203,7 +204,8 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         .into_iter()
         .filter(|filter| flags.has(filter))
         .collect();
-    let (only_heads, mut lines) = (flags.has("topics-with-overrides"), Vec::new());
+    let only_heads = flags.has("topics-with-overrides");
+    let mut lines = Vec::new();
     for (topic, resource) in topics.iter().zip(&resources) {
         let entries = configs.get(resource).map_or(&[][..], Vec::as_slice);
         let mut partitions = partitions.remove(&topic.name).unwrap_or_default();
@@ -245,7 +247,9 @@ fn head(topic: &Topic, factor: usize, entries: &[ConfigEntry]) -> String {
     let set: Vec<_> = set
         .map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap_or("null")))
         .collect();
-    let (Topic { name, id, .. }, count, set) = (topic, topic.partitions.len(), joined(&set));
+    let Topic { name, id, .. } = topic;
+    let count = topic.partitions.len();
+    let set = joined(&set);
     format!(
         "Topic: {name}\tTopicId: {id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: {set}"
     )
@@ -269,7 +273,8 @@ fn line(it: &PartitionDescription, moving: Option<&Reassignment>) -> String {
         &it.last_known_eligible,
     ]
     .map(|ids| joined(ids));
-    let (topic, index) = (&it.partition.topic, it.partition.partition);
+    let topic = &it.partition.topic;
+    let index = it.partition.partition;
     format!(
         "\tTopic: {topic}\tPartition: {index}\tLeader: {leader}\tReplicas: {replicas}\tIsr: {isr}{moving}\t\
          Elr: {elr}\tLastKnownElr: {last}"

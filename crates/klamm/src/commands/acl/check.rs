@@ -57,7 +57,8 @@ impl Check {
         let groups = self.groups();
         let host = self.host.unwrap_or(IpAddr::from([0; 4]));
         let mut table = Table::new(&["RESOURCE", "NAME", "OPERATION", "DECISION", "RULE"]);
-        let (mut documents, mut is_all_allowed) = (Vec::new(), true);
+        let mut documents = Vec::new();
+        let mut is_all_allowed = true;
         for (kind, name) in self.resources.named() {
             for operation in if self.operation.is_empty() {
                 kind.operations()
@@ -72,8 +73,9 @@ impl Check {
                     kind,
                     name,
                 );
-                let (kind, operation, rule) =
-                    (kind.name(), operation.name(), decision.rule.to_string());
+                let kind = kind.name();
+                let operation = operation.name();
+                let rule = decision.rule.to_string();
                 let verdict = if decision.allowed {
                     "allowed"
                 } else {

@@ -88,11 +88,9 @@ pub(super) fn print<'a>(
 }
 
 fn cells(acl: &Acl) -> [String; 7] {
-    let (kind, pattern, principal) = (
-        acl.resource_type.name(),
-        acl.pattern_type.name(),
-        acl.principal.to_string(),
-    );
+    let kind = acl.resource_type.name();
+    let pattern = acl.pattern_type.name();
+    let principal = acl.principal.to_string();
     [
         kind,
         &acl.resource_name,

@@ -35,7 +35,8 @@ pub(crate) struct Remove {
 
 impl Remove {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let (filters, admin) = (self.rules.filters()?, self.connection.admin()?);
+        let filters = self.rules.filters()?;
+        let admin = self.connection.admin()?;
         let mut acls = find(&admin, &filters).await?;
         acls.retain(|acl| self.rules.selects(acl));
         if acls.is_empty() {

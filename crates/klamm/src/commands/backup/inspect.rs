@@ -129,10 +129,8 @@ impl Verify {
                 is_complete,
             )
             .await;
-        let (manifests, objects) = (
-            counted(verdict.manifests, "manifest"),
-            counted(verdict.objects, "object"),
-        );
+        let manifests = counted(verdict.manifests, "manifest");
+        let objects = counted(verdict.objects, "object");
         let mut lines = vec![format!(
             "checked {manifests} and {objects} with {}",
             shown_bytes(verdict.bytes)
@@ -158,17 +156,16 @@ impl Verify {
 
 impl List {
     async fn run(&self) -> Result<Vec<String>, Failure> {
-        let (mut table, mut lines) = (
-            Table::new(&["POINT", "TIME", "TOPICS", "GROUPS", "SIZE", "STATE"]),
-            Vec::new(),
-        );
+        let mut table = Table::new(&["POINT", "TIME", "TOPICS", "GROUPS", "SIZE", "STATE"]);
+        let mut lines = Vec::new();
         for it in klamm_backup::points(self.store.open_existing(&self.from)?, self.last).await? {
             let state = match (it.is_point, it.lacks.is_empty()) {
                 (false, _) => "unfinished",
                 (true, false) => "partial",
                 (true, true) => "whole",
             };
-            let (topics, groups) = (it.topics.to_string(), it.groups.to_string());
+            let topics = it.topics.to_string();
+            let groups = it.groups.to_string();
             table.row([
                 it.number.to_string(),
                 format_time(it.taken_ms),
@@ -228,11 +225,9 @@ async fn status(connection: &Connection) -> Result<Report, Failure> {
     if listed.is_empty() {
         return Ok((Vec::new(), Some("no backup has reported to this cluster")));
     }
-    let (mut table, mut lines, mut failure) = (
-        Table::new(&["PLACE", "STATE", "POINT", "TIME", "SIZE"]),
-        Vec::new(),
-        None,
-    );
+    let mut table = Table::new(&["PLACE", "STATE", "POINT", "TIME", "SIZE"]);
+    let mut lines = Vec::new();
+    let mut failure = None;
     for it in listed {
         let state = it.state(now_ms());
         failure = failure

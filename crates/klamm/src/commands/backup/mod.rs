@@ -135,10 +135,8 @@ impl Backup {
         options.allows_torn_transactions = self.allow_torn_transactions;
         options.throttle = self.throttle.map(i64::unsigned_abs);
         (options.is_anew, options.reports) = (self.anew, !self.no_status);
-        let (to, admin) = (
-            self.to.as_deref().unwrap_or_default(),
-            self.connection.admin()?,
-        );
+        let to = self.to.as_deref().unwrap_or_default();
+        let admin = self.connection.admin()?;
         if let Some(folder) = Place::folder_of(to) {
             // It will hold the users' keys. A missing parent is more likely a volume that is not mounted.
             let _ = std::fs::DirBuilder::new().mode(0o700).create(folder);
@@ -280,12 +278,12 @@ fn sentences(round: &Round) -> Vec<String> {
 }
 
 fn summary(round: &Round) -> String {
-    let (point, copied) = (&round.point, shown_bytes(round.copied_bytes));
-    let (topics, groups) = (
-        counted(point.topics as u64, "topic"),
-        counted(point.groups as u64, "group"),
-    );
-    let (time, bytes) = (format_time(point.taken_ms), shown_bytes(point.bytes));
+    let point = &round.point;
+    let copied = shown_bytes(round.copied_bytes);
+    let topics = counted(point.topics as u64, "topic");
+    let groups = counted(point.groups as u64, "group");
+    let time = format_time(point.taken_ms);
+    let bytes = shown_bytes(point.bytes);
     format!(
         "restore point {} of {time}: {topics}, {groups}, {bytes}; copied {copied}",
         point.number

@@ -93,10 +93,12 @@ pub(crate) struct Restore {
 
 impl Restore {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (options, place) = (self.options()?, self.store.open_existing(&self.from)?);
+        let options = self.options()?;
+        let place = self.store.open_existing(&self.from)?;
         let restore =
             klamm_backup::Restore::prepare(self.connection.admin()?, place, &options).await?;
-        let (plan, mut output) = (restore.plan(), Output::stdout());
+        let plan = restore.plan();
+        let mut output = Output::stdout();
         show(plan, options.moment, &mut output)?;
         if !plan.obstacles.is_empty() {
             return Err(Failure::new(format!(
@@ -132,7 +134,8 @@ impl Restore {
     }
 
     fn options(&self) -> Result<RestoreOptions, Failure> {
-        let (mut options, mut names) = (RestoreOptions::default(), Vec::new());
+        let mut options = RestoreOptions::default();
+        let mut names = Vec::new();
         for topic in &self.topic {
             let renamed = topic.split_once('=').filter(|_| !topic.starts_with('^'));
             options

@@ -47,7 +47,8 @@ pub(crate) struct Maintenance {
 
 impl Maintenance {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (admin, id) = (self.connection.admin()?, self.id);
+        let admin = self.connection.admin()?;
+        let id = self.id;
         let line = if self.end {
             match maintenance::end(&admin, id).await? {
                 Some(count) => format!(
@@ -60,10 +61,8 @@ impl Maintenance {
             self.begin(&admin).await?
         } else {
             let led = maintenance::leaderships(&admin, id).await?;
-            let (moving, staying) = (
-                counted(led.moving.len() as u64, "leader"),
-                led.staying.len(),
-            );
+            let moving = counted(led.moving.len() as u64, "leader");
+            let staying = led.staying.len();
             format!(
                 "would move {moving} away from broker {id}, and leave {staying}.\nNothing was changed; add --execute to do it."
             )
@@ -74,7 +73,8 @@ impl Maintenance {
     }
 
     async fn begin(&self, admin: &Admin) -> Result<String, Failure> {
-        let (id, began) = (self.id, Instant::now());
+        let id = self.id;
+        let began = Instant::now();
         maintenance::begin(admin, id).await?;
         loop {
             let led = maintenance::leaderships(admin, id).await?;
@@ -93,7 +93,8 @@ impl Maintenance {
                     continue;
                 }
             };
-            let (count, first) = (counted(left.len() as u64, "partition"), &left[0]);
+            let count = counted(left.len() as u64, "partition");
+            let first = &left[0];
             return Err(Failure::new(format!(
                 "broker {id} is in maintenance, but still leads {count}, such as {first}: {reason}"
             )));

@@ -75,7 +75,9 @@ impl Check {
                 .unwrap_or("DEFAULT"),
         );
         let rules = rules.context(|| "ssl.principal.mapping.rules".to_owned())?;
-        let (chains, mut output, mut refused) = (self.chains(&settings)?, Output::stdout(), 0);
+        let chains = self.chains(&settings)?;
+        let mut output = Output::stdout();
+        let mut refused = 0;
         for (name, chain) in &chains {
             let verdict = chain
                 .as_ref()

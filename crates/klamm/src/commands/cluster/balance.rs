@@ -98,7 +98,8 @@ impl Balance {
     }
 
     async fn execute(&self, admin: &Admin, is_stopped: &AtomicBool) -> Result<(), Failure> {
-        let (mut line, mut logged_at) = (ProgressLine::new(true), Instant::now());
+        let mut line = ProgressLine::new(true);
+        let mut logged_at = Instant::now();
         let mut execution = Execution::new(
             admin,
             self.throttle,

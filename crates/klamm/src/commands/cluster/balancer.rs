@@ -34,10 +34,8 @@ pub(crate) struct Balancer {
 
 impl Balancer {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (status, mut output) = (
-            Status::of(&self.connection.admin()?).await?,
-            Output::stdout(),
-        );
+        let status = Status::of(&self.connection.admin()?).await?;
+        let mut output = Output::stdout();
         if !status.has_balancer {
             return Err(Failure::new(
                 "no broker reports a balancer; that needs Klamm 0.2.0 or later, and DESCRIBE_CONFIGS on the cluster",

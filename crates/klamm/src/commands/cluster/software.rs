@@ -108,10 +108,8 @@ async fn ask(admin: Admin, id: i32, is_broker: bool) -> Option<Software> {
         .ok()?
         .results;
     let of = |kind| results.iter().find(|result| result.resource_type == kind);
-    let (settings, loggers) = (
-        of(BROKER).filter(|it| !it.error_code.is_error())?,
-        of(BROKER_LOGGER)?,
-    );
+    let settings = of(BROKER).filter(|it| !it.error_code.is_error())?;
+    let loggers = of(BROKER_LOGGER)?;
     let version = settings
         .configs
         .iter()

@@ -84,7 +84,8 @@ fn connection(words: &[&str]) -> Connection {
 
 /// What stands behind these words.
 fn names_after(words: &[&str]) -> Option<Names> {
-    let (command, action) = (words.first()?, words.get(1).copied().unwrap_or_default());
+    let command = words.first()?;
+    let action = words.get(1).copied().unwrap_or_default();
     if let Some(names) = value_of(command, action, words.last()?) {
         return Some(names);
     }

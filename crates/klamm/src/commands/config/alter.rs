@@ -22,7 +22,8 @@ pub(crate) async fn alter(
         confirm_retention(consent, admin, &resource, &changes).await?;
     }
     let lines: Vec<String> = changes.iter().map(describe_change).collect();
-    let (name, kind) = (name_of(&resource), resource.kind);
+    let name = name_of(&resource);
+    let kind = resource.kind;
     let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
     let outcomes = admin.alter_configs(&[(resource, changes)], dry_run).await?;
     sort_out(outcomes, name_of).1?;

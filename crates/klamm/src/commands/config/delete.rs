@@ -39,7 +39,8 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (admin, resource) = (self.connection.admin()?, self.resource.resource());
+        let admin = self.connection.admin()?;
+        let resource = self.resource.resource();
         check_deleted(&admin, &resource, &self.names).await?;
         let changes = self
             .names

@@ -94,7 +94,8 @@ impl Run {
 impl WorkerOptions {
     /// Runs a worker until it is asked to stop.
     pub(super) async fn serve(&self, standalone: Option<Standalone>) -> Result<(), Failure> {
-        let (began, shows_progress) = (Instant::now(), standalone.is_some());
+        let began = Instant::now();
+        let shows_progress = standalone.is_some();
         klamm_node::process::raise_open_files_limit();
         let mut stop = pin!(signals::server_asked_to_stop());
         let worker = tokio::select! {

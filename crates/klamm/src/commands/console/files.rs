@@ -80,9 +80,8 @@ impl Settings {
             .collect();
         let mut values = BTreeMap::new();
         for property in &file {
-            let (name, place) = (&property.key, || {
-                format!("{}:{}", path.display(), property.line)
-            });
+            let name = &property.key;
+            let place = || format!("{}:{}", path.display(), property.line);
             let nearest = spelling::nearest(name, known.iter().copied(), 3);
             if !known.contains(&&**name)
                 && (nearest.is_some() || name.to_lowercase().contains("klamm."))

@@ -51,7 +51,8 @@ impl Printer {
             Style::Text(format) if is_terminal => Style::Text(format.printable()),
             style => style,
         };
-        let (selection, buffer) = (None, Vec::new());
+        let selection = None;
+        let buffer = Vec::new();
         Self {
             style,
             decoding,

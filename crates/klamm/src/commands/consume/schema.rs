@@ -30,7 +30,8 @@ pub(crate) struct Decoding {
 
 impl SchemaArgs {
     pub(super) fn decoding(&self) -> Result<Option<Decoding>, Failure> {
-        let (has_keys, has_values) = (self.key_schema, self.schema);
+        let has_keys = self.key_schema;
+        let has_values = self.schema;
         let client = (has_keys || has_values)
             .then(|| self.address.client())
             .transpose()?;

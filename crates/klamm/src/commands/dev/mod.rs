@@ -103,12 +103,11 @@ pub(crate) struct Dev {
 
 impl Dev {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let (began, loaded) = (Instant::now(), self.load()?);
-        let ((stop, stopped), (ready, port), (alive, ended)) = (
-            oneshot::channel::<()>(),
-            oneshot::channel(),
-            oneshot::channel::<()>(),
-        );
+        let began = Instant::now();
+        let loaded = self.load()?;
+        let (stop, stopped) = oneshot::channel::<()>();
+        let (ready, port) = oneshot::channel();
+        let (alive, ended) = oneshot::channel::<()>();
         let node = std::thread::spawn(move || {
             let _alive = alive;
             run_node(loaded, async { _ = stopped.await }, move |server| {
@@ -283,10 +282,8 @@ impl Dev {
         broker: &str,
         registry: &str,
     ) -> Result<Option<klamm_rest::Server>, Failure> {
-        let (what, mut config) = (
-            || "the REST proxy (--rest-port)".to_owned(),
-            klamm_rest::Config::default(),
-        );
+        let what = || "the REST proxy (--rest-port)".to_owned();
+        let mut config = klamm_rest::Config::default();
         let Some(port) = self.rest_port else {
             return Ok(None);
         };

@@ -57,10 +57,8 @@ impl Sample {
         folder: &Path,
     ) -> Result<Self, Failure> {
         let producer = Producer::new(ProducerConfig::new(broker).context(what)?).context(what)?;
-        let (registry, schema) = (
-            Client::new(registry).context(what)?,
-            Schema::new(SchemaType::Avro, ORDER_SCHEMA),
-        );
+        let registry = Client::new(registry).context(what)?;
+        let schema = Schema::new(SchemaType::Avro, ORDER_SCHEMA);
         let orders = Serializer::register(&registry, &format!("{ORDERS}-value"), &schema)
             .await
             .context(what)?;

@@ -23,7 +23,8 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
         return;
     };
     let admin = Admin::new(config);
-    let (mut running, mut served) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut running = FuturesUnordered::new();
+    let mut served = BTreeSet::new();
     let mut last_errors = BTreeMap::new();
     let look = || async {
         sleep(LOOK_INTERVAL).await;

@@ -87,11 +87,10 @@ impl List {
         }
         let mut table = Table::new(&["GROUP", "STATE", "KIND", ">LAG", ">BEHIND"]);
         for it in lags {
-            let (records, behind) = (
-                it.records()
-                    .map_or_else(|| "-".to_owned(), |it| it.to_string()),
-                shown_age(it.behind_ms()),
-            );
+            let records = it
+                .records()
+                .map_or_else(|| "-".to_owned(), |it| it.to_string());
+            let behind = shown_age(it.behind_ms());
             table.row([it.group.id, it.group.state, it.group.kind, records, behind]);
         }
         output.bytes(table.render().as_bytes())

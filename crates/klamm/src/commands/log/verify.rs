@@ -211,7 +211,9 @@ impl Remote<'_> {
             .folders(&folder)
             .await
             .context(|| name.to_string())?;
-        let (mut count, mut bytes, mut faults) = (0, 0, BTreeMap::new());
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut faults = BTreeMap::new();
         for segment in self.catalog.log(id).copied_beyond(0) {
             let objects = segment_objects(&self.cluster_id, &name.topic, id, segment);
             match SegmentReader::new(&objects, &*self.store).verify().await {

@@ -85,7 +85,8 @@ fn advice(way: Way) -> (&'static str, &'static str) {
 }
 
 pub(super) fn summary(old: &Inventory) -> String {
-    let (topics, definitions): (Vec<_>, _) = (old.moved_topics().collect(), &old.definitions);
+    let topics: Vec<_> = old.moved_topics().collect();
+    let definitions = &old.definitions;
     let bytes = topics
         .iter()
         .filter_map(|topic| old.sizes.get(&*topic.name))

@@ -54,7 +54,8 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
         names.collect::<Vec<_>>().join(", "),
         metrics.unwrap_or_default()
     ));
-    let (local, mut tasks) = (LocalSet::new(), JoinSet::new());
+    let local = LocalSet::new();
+    let mut tasks = JoinSet::new();
     for mirror in mirrors {
         if let Some(node) = node.clone() {
             tasks.spawn_local_on(node.publish_exact(&read, mirror.clone())?, &local);

@@ -133,7 +133,8 @@ fn table<const N: usize>(
     head: [&'static str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> String {
-    let (mut table, mut rows) = (Table::new(&head), rows.peekable());
+    let mut table = Table::new(&head);
+    let mut rows = rows.peekable();
     if rows.peek().is_none() {
         return String::new();
     }

@@ -126,7 +126,8 @@ impl Mirror {
 
 /// Says when all workers run; never returns.
 async fn announce(node: &Node, flows: &[Flow]) {
-    let (began, mut is_noted) = (Instant::now(), false);
+    let began = Instant::now();
+    let mut is_noted = false;
     while !node.waiting().is_empty() {
         if began.elapsed() > SLOW_START && !std::mem::replace(&mut is_noted, true) {
             note(&format!(

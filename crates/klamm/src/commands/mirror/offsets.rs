@@ -97,11 +97,9 @@ impl Offsets {
             },
         ) in rows
         {
-            let (flow, topic, index) = (
-                flow.to_string(),
-                partition.topic.to_string(),
-                partition.partition,
-            );
+            let flow = flow.to_string();
+            let topic = partition.topic.to_string();
+            let index = partition.partition;
             list.push(json!({
                 "flow": flow, "group": group, "topic": topic, "partition": index,
                 "source_offset": offsets.upstream, "target_offset": offsets.downstream,

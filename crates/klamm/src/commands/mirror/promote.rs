@@ -88,7 +88,8 @@ impl Promote {
                 "the flows have several targets; name the one to promote with --clusters",
             ));
         }
-        let (mut chosen, mut has_promoted) = (Vec::new(), false);
+        let mut chosen = Vec::new();
+        let mut has_promoted = false;
         for mirror in mirrors {
             let roles = mirror.roles().await?;
             has_promoted |= !roles.is_empty();
@@ -113,7 +114,8 @@ impl Promote {
     async fn promote(&self, mirror: &Arc<Mirror>) -> Result<Report, Failure> {
         let seconds = self.timeout.unwrap_or(if self.force { 15 } else { 90 });
         self.consent.confirm(|| {
-            let (source, target) = (&mirror.flow().source, &mirror.flow().target);
+            let source = &mirror.flow().source;
+            let target = &mirror.flow().target;
             let loss = if self.force { " Records that are not copied yet are lost." } else { "" };
             format!("Cluster {source} stops taking writes, and cluster {target} takes them instead.{loss}")
         })?;
@@ -144,10 +146,8 @@ impl Promote {
     }
 
     fn render(&self, mirror: &Mirror, report: &Report) -> String {
-        let (source, target) = (
-            printable(&mirror.flow().source),
-            printable(&mirror.flow().target),
-        );
+        let source = printable(&mirror.flow().source);
+        let target = printable(&mirror.flow().target);
         let topics = counted(report.status.topics.len() as u64, "topic");
         let mut text =
             format!("Promoted {topics} in cluster {target}. Restart clients with its address.\n");

@@ -51,7 +51,8 @@ pub(super) struct Watched {
 impl Watched {
     /// Returns the enabled flows, and their ways back.
     pub(super) fn all(file: &FileOptions) -> Result<Vec<Self>, Failure> {
-        let (mirrors, read) = (file.exact_mirrors()?.into_iter(), file.read()?);
+        let mirrors = file.exact_mirrors()?.into_iter();
+        let read = file.read()?;
         mirrors
             .map(|exact| {
                 Ok(Self {

@@ -82,7 +82,8 @@ fn syntax(line: &[u8], error: &serde_json::Error) -> JsonError {
             _ => JsonError::SeveralLines,
         };
     }
-    let (message, column) = (error.to_string(), error.column());
+    let message = error.to_string();
+    let column = error.column();
     let what = message.split(" at line ").next().unwrap_or_default();
     JsonError::Syntax(format!("{what} at character {column}"))
 }

@@ -66,7 +66,8 @@ impl ScheduleArgs {
                 target: target.to_owned(),
             })
         };
-        let (own, usual) = (Inbox::named(topic), Inbox::of_target(topic));
+        let own = Inbox::named(topic);
+        let usual = Inbox::of_target(topic);
         if !self.is_given() {
             return route(topic, topic);
         }

@@ -91,9 +91,8 @@ impl SchemaArgs {
     }
 
     async fn serializer(&self, source: &str, subject: &str) -> Result<Serializer, Failure> {
-        let (client, what) = (self.address.client()?, || {
-            format!("schema {source} of {subject}")
-        });
+        let client = self.address.client()?;
+        let what = || format!("schema {source} of {subject}");
         let version = match source.parse() {
             _ if source == "latest" => client.latest(subject).await,
             Ok(number) => client.version(subject, number).await,

@@ -136,7 +136,8 @@ impl Source {
             unit,
         };
         let mut pieces = Pieces::new(stream, delimiter);
-        let (mut chunk, mut bytes) = (Vec::new(), 0);
+        let mut chunk = Vec::new();
+        let mut bytes = 0;
         while let Some(piece) = pieces
             .next_piece()
             .context(|| format!("cannot read {name}"))?

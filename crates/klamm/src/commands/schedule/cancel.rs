@@ -44,10 +44,8 @@ impl Cancel {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         let producer = Producer::new(self.connection.producer_config(&[])?)
             .map_err(|error| Failure::new(error.to_string()))?;
-        let (key, id) = (
-            self.key.as_deref().map(str::as_bytes),
-            self.id.as_deref().unwrap_or_default().as_bytes(),
-        );
+        let key = self.key.as_deref().map(str::as_bytes);
+        let id = self.id.as_deref().unwrap_or_default().as_bytes();
         let cancellation = self
             .entry
             .map_or(Cancellation::ById { key, id }, Cancellation::At);

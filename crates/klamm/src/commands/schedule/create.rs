@@ -52,7 +52,8 @@ pub(crate) struct Create {
 
 impl Create {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let (admin, mut new) = (self.connection.admin()?, NewInbox::of(&self.queue.target()));
+        let admin = self.connection.admin()?;
+        let mut new = NewInbox::of(&self.queue.target());
         new.inbox = self.queue.inbox();
         new.partitions = self.partitions;
         new.replication_factor = self.replication_factor;
@@ -88,8 +89,10 @@ impl Create {
     }
 
     fn acls(&self, target: &str, inbox: &Inbox) -> [String; 7] {
-        let (scheduler, producer) = (word(&self.scheduler_user), word(&self.producer_user));
-        let (name, dead_letters) = (inbox.name(), inbox.dead_letters());
+        let scheduler = word(&self.scheduler_user);
+        let producer = word(&self.producer_user);
+        let name = inbox.name();
+        let dead_letters = inbox.dead_letters();
         let changelogs = inbox
             .changelogs()
             .map(|changelog| format!("--topic {changelog}"))

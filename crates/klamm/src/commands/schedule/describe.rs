@@ -83,10 +83,8 @@ impl Describe {
 }
 
 fn as_text(schedule: &Schedule, now_ms: i64) -> String {
-    let (inbox, target) = (
-        Inbox::named(&schedule.inbox),
-        schedule.target.as_deref().unwrap_or("TARGET"),
-    );
+    let inbox = Inbox::named(&schedule.inbox);
+    let target = schedule.target.as_deref().unwrap_or("TARGET");
     let next_due = schedule
         .next_due_ms
         .map_or("-".to_owned(), |due_ms| match due_ms - now_ms {

@@ -47,11 +47,9 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let (admin, inbox, mut selection) = (
-            self.connection.admin()?,
-            self.queue.inbox(),
-            Selection::default(),
-        );
+        let admin = self.connection.admin()?;
+        let inbox = self.queue.inbox();
+        let mut selection = Selection::default();
         selection.key = self.key.clone().map(String::into_bytes);
         selection.id = self.id.clone().map(String::into_bytes);
         selection.limit = self.max_count;

@@ -137,7 +137,8 @@ impl Run {
     /// Further instances on one machine take numbered folders beside the first one's.
     async fn serve(&self, config: &Config) -> Result<(), Failure> {
         for instance in 1..=INSTANCES_PER_FOLDER_MAX {
-            let (mut config, folder) = (config.clone(), self.state_dir.join(instance.to_string()));
+            let mut config = config.clone();
+            let folder = self.state_dir.join(instance.to_string());
             config.settings.insert(
                 0,
                 (

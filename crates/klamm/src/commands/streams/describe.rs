@@ -51,15 +51,13 @@ impl Describe {
             .iter()
             .flat_map(|part| uses(part, &lags))
             .collect();
-        let (
-            StreamsApplication {
-                state,
-                members,
-                coordinator,
-                ..
-            },
-            lag,
-        ) = (&application, lags.values().sum::<i64>());
+        let StreamsApplication {
+            state,
+            members,
+            coordinator,
+            ..
+        } = &application;
+        let lag = lags.values().sum::<i64>();
         let mut output = Output::stdout();
         if self.json {
             output.json(&json!({

@@ -49,10 +49,8 @@ impl Create {
         } else {
             "a row for each record"
         };
-        let (name, table) = (
-            &settings["name"],
-            table_name(&settings["table"], &self.topic),
-        );
+        let name = &settings["name"];
+        let table = table_name(&settings["table"], &self.topic);
         output.line(format!(
             "created connector {name}: the table {table} gets {rows} of {}\n",
             self.topic

@@ -49,7 +49,10 @@ pub(super) async fn sample(
         )
     });
     consumer.assign(all).context(failed)?;
-    let (mut keys, mut values, mut ended, mut count) = (Vec::new(), Vec::new(), 0, 0);
+    let mut keys = Vec::new();
+    let mut values = Vec::new();
+    let mut ended = 0;
+    let mut count = 0;
     while ended < partitions && values.len() < SAMPLE_RECORDS && count < 100 * SAMPLE_RECORDS {
         match tokio::time::timeout(SAMPLE_WAIT, consumer.next())
             .await

@@ -98,7 +98,8 @@ impl Options {
 
     /// Returns a connector's settings with the options applied to them.
     pub(super) async fn changed(&self, topic: &str, old: &Settings) -> Result<Settings, Failure> {
-        let (mut kept, given) = (old.clone(), self.given(None)?);
+        let mut kept = old.clone();
+        let given = self.given(None)?;
         if let Some((name, value)) = self.catalog.setting_beside(old).await?
             && old.get(name) != Some(&value)
         {

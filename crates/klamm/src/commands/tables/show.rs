@@ -82,7 +82,8 @@ impl Describe {
 
 /// A table lacks the figures that no task has reported.
 fn metrics(tables: &[Table]) -> String {
-    let (mut page, now_ms) = (Page::default(), now_ms());
+    let mut page = Page::default();
+    let now_ms = now_ms();
     let mut gauge = |name: &str, help: &str, figure: &dyn Fn(&Table) -> Option<f64>| {
         page.family(&format!("klamm_table_{name}"), Kind::Gauge, help);
         for (table, value) in tables

@@ -70,13 +70,11 @@ impl Top {
             last: Sample::take(&admin).await?,
             admin,
         };
-        let (view, mut output) = (
-            View {
-                only: self.only,
-                order: self.sort,
-            },
-            Output::stdout(),
-        );
+        let view = View {
+            only: self.only,
+            order: self.sort,
+        };
+        let mut output = Output::stdout();
         if self.count.is_none() && !self.json && io::stdout().is_terminal() {
             return self.live(meter, view).await;
         }
@@ -96,11 +94,10 @@ impl Top {
     /// Goes on through outages, with the last view and the reason why it is old.
     async fn live(&self, mut meter: Meter, mut view: View) -> Result<(), Failure> {
         let stop = signals::asked_to_stop();
-        let (mut stop, mut screen) = (
-            std::pin::pin!(stop),
-            Screen::open().context(|| "cannot use the terminal".to_owned())?,
-        );
-        let (mut activity, mut interval) = (Activity::default(), self.interval.min(FIRST_INTERVAL));
+        let mut stop = std::pin::pin!(stop);
+        let mut screen = Screen::open().context(|| "cannot use the terminal".to_owned())?;
+        let mut activity = Activity::default();
+        let mut interval = self.interval.min(FIRST_INTERVAL);
         loop {
             let mut next = std::pin::pin!(meter.next(interval));
             interval = self.interval;

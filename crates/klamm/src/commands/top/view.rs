@@ -121,10 +121,8 @@ impl View {
                 let mut topics: Vec<_> = activity.topics.iter().collect();
                 topics.sort_by_key(|it| rank(it.rates.bytes_in, it.rates.bytes_out));
                 for it in topics {
-                    let (name, size) = (
-                        shortened(&it.topic, name_width),
-                        known(it.size_bytes.map(shown_bytes)),
-                    );
+                    let name = shortened(&it.topic, name_width);
+                    let size = known(it.size_bytes.map(shown_bytes));
                     table.row([
                         name,
                         rate(it.rates.records_in),
@@ -154,10 +152,8 @@ impl View {
                 let mut clients: Vec<_> = activity.clients.iter().collect();
                 clients.sort_by_key(|it| rank(Some(it.bytes_in), Some(it.bytes_out)));
                 for it in clients {
-                    let (user, client) = (
-                        shortened(&it.user, name_width / 2),
-                        shortened(&it.client_id, name_width),
-                    );
+                    let user = shortened(&it.user, name_width / 2);
+                    let client = shortened(&it.client_id, name_width);
                     table.row([
                         user,
                         client,

@@ -152,7 +152,8 @@ impl DeleteRecords {
     fn print(&self, output: &mut Output, plan: &[Deletion]) -> Result<(), Failure> {
         if self.json {
             let row = |d: &Deletion| {
-                let (topic, partition) = (&*d.partition.topic, d.partition.partition);
+                let topic = &*d.partition.topic;
+                let partition = d.partition.partition;
                 json!({ "topic": topic, "partition": partition, "first": d.first, "offset": d.keeps_from })
             };
             let partitions: Value = plan.iter().map(row).collect();

@@ -51,7 +51,8 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
         {
             Event::Records(records) => {
                 for record in &records {
-                    let (record, home) = (record.context(what)?, records.partition().partition);
+                    let record = record.context(what)?;
+                    let home = records.partition().partition;
                     // Brokers skip such a record too.
                     let _ = catalog.replay(home, record.offset, record.value.unwrap_or_default());
                 }

@@ -54,8 +54,8 @@ impl List {
         } else {
             let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", ">PRODUCER", ">COORDINATOR"]);
             for it in &listed {
-                let (producer, coordinator) =
-                    (it.producer_id.to_string(), it.coordinator.to_string());
+                let producer = it.producer_id.to_string();
+                let coordinator = it.coordinator.to_string();
                 table.row([
                     it.transactional_id.clone(),
                     it.state.clone(),

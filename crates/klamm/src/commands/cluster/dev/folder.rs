@@ -107,8 +107,10 @@ impl Folder {
     fn properties(&self, id: u16) -> Result<String, Failure> {
         let data = std::path::absolute(self.folder(id))
             .context(|| "cannot tell the folder's path".to_owned())?;
-        let (port, controller_port) = (self.port(id), self.controller_port(id));
-        let (replicas, min_isr) = (self.nodes.min(3), if self.nodes < 3 { 1 } else { 2 });
+        let port = self.port(id);
+        let controller_port = self.controller_port(id);
+        let replicas = self.nodes.min(3);
+        let min_isr = if self.nodes < 3 { 1 } else { 2 };
         Ok(format!(
             "# Node {id} of a development cluster; klamm cluster dev has written it once, and reads it since.\n\
              process.roles=broker,controller\n\

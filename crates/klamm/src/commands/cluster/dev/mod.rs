@@ -138,7 +138,8 @@ impl Dev {
 
 fn ready_line(folder: &Folder, processes: &Processes, began: Instant) -> String {
     let took = began.elapsed().as_millis();
-    let (running, all) = (processes.running(), folder.nodes);
+    let running = processes.running();
+    let all = folder.nodes;
     let nodes = match (running == usize::from(all), all) {
         (true, 1) => "1 node".to_owned(),
         (true, _) => format!("{all} nodes"),

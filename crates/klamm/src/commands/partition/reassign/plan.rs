@@ -26,7 +26,8 @@ pub(super) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
     if partitions.is_empty() {
         return Err("its list \"partitions\" is empty".to_owned());
     }
-    let (mut assignment, mut directories) = (Assignment::new(), Directories::new());
+    let mut assignment = Assignment::new();
+    let mut directories = Directories::new();
     for (at, partition) in partitions.iter().enumerate() {
         let in_entry = |what| format!("partition entry {at}: {what}");
         let (name, replicas) = entry(partition).map_err(in_entry)?;
