@@ -52,7 +52,8 @@ impl BatchEntry {
 
     /// The entry of a batch at `position`; an error when its offsets or size are impossible.
     pub(crate) fn from_header(position: u64, header: BatchHeader) -> Result<Self, String> {
-        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+        let base_offset = header.base_offset;
+        let last_offset = header.last_offset();
         if base_offset < 0 || last_offset < base_offset {
             return Err(format!(
                 "a batch from offset {base_offset} to {last_offset} is impossible"
@@ -216,7 +217,8 @@ impl<'a> Batches<'a> {
 
     /// The next batch and its bytes; `None` at the end.
     pub fn next_batch(&mut self) -> Result<Option<(BatchEntry, &[u8])>, ScanError> {
-        let (position, left) = (self.position, self.end.saturating_sub(self.position));
+        let position = self.position;
+        let left = self.end.saturating_sub(self.position);
         if left == 0 {
             return Ok(None);
         }

@@ -141,7 +141,8 @@ impl Verifier<'_> {
 
     /// Segments do not overlap, and leader epochs do not go back.
     fn check_order(&mut self) {
-        let (mut next_offset, mut latest_epoch) = (0, -1);
+        let mut next_offset = 0;
+        let mut latest_epoch = -1;
         let mut findings = Vec::new();
         for (base, batches) in &self.batches {
             let file = klamm_layout::names::file_name(*base, FileKind::Log);
@@ -215,7 +216,8 @@ impl Verifier<'_> {
                 .take_while(|batch| batch.base_offset <= entry.offset);
             let largest = seen.map(|batch| batch.max_timestamp).max().unwrap_or(-1);
             if largest != entry.timestamp {
-                let (timestamp, offset) = (entry.timestamp, entry.offset);
+                let timestamp = entry.timestamp;
+                let offset = entry.offset;
                 self.find(
                     name,
                     format!("the largest timestamp up to {offset} is {largest}, not {timestamp}"),

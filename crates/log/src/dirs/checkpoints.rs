@@ -257,7 +257,8 @@ impl Offsets {
         now_ms: i64,
     ) -> LogOpening {
         let of = |offsets: &OffsetTable| offsets.get(partition).unwrap_or(0);
-        let (log_start_offset, recovery_point) = (of(&self.log_starts), of(&self.recovery_points));
+        let log_start_offset = of(&self.log_starts);
+        let recovery_point = of(&self.recovery_points);
         LogOpening {
             dir,
             config,

@@ -85,7 +85,8 @@ fn describe_replica(
     offset_lag: i64,
     is_future: bool,
 ) -> ReplicaDescription {
-    let (partition, size_bytes) = (partition.clone(), replica.log.size());
+    let partition = partition.clone();
+    let size_bytes = replica.log.size();
     ReplicaDescription {
         partition,
         size_bytes,

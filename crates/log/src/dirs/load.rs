@@ -99,7 +99,8 @@ impl LogDirs {
         let mut folders = Vec::new();
         let mut directories: Vec<_> = self.online().collect();
         directories.sort_by_key(|directory| directory.path());
-        let (mut report, mut replayed) = (LoadReport::default(), BTreeMap::new());
+        let mut report = LoadReport::default();
+        let mut replayed = BTreeMap::new();
         for directory in directories {
             if !self.replay_journal(directory, &mut replayed)? {
                 continue;
@@ -163,10 +164,8 @@ impl LogDirs {
 
     /// Notes it if a log that flushes each record ends before its checkpointed high watermark.
     fn note_loss(&self, folder: &Folder, log: &Log) {
-        let (committed, end) = (
-            folder.offsets.high_watermarks.get(&folder.partition),
-            log.log_end_offset(),
-        );
+        let committed = folder.offsets.high_watermarks.get(&folder.partition);
+        let end = log.log_end_offset();
         let flushes_all = folder.kind == FolderKind::Current && log.config().flush_messages == 1;
         if let Some(committed) = committed.filter(|committed| flushes_all && *committed > end) {
             let loss = format!(
@@ -224,7 +223,8 @@ impl LogDirs {
                 FolderKind::Deleted => self.remove_folder(&path)?,
                 FolderKind::Stray => {}
                 FolderKind::Current | FolderKind::Future if partition != *except => {
-                    let (directory, offsets) = (Arc::clone(directory), Arc::clone(&offsets));
+                    let directory = Arc::clone(directory);
+                    let offsets = Arc::clone(&offsets);
                     let summary = summaries.remove(&name);
                     folders.push(Folder {
                         partition,

@@ -99,7 +99,8 @@ impl Contents {
     /// Refuses a name that has a log, is reserved, or has a folder that could not be loaded.
     fn check_unused(&self, partition: &TopicPartition) -> Result<(), CreateError> {
         if let Some(replica) = self.replicas.get(partition) {
-            let (partition, path) = (partition.clone(), replica.directory.path().to_owned());
+            let partition = partition.clone();
+            let path = replica.directory.path().to_owned();
             return Err(CreateError::Exists { partition, path });
         }
         if self.reserved.contains(partition) {

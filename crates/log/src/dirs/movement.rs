@@ -161,7 +161,8 @@ impl LogDirs {
         bytes_max: usize,
         now_ms: i64,
     ) -> Result<Copied, MoveError> {
-        let (current, future) = (&moving.current.log, &moving.future.log);
+        let current = &moving.current.log;
+        let future = &moving.future.log;
         let copied = copy(current, future, bytes_max, now_ms);
         self.check_under_way(moving)?;
         let is_caught_up = future.log_end_offset() >= current.log_end_offset();

@@ -46,7 +46,8 @@ impl LogDirs {
     /// Among many logs only the renames are made durable. The checkpoints follow with their next write, or
     /// before a name is used again.
     fn settle_deletions(&self, directory: &LogDirectory) -> Result<(), StorageError> {
-        let (mut checkpoints, path) = (directory.checkpoints(), directory.path());
+        let mut checkpoints = directory.checkpoints();
+        let path = directory.path();
         let are_many = directory.replica_count().load(Ordering::Relaxed) >= self.disk.many_logs();
         match are_many && !checkpoints.deleted.is_empty() {
             true => self
@@ -232,7 +233,8 @@ impl LogDirs {
         directory: &Arc<LogDirectory>,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let (volume, mut logs) = (self.volume(directory), Vec::new());
+        let volume = self.volume(directory);
+        let mut logs = Vec::new();
         if volume.take_deleted_files() {
             self.visit_replicas(directory, |_, replica| logs.push(Arc::clone(&replica.log)));
         }

@@ -203,7 +203,8 @@ impl LogDirs {
         let mut logs = Vec::new();
         self.visit_logs(directory, |_, log| logs.push(Arc::clone(log)));
         logs.extend(futures.map(|future| Arc::clone(&future.log)));
-        let (volume, are_many) = (self.volume(directory), logs.len() >= self.disk.many_logs());
+        let volume = self.volume(directory);
+        let are_many = logs.len() >= self.disk.many_logs();
         let journal = volume.journal.get().inspect(|journal| journal.stop());
         let changed = logs.iter().filter(|log| log.is_changed()).count();
         let together =
@@ -259,7 +260,8 @@ impl LogDirs {
 
     /// Returns the log starts to write down. One leaves the file only once the segments below it are gone for good.
     fn log_starts(&self, directory: &Arc<LogDirectory>, written: &Checkpoints) -> OffsetTable {
-        let (mut starts, mut leaving) = (OffsetTable::default(), Vec::new());
+        let mut starts = OffsetTable::default();
+        let mut leaving = Vec::new();
         self.visit_logs(directory, |name, log| match log.log_start_to_checkpoint() {
             Some(offset) => starts.insert(&name.topic, name.partition, offset),
             None => leaving.extend(

@@ -158,7 +158,8 @@ impl Home {
 
     /// Gives the file `from` the name `to`, in place of the file that has it.
     pub(crate) fn replace_file(&self, from: &str, to: &str) -> Result<(), StorageError> {
-        let (from, to) = (self.join(from), self.join(to));
+        let from = self.join(from);
+        let to = self.join(to);
         let renamed = self.on("rename", &from, |disk| disk.rename(&from, &to));
         self.name_changed();
         renamed

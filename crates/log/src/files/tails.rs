@@ -131,7 +131,8 @@ impl Tail {
             // Half goes at once, so that a byte is moved only once.
             window.keep_last(TAIL_BYTES_MAX / 2);
         }
-        let (needed, capacity) = (window.bytes.len() + count, window.bytes.capacity());
+        let needed = window.bytes.len() + count;
+        let capacity = window.bytes.capacity();
         if needed <= capacity {
             return true;
         }

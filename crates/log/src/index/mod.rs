@@ -25,7 +25,8 @@ use crate::disk::{self, File};
 /// An all-zero entry is never written behind another one, and entries ascend, so the first zero one is found
 /// by halving.
 fn count_entries<const SIZE: usize>(file: &dyn File) -> io::Result<u32> {
-    let (mut low, mut high) = (0, file.size()? / SIZE as u64);
+    let mut low = 0;
+    let mut high = file.size()? / SIZE as u64;
     while low < high {
         let middle = low + (high - low) / 2;
         if read_entry::<SIZE>(file, middle)? == [0; SIZE] {
@@ -55,7 +56,8 @@ fn partition_point<E>(
     count: u32,
     mut is_low: impl FnMut(u32) -> Result<bool, E>,
 ) -> Result<u32, E> {
-    let (mut low, mut high) = (0, count);
+    let mut low = 0;
+    let mut high = count;
     while low < high {
         let middle = low + (high - low) / 2;
         if is_low(middle)? {

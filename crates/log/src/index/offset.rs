@@ -51,7 +51,8 @@ impl OffsetIndex {
     }
 
     fn with_count(file: Arc<SegmentFile>, base_offset: i64, count: u32) -> Self {
-        let (written, entries) = (AtomicU32::new(count), AtomicU32::new(count));
+        let written = AtomicU32::new(count);
+        let entries = AtomicU32::new(count);
         Self {
             file,
             base_offset,
@@ -126,10 +127,8 @@ impl OffsetIndex {
 
     /// Writes the entries that wait in memory.
     pub(crate) fn write(&self) -> Result<(), StorageError> {
-        let (written, count) = (
-            self.written.load(Ordering::Acquire),
-            self.entries.load(Ordering::Acquire),
-        );
+        let written = self.written.load(Ordering::Acquire);
+        let count = self.entries.load(Ordering::Acquire);
         let Some(ring) = self
             .ring
             .get()
@@ -253,7 +252,9 @@ impl OffsetIndex {
         bound: i64,
         key: Key,
     ) -> Result<(u32, Option<OffsetPosition>), StorageError> {
-        let (mut low, mut high, mut found) = (0, count, None);
+        let mut low = 0;
+        let mut high = count;
+        let mut found = None;
         let mut below = key(&self.beginning());
         let mut above = match above {
             Some(above) => above,
@@ -331,7 +332,8 @@ fn by_position(entry: &OffsetPosition) -> i64 {
 
 /// Where `part` of a whole lies in a range of `len`; its end for more than the whole.
 fn share_of(len: u32, (part, whole): (i64, i64)) -> u32 {
-    let (part, whole) = (part.max(0) as u128, whole.max(1) as u128);
+    let part = part.max(0) as u128;
+    let whole = whole.max(1) as u128;
     (u128::from(len) * part / whole).min(u128::from(len)) as u32
 }
 

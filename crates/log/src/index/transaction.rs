@@ -160,7 +160,8 @@ impl TransactionIndex {
         mut visit: impl FnMut(AbortedTransaction) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, StorageError> {
         let count = self.known(&mut self.length.lock())? / ENTRY_BYTES as u64;
-        let (mut low, mut high) = (0, count);
+        let mut low = 0;
+        let mut high = count;
         while high - low > TRANSACTIONS_READ_MAX {
             let middle = low.midpoint(high);
             match self

@@ -115,7 +115,8 @@ pub(super) fn seal(mut entries: &mut [u8], generation: u64, mut checksum: u32) -
 
 /// Returns the entries of a file. `None` if an intact one cannot be understood, as one of a later release.
 pub(super) fn parse(mut rest: &[u8]) -> Option<Content<'_>> {
-    let (mut content, mut checksum) = (Content::default(), 0);
+    let mut content = Content::default();
+    let mut checksum = 0;
     while let Some(entry) = length_of(rest).and_then(|length| rest.split_off(..length)) {
         checksum = crc32c::crc32c_append(checksum, &entry[CHECKSUM_BYTES..]);
         if entry[..CHECKSUM_BYTES] != checksum.to_le_bytes() {

@@ -186,7 +186,8 @@ impl Journal {
         let Some(files) = files.as_mut().filter(|_| state.durable < sequence) else {
             return Ok(());
         };
-        let (mut entries, last) = (std::mem::take(&mut state.pending), state.added);
+        let mut entries = std::mem::take(&mut state.pending);
+        let last = state.added;
         let fits = files.position == 0 || files.position + entries.len() as u64 <= self.file_bytes;
         if !fits && state.older == OlderFile::Free {
             files.begin_generation();

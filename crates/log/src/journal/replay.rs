@@ -48,7 +48,8 @@ pub(crate) fn run(
         let other = &contents[1 - number];
         let is_retired =
             other.generation > content.generation && other.entries.contains(&Entry::Retired);
-        let (path, needed_bytes) = (&paths[number], if is_retired { 0 } else { content.bytes });
+        let path = &paths[number];
+        let needed_bytes = if is_retired { 0 } else { content.bytes };
         if needed_bytes < bytes[number].len() {
             let cut = disk
                 .open(path, Access::Write)
@@ -175,7 +176,8 @@ fn restore_log(
             .iter()
             .copied()
             .filter(|offset| *offset > of_segment[0].base_offset);
-        let (end_offset, mut conflict) = (later.min().unwrap_or(i64::MAX), None);
+        let end_offset = later.min().unwrap_or(i64::MAX);
+        let mut conflict = None;
         for records in of_segment {
             match restore(&*file, records, end_offset)
                 .map_err(|e| StorageError::new(RESTORE, &path, e))?

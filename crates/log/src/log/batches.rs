@@ -128,14 +128,16 @@ impl<'a> Batches<'a> {
         mut last_epoch: i32,
         doubted: &mut Vec<(i64, i32)>,
     ) -> Result<(), AppendError> {
-        let (seen_before, mut checked) = (std::mem::take(doubted), Ok(()));
+        let seen_before = std::mem::take(doubted);
+        let mut checked = Ok(());
         let headers = self
             .batches
             .iter()
             .filter_map(|batch| batch.header.as_ref());
         // Batches from before Kafka 0.11 that were converted have no epoch.
         for header in headers.filter(|header| header.partition_leader_epoch >= 0) {
-            let (offset, epoch) = (header.base_offset, header.partition_leader_epoch);
+            let offset = header.base_offset;
+            let epoch = header.partition_leader_epoch;
             if epoch < last_epoch {
                 doubted.push((offset, epoch));
                 if seen_before.binary_search(&(offset, epoch)).is_err() {

@@ -436,7 +436,8 @@ impl Log {
             return;
         }
 
-        let (start, end) = (self.log_start_offset(), self.log_end_offset());
+        let start = self.log_start_offset();
+        let end = self.log_end_offset();
         let high_watermark = self.high_watermark();
         assert!(
             start <= high_watermark && high_watermark <= end,

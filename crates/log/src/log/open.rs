@@ -385,7 +385,8 @@ fn finish_swaps(
     }
     for (name, (offset, kind, suffix)) in &parsed {
         if *suffix == SWAP_SUFFIX && *offset < unfinished_from {
-            let (old, new) = (home.join(name), home.join(&file_name(*offset, *kind)));
+            let old = home.join(name);
+            let new = home.join(&file_name(*offset, *kind));
             home.on("rename", &old, |disk| disk.rename(&old, &new))?;
         }
     }
@@ -415,7 +416,8 @@ fn finish_renames(
             report
                 .repairs
                 .push(format!("{name} follows its log file as {in_use}"));
-            let (old, new) = (home.join(name), home.join(&in_use));
+            let old = home.join(name);
+            let new = home.join(&in_use);
             home.on("rename", &old, |disk| disk.rename(&old, &new))?;
         } else {
             report

@@ -226,7 +226,8 @@ impl Log {
     }
 
     fn out_of_range(&self, offset: i64) -> ReadError {
-        let (log_start_offset, log_end_offset) = (self.log_start_offset(), self.log_end_offset());
+        let log_start_offset = self.log_start_offset();
+        let log_end_offset = self.log_end_offset();
         ReadError::OffsetOutOfRange {
             offset,
             log_start_offset,

@@ -70,7 +70,8 @@ impl Log {
     fn deletable(&self, start_max: i64, now_ms: i64) -> Result<usize, StorageError> {
         let segments = self.segments.load();
         let config = self.config.load();
-        let (start, high_watermark) = (self.log_start_offset(), self.high_watermark());
+        let start = self.log_start_offset();
+        let high_watermark = self.high_watermark();
         let mut excess = match config.retention_bytes {
             limit if limit >= 0 => self.size() as i64 - limit,
             _ => 0,

@@ -33,7 +33,8 @@ impl Log {
     /// in the folder, or the folder cannot be read.
     pub(crate) fn summarize(&self, out: &mut Writer) -> Option<()> {
         let mut state = self.lock();
-        let (segments, last) = (self.segments.load(), self.active());
+        let segments = self.segments.load();
+        let last = self.active();
         state
             .snapshots
             .remove_strays(&self.home, &self.segment_base_offsets())

@@ -91,8 +91,8 @@ impl ClosedSegment {
             RemoteFile::Snapshot => Ok(self.producers.slice(within)),
             RemoteFile::LeaderEpochs => Ok(self.epochs.slice(within)),
             _ => {
-                let (file, mut bytes) =
-                    (self.segment.files()[file as usize], vec![0; within.len()]);
+                let file = self.segment.files()[file as usize];
+                let mut bytes = vec![0; within.len()];
                 file.handle().and_then(|open| {
                     disk::read_exact_at(&*open, &mut bytes, range.start)
                         .map_err(|e| file.error("read", e))?;
@@ -148,8 +148,8 @@ impl Log {
     /// Describes the local segments. Waits for the disk.
     pub fn local_segments(&self, now_ms: i64) -> Result<LocalSegments, StorageError> {
         let (segments, end_offset, mut local) = self.while_unchanged(|| {
-            let (log_start_offset, cuts) =
-                (self.log_start_offset(), self.cuts.load(Ordering::Acquire));
+            let log_start_offset = self.log_start_offset();
+            let cuts = self.cuts.load(Ordering::Acquire);
             let local = LocalSegments {
                 segments: Vec::new(),
                 epochs: self.epochs(),
@@ -164,7 +164,8 @@ impl Log {
             .map(|next| next.base_offset())
             .chain([end_offset]);
         for (segment, end) in segments.iter().zip(ends) {
-            let (bytes, timestamp) = (segment.size(), segment.max_timestamp()?.timestamp);
+            let bytes = segment.size();
+            let timestamp = segment.max_timestamp()?.timestamp;
             let written_ms = if bytes == 0 || (0..=now_ms).contains(&timestamp) {
                 timestamp
             } else {

@@ -204,7 +204,8 @@ impl ProducerStates {
     }
 
     fn check_verified(&self, header: &BatchHeader, rules: Rules) -> Result<(), ProducerError> {
-        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
         let is_start = header.attributes.is_transactional()
             && !self.has_ongoing_transaction(producer_id, epoch);
         match rules.verification {
@@ -272,7 +273,8 @@ impl ProducerStates {
         check_epoch(&producer.state, header, rules, true)?;
         let current_epoch = producer.state.coordinator_epoch;
         if current_epoch > marker.coordinator_epoch && rules.origin != AppendOrigin::Replication {
-            let (producer_id, coordinator_epoch) = (header.producer_id, marker.coordinator_epoch);
+            let producer_id = header.producer_id;
+            let coordinator_epoch = marker.coordinator_epoch;
             return Err(ProducerError::CoordinatorFenced {
                 producer_id,
                 coordinator_epoch,
@@ -305,7 +307,8 @@ fn check_epoch(
     rules: Rules,
     is_marker: bool,
 ) -> Result<(), ProducerError> {
-    let (producer_epoch, current_epoch) = (header.producer_epoch, state.producer_epoch);
+    let producer_epoch = header.producer_epoch;
+    let current_epoch = state.producer_epoch;
     let must_be_newer = is_marker && rules.is_transaction_v2;
     // A coordinator that does not know whether its marker arrived writes it again.
     let is_repeated_marker = producer_epoch == current_epoch
@@ -327,7 +330,8 @@ fn check_epoch(
 /// Checks that a batch continues its producer's sequence. A new epoch starts at 0. An unknown
 /// producer may start anywhere, since its state may have expired.
 fn check_sequence(state: &ProducerState, header: &BatchHeader) -> Result<(), ProducerError> {
-    let (sequence, last_sequence) = (header.base_sequence, state.last_sequence());
+    let sequence = header.base_sequence;
+    let last_sequence = state.last_sequence();
     let follows = match state.producer_epoch {
         NO_PRODUCER_EPOCH => true,
         epoch if epoch != header.producer_epoch => sequence == 0,

@@ -49,7 +49,8 @@ impl Verifications {
         supports_epoch_bump: bool,
         now_ms: i64,
     ) -> VerificationGuard {
-        let (sequence, epoch) = (header.base_sequence, header.producer_epoch);
+        let sequence = header.base_sequence;
+        let epoch = header.producer_epoch;
         let guards_made = &mut self.guards_made;
         let entry = self.entries.entry(header.producer_id).or_insert_with(|| {
             *guards_made += 1;
@@ -82,7 +83,8 @@ impl Verifications {
         let Some(entry) = self.entries.get(&header.producer_id) else {
             return Ok(());
         };
-        let (producer_id, sequence) = (header.producer_id, header.base_sequence);
+        let producer_id = header.producer_id;
+        let sequence = header.base_sequence;
         let begins_in_the_middle =
             entry.supports_epoch_bump && sequence != 0 && state.batches().is_empty();
         if begins_in_the_middle || sequence > entry.lowest_sequence {

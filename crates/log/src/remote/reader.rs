@@ -124,7 +124,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 .header
                 .is_some_and(|header| header.attributes.is_transactional())
         };
-        let (mut last, mut has_transactions) = (first, is_transactional(&first));
+        let mut last = first;
+        let mut has_transactions = is_transactional(&first);
         while let Some(next) = self.batch_at(last.end()).await?
             && next.last_offset < offsets.end
             && next.end() - first.position <= bytes_max
@@ -186,7 +187,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         end_offset: i64,
         found: &mut Vec<AbortedTransaction>,
     ) -> Result<ControlFlow<()>, StoreError> {
-        let (file, size) = (RemoteFile::TransactionIndex, TRANSACTION_ENTRY_BYTES);
+        let file = RemoteFile::TransactionIndex;
+        let size = TRANSACTION_ENTRY_BYTES;
         let is_low = |entry: &[u8]| {
             AbortedTransaction::from_bytes(entry)
                 .is_some_and(|aborted| aborted.last_offset < markers.start)
@@ -224,10 +226,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
     /// Reads all files. Checks the batches' checksums and offsets, and that the indexes lead to batches.
     pub async fn verify(&mut self) -> Result<(), StoreError> {
         let Range { start, end } = self.objects.offsets;
-        let (offsets, times) = (
-            self.whole(RemoteFile::OffsetIndex).await?,
-            self.whole(RemoteFile::TimeIndex).await?,
-        );
+        let offsets = self.whole(RemoteFile::OffsetIndex).await?;
+        let times = self.whole(RemoteFile::TimeIndex).await?;
         let entries = |index: &Bytes, size: u64| {
             let set = index
                 .chunks_exact(size as usize)
@@ -237,11 +237,11 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 .map(|(key, value)| (number(key), number(value)))
                 .collect::<VecDeque<_>>()
         };
-        let (mut offsets, mut times) = (
-            entries(&offsets, OFFSET_ENTRY_BYTES),
-            entries(&times, TIME_ENTRY_BYTES),
-        );
-        let (mut position, mut next_offset, mut max_timestamp) = (0, start, -1);
+        let mut offsets = entries(&offsets, OFFSET_ENTRY_BYTES);
+        let mut times = entries(&times, TIME_ENTRY_BYTES);
+        let mut position = 0;
+        let mut next_offset = start;
+        let mut max_timestamp = -1;
         while let Some(batch) = self.batch_at(position).await? {
             let bytes = self.read(RemoteFile::Log, position..batch.end()).await?;
             let checked = AnyBatch::parse(&bytes).and_then(|batch| batch.check_crc());
@@ -299,7 +299,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
     }
 
     async fn batch_at(&mut self, position: u64) -> Result<Option<BatchEntry>, StoreError> {
-        let (file, size) = (RemoteFile::Log, self.objects.size(RemoteFile::Log));
+        let file = RemoteFile::Log;
+        let size = self.objects.size(RemoteFile::Log);
         if position >= size {
             return Ok(None);
         }
@@ -327,7 +328,9 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         entry_bytes: u64,
         is_low: impl Fn(&[u8]) -> bool,
     ) -> Result<(u64, Option<Bytes>), StoreError> {
-        let (mut low, mut high, mut found) = (0_u64, self.objects.size(file) / entry_bytes, None);
+        let mut low = 0_u64;
+        let mut high = self.objects.size(file) / entry_bytes;
+        let mut found = None;
         while low < high {
             let middle = low.midpoint(high);
             let entry = self

@@ -54,7 +54,8 @@ impl Segment {
             let (batch, _) = Batches::new(&*file, entry.position, self.log.size().ok()?)
                 .next_batch()
                 .ok()??;
-            let (position, offset) = (batch.position, batch.base_offset);
+            let position = batch.position;
+            let offset = batch.base_offset;
             let is_there = batch.last_offset == entry.offset
                 && self.offset_index.is_ascending().ok()?
                 && self.time_index.is_ascending().ok()?
@@ -128,7 +129,8 @@ impl Segment {
     fn out_of_order(&self, batch: &BatchEntry, kept: &Kept) -> Option<String> {
         let is_far = batch.last_offset - self.base_offset > i64::from(i32::MAX);
         (batch.base_offset < kept.next_offset || is_far).then(|| {
-            let (position, offset) = (batch.position, batch.base_offset);
+            let position = batch.position;
+            let offset = batch.base_offset;
             format!(
                 "byte {position}: offset {offset} behind {}",
                 kept.next_offset - 1

@@ -252,7 +252,8 @@ pub(crate) fn find_in_batch(
         .map_err(|e| e.to_string())?;
     while let Some(record) = records.next_record().map_err(|e| e.to_string())? {
         if wanted(record.offset, record.timestamp) {
-            let (offset, timestamp) = (record.offset, record.timestamp);
+            let offset = record.offset;
+            let timestamp = record.timestamp;
             return Ok(Some(RecordPosition {
                 offset,
                 timestamp,

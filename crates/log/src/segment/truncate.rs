@@ -75,10 +75,8 @@ impl Segment {
             offset,
             name,
         };
-        let (from, to) = (
-            self.handle()?,
-            home.on("open", &path, |disk| disk.open(&path, Access::Create))?,
-        );
+        let from = self.handle()?;
+        let to = home.on("open", &path, |disk| disk.open(&path, Access::Create))?;
         let mut buffer = vec![0; first_cut.position.min(SHORTENING_COPY_BYTES) as usize];
         for position in (0..first_cut.position).step_by(SHORTENING_COPY_BYTES as usize) {
             let piece =

@@ -334,10 +334,8 @@ impl Content {
         if self.unsynced_blocks.is_empty() {
             return;
         }
-        let (short, long) = (
-            self.durable.len().min(self.live.len()),
-            self.durable.len().max(self.live.len()),
-        );
+        let short = self.durable.len().min(self.live.len());
+        let long = self.durable.len().max(self.live.len());
         let blocks = (long - short).div_ceil(block) as u64;
         let size = (short + random.below(blocks + 1) as usize * block).min(long);
         let mut kept = std::mem::take(&mut self.durable);

@@ -58,7 +58,8 @@ impl Log {
     pub fn cleanable(&self, now_ms: i64) -> Result<Cleanable, StorageError> {
         let cuts = self.cuts.load(Ordering::Acquire);
         let segments = self.segments.load_full();
-        let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
+        let log_start = self.log_start_offset();
+        let log_end = self.log_end_offset();
         let compacted_to = self.compacted_to();
         let is_known = (log_start..=log_end).contains(&compacted_to);
         let first_dirty_offset = if is_known { compacted_to } else { log_start };

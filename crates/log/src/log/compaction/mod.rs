@@ -221,10 +221,8 @@ impl Log {
         cleanable: &Cleanable,
         map_bytes: u64,
     ) -> Result<OffsetMap, CompactionError> {
-        let (start, end) = (
-            cleanable.first_dirty_offset,
-            cleanable.first_uncleanable_offset,
-        );
+        let start = cleanable.first_dirty_offset;
+        let end = cleanable.first_uncleanable_offset;
         let mut map = OffsetMap::new(map_bytes, end.saturating_sub(start).max(0) as u64);
         let mut transactions = Transactions::default();
         transactions.add_aborted(self.aborted_transactions(start, end)?);
@@ -257,7 +255,9 @@ impl Log {
         let config = self.config();
         let entries_max = config.index_bytes_max / 12;
         let mut groups = Vec::new();
-        let (mut first, mut size, mut entries) = (0, 0, 0);
+        let mut first = 0;
+        let mut size = 0;
+        let mut entries = 0;
         for (number, segment) in segments.iter().enumerate() {
             let next_base = segments
                 .get(number + 1)
@@ -306,7 +306,8 @@ fn for_each_batch(
     };
     while let Some((entry, bytes)) = batches.next_batch().map_err(scan)? {
         let malformed = |error: BatchError| {
-            let (position, what) = (entry.position, error.to_string());
+            let position = entry.position;
+            let what = error.to_string();
             scan(ScanError::Malformed { position, what })
         };
         if visit(AnyBatch::parse(bytes).map_err(malformed)?)? {
