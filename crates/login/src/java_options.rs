@@ -128,7 +128,8 @@ impl JavaOptions {
 
     /// Fills in `${NAME}`, as Java does in a file. Left as it is, the name would be the password.
     fn expand(&self, value: &str) -> Option<String> {
-        let (mut expanded, mut rest) = (String::new(), value);
+        let mut expanded = String::new();
+        let mut rest = value;
         while let Some((before, after)) = rest.split_once("${")
             && let Some((name, after)) = after.split_once('}')
         {

@@ -28,7 +28,8 @@ impl Password {
                 SettingError::new(JAAS, format!("the login module needs {option}=\"...\""))
             })
         };
-        let (user, password) = (required("username")?, required("password")?);
+        let user = required("username")?;
+        let password = required("password")?;
         let is_token = module
             .option("tokenauth")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));

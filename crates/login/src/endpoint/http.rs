@@ -43,10 +43,8 @@ impl Server {
                 .number(name, TIMEOUT_MS)
                 .map(|ms| Duration::from_millis(ms.into()))
         };
-        let (connect, read) = (
-            timeout("sasl.login.connect.timeout.ms")?,
-            timeout("sasl.login.read.timeout.ms")?,
-        );
+        let connect = timeout("sasl.login.connect.timeout.ms")?;
+        let read = timeout("sasl.login.read.timeout.ms")?;
         let requester = Requester::new(&Options {
             tls: tls.as_ref(),
             connect_timeout: connect,
@@ -133,10 +131,8 @@ fn check_redirect(from: &Url, to: &Url, has_secret: bool) -> Result<(), LoginErr
         (_, "https") | ("http", "http") => return Ok(()),
         _ => "keys from there could be forged",
     };
-    let (from, origin) = (
-        from.origin().ascii_serialization(),
-        to.origin().ascii_serialization(),
-    );
+    let from = from.origin().ascii_serialization();
+    let origin = to.origin().ascii_serialization();
     Err(LoginError::Refused(format!(
         "the identity provider at {from} redirects to {origin}{}, which is not followed: {reason}",
         to.path()

@@ -160,10 +160,8 @@ impl Initiator {
     fn ticket(&self, host: &str) -> Result<Begun, LoginError> {
         let own =
             credential(self.module.option("principal"), CredUsage::Initiate).map_err(|error| {
-                let (error, keytab) = (
-                    one_line(error),
-                    self.module.option("keyTab").unwrap_or("FILE"),
-                );
+                let error = one_line(error);
+                let keytab = self.module.option("keyTab").unwrap_or("FILE");
                 LoginError::Refused(format!(
                     "no Kerberos ticket: {error}; run kinit, or set KRB5_CLIENT_KTNAME={keytab}"
                 ))
@@ -199,7 +197,8 @@ impl Authenticator for Initiator {
     }
 
     fn begin<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>> {
-        let (initiator, host) = (self.clone(), host.to_owned());
+        let initiator = self.clone();
+        let host = host.to_owned();
         Box::pin(async {
             let fetched = tokio::task::spawn_blocking(move || initiator.ticket(&host)).await;
             fetched.map_err(|error| LoginError::Unavailable(error.to_string()))?
