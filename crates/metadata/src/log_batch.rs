@@ -124,8 +124,10 @@ pub fn encode_control_batch(
         .partition_leader_epoch(leader_epoch)
         .control(true);
     for record in records {
-        let (key, value) = (record.key_bytes(), record.value_bytes()?);
-        let (key, value) = (Some(key.as_slice()), Some(value.as_slice()));
+        let key = record.key_bytes();
+        let value = record.value_bytes()?;
+        let key = Some(key.as_slice());
+        let value = Some(value.as_slice());
         batch.append(&NewRecord {
             timestamp: timestamp_ms,
             key,
