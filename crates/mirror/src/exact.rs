@@ -39,7 +39,8 @@ impl FlowFile for MirrorFile {
                 .iter()
                 .any(|back| back.clusters[0] == *target && back.clusters[1] == *source)
             {
-                let (topics, groups) = (flow.topics.clone(), flow.groups.clone());
+                let topics = flow.topics.clone();
+                let groups = flow.groups.clone();
                 flows.push(exact_flow(
                     crate::Flow {
                         topics,
@@ -157,7 +158,8 @@ fn exact_flow(flow: crate::Flow, is_enabled: bool) -> Result<Flow, klamm_connect
 }
 
 fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_connect::Error> {
-    let (config, given) = (&flow.config, flow.config.settings());
+    let config = &flow.config;
+    let given = flow.config.settings();
     if let Some(name) = given
         .keys()
         .find(|name| name.starts_with(PREFIX) && !NAMES.contains(&name.as_str()))

@@ -168,10 +168,8 @@ impl MirrorFile {
         flow.bandwidth()?;
         flow.consumer_config(Side::Source)?;
         flow.producer_config(Side::Target)?;
-        let (worker, clusters) = (
-            self.worker_settings(source, target),
-            [source, target].map(str::to_owned),
-        );
+        let worker = self.worker_settings(source, target);
+        let clusters = [source, target].map(str::to_owned);
         Ok(Flow {
             worker: self.resolve(worker)?,
             clusters,

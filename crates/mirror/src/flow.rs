@@ -201,14 +201,12 @@ impl Flow {
         client: &str,
         set: &mut dyn FnMut(&str, &str) -> Result<(), ConfigError>,
     ) -> Result<(), Error> {
-        let (alias, prefix) = (
-            self.alias(side),
-            if side == Side::Source {
-                "source"
-            } else {
-                "target"
-            },
-        );
+        let alias = self.alias(side);
+        let prefix = if side == Side::Source {
+            "source"
+        } else {
+            "target"
+        };
         let mut settings = self.config.with_prefix(&format!("{prefix}.cluster."));
         settings.retain(|name, _| is_connection_setting(name));
         settings.extend(self.config.with_prefix(&format!("{client}.")));

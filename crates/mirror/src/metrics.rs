@@ -92,10 +92,8 @@ impl Sensor {
     /// Returns the name, help and value of each attribute.
     fn read(&mut self, metric: Metric, now_ms: i64) -> Vec<(String, &'static str, f64)> {
         self.record(Summary::default(), now_ms);
-        let (recent, seconds) = (
-            self.previous.and(self.present),
-            (WINDOW_MS + now_ms % WINDOW_MS) as f64 / 1000.0,
-        );
+        let recent = self.previous.and(self.present);
+        let seconds = (WINDOW_MS + now_ms % WINDOW_MS) as f64 / 1000.0;
         let meter = |name, help, total, recent: f64| {
             vec![
                 (format!("{name}_count"), help, total),

@@ -89,7 +89,8 @@ impl Checkpoint {
 
     /// Reads a key and a value.
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, MalformedRecord> {
-        let (mut key, mut value) = (Reader::new(key), versioned(value)?);
+        let mut key = Reader::new(key);
+        let mut value = versioned(value)?;
         Ok(Self {
             group: key.string(false)?.into(),
             partition: read_partition(&mut key)?,

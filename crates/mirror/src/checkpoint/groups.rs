@@ -30,9 +30,11 @@ pub fn sync_group<'a>(
     checkpoints: &'a Checkpoints,
 ) -> BoxFuture<'a, Result<GroupSync, Error>> {
     Box::pin(async move {
-        let (current, mut ahead) = (committed(target, group).await?, Committed::new());
+        let current = committed(target, group).await?;
+        let mut ahead = Committed::new();
         for checkpoint in checkpoints.of_group(group) {
-            let (offset, metadata) = (checkpoint.offsets.downstream, checkpoint.metadata.clone());
+            let offset = checkpoint.offsets.downstream;
+            let metadata = checkpoint.metadata.clone();
             if current
                 .get(&checkpoint.partition)
                 .is_none_or(|it| it.offset < offset)
@@ -47,7 +49,8 @@ pub fn sync_group<'a>(
                 );
             }
         }
-        let (mut moved, failed) = (0, format!("cannot commit the offsets of group {group}"));
+        let mut moved = 0;
+        let failed = format!("cannot commit the offsets of group {group}");
         if ahead.is_empty() {
             return Ok(GroupSync::Moved(0));
         }

@@ -27,7 +27,8 @@ impl SyncHistory {
 
     /// Adds the next sync. If the mirror went back on the source, earlier ones are void.
     pub fn add(&mut self, offsets: OffsetPair) {
-        let (before, slots) = (*self.0, &mut *self.0);
+        let before = *self.0;
+        let slots = &mut *self.0;
         let mut filler = Kept {
             offsets,
             serial: before[0].serial + 1,

@@ -49,13 +49,12 @@ impl SourceConnector for MirrorCheckpoint {
             "checkpoints",
         )
         .await?;
-        let (source, mut timer) = (
-            flow.admin(Side::Source)?,
-            Periodic::new(&flow, "refresh.groups")?,
-        );
+        let source = flow.admin(Side::Source)?;
+        let mut timer = Periodic::new(&flow, "refresh.groups")?;
         let groups = watch::Sender::new(find_groups(&flow, &source).await?);
         timer.done(Ok(()));
-        let (own_flow, known) = (flow.clone(), groups.clone());
+        let own_flow = flow.clone();
+        let known = groups.clone();
         let refreshing = Background::spawn(Box::pin(async move {
             loop {
                 timer.due().await;

@@ -34,7 +34,8 @@ impl SourceTask for CheckpointTask {
         if let Err(error) = &earlier {
             tracing::warn!("{flow} translates only offsets that are copied from now on: {error}");
         }
-        let ((side, topic), (output, records)) = (flow.offset_syncs_topic(), mpsc::channel(1));
+        let (side, topic) = flow.offset_syncs_topic();
+        let (output, records) = mpsc::channel(1);
         let translator = Translator {
             groups: config.get(ASSIGNED)?,
             source: flow.admin(Side::Source)?,
@@ -70,10 +71,8 @@ impl SourceTask for CheckpointTask {
         if let (Some(delivered), Some(Value::String(topic)), Some(&Value::Int32(index))) =
             (delivered, member("topic"), member("partition"))
         {
-            let (group, latency) = (
-                member("group").and_then(Value::as_str),
-                Summary::of(now_ms() - delivered.timestamp_ms),
-            );
+            let group = member("group").and_then(Value::as_str);
+            let latency = Summary::of(now_ms() - delivered.timestamp_ms);
             self.metrics.record(
                 Metric::CheckpointLatency,
                 &TopicPartition::new(topic, index),
@@ -114,7 +113,8 @@ impl Translator {
 
     async fn emit(&mut self) -> Result<(), Error> {
         self.read_syncs().await?;
-        let (mut records, mut problems) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut problems = Vec::new();
         for (group, committed) in committed_offsets(&self.source, &self.groups).await {
             match committed {
                 Ok(offsets) => records.extend(
@@ -167,10 +167,8 @@ impl Translator {
             },
             metadata: committed.metadata,
         };
-        let (key, now) = (
-            source_partition("group", group, &checkpoint.partition),
-            now_ms(),
-        );
+        let key = source_partition("group", group, &checkpoint.partition);
+        let now = now_ms();
         self.checkpoints.advance(&checkpoint, now).then(|| {
             internal_record(
                 &self.flow.checkpoints_topic(),

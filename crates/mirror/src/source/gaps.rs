@@ -65,7 +65,8 @@ async fn keep_checking(flow: String, source: Admin, unchecked: Unchecked) {
                 .remove(&name)
                 .filter(|gap| gap.start < log_start)
             {
-                let (first, last) = (gap.start, gap.end.min(log_start) - 1);
+                let first = gap.start;
+                let last = gap.end.min(log_start) - 1;
                 tracing::warn!(
                     "{flow}: offsets {first} to {last} of {name} were deleted before they were copied"
                 );

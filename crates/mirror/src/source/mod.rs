@@ -33,7 +33,8 @@ impl SourceConnector for MirrorSource {
     }
 
     async fn start(config: Config, context: SourceConnectorContext) -> Result<Self, Error> {
-        let (flow, partitions) = (Flow::new(config.settings())?, watch::Sender::default());
+        let flow = Flow::new(config.settings())?;
+        let partitions = watch::Sender::default();
         if !flow.is_on("enabled") {
             return Ok(Self {
                 flow,

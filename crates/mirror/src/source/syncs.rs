@@ -69,7 +69,8 @@ impl SyncWriter {
         let (side, topic) = flow.offset_syncs_topic();
         let producer =
             Producer::new(flow.producer_config(side)?).context("the producer of offset syncs")?;
-        let (pending, (news, changes)) = (Arc::default(), watch::channel(()));
+        let pending = Arc::default();
+        let (news, changes) = watch::channel(());
         let writing = Background::spawn(Box::pin(keep_writing(
             producer,
             topic,

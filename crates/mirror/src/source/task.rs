@@ -95,7 +95,8 @@ impl SourceTask for CopyTask {
             () = sleep_until(self.retry_at), if !self.stalled.is_empty() => return self.retry().map(|()| Vec::new()),
             event = self.consumer.next() => Some(event),
         };
-        let (mut batches, mut bytes) = (Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut bytes = 0;
         while let Some(event) = next {
             match event {
                 Ok(Event::Records(records)) => {
@@ -128,7 +129,8 @@ impl SourceTask for CopyTask {
         let Some(partition) = self.partitions.get_mut(from) else {
             return;
         };
-        let (mut latencies, now) = (Summary::default(), now_ms());
+        let mut latencies = Summary::default();
+        let now = now_ms();
         for &Copied {
             source_offset: upstream,
             copy,
@@ -193,8 +195,10 @@ impl CopyTask {
 
     /// Counts a fetched batch. Returns about how much memory it takes until it is written.
     fn measure(&self, remote: &TopicPartition, records: &Records) -> usize {
-        let (mut ages, mut value_bytes, mut other_bytes, now) =
-            (Summary::default(), 0, 0, now_ms());
+        let mut ages = Summary::default();
+        let mut value_bytes = 0;
+        let mut other_bytes = 0;
+        let now = now_ms();
         for record in records.iter().map_while(Result::ok) {
             ages = ages.and(Summary::of(now.saturating_sub(record.timestamp)));
             value_bytes += record.value.map_or(0, <[u8]>::len);
@@ -256,7 +260,8 @@ async fn load(
         .map(|name| source_partition("cluster", &flow.source, name))
         .collect();
     let stored = context.offsets(keys.clone()).await?;
-    let (mut all, lag_max) = (BTreeMap::new(), flow.config.get("offset.lag.max")?);
+    let mut all = BTreeMap::new();
+    let lag_max = flow.config.get("offset.lag.max")?;
     for ((name, source_partition), stored) in names.into_iter().zip(keys).zip(stored) {
         let start = match (stored.and_then(|it| it.get("offset")?.as_i64()), reset) {
             (Some(last @ 0..), _) => StartAt::Offset(last.saturating_add(1)),

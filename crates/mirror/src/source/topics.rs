@@ -175,7 +175,8 @@ impl Topics {
             .into_keys()
             .filter(|it| present.contains_key(&self.flow.remote_topic(it)))
             .collect();
-        let (mut problems, failed) = (Vec::new(), self.cannot("alter settings", Side::Target));
+        let mut problems = Vec::new();
+        let failed = self.cannot("alter settings", Side::Target);
         for chunk in topics.chunks(TOPICS_PER_REQUEST) {
             let mut current = self
                 .configs(
@@ -237,7 +238,8 @@ impl Topics {
             .filter_map(|it| self.remote_acl(it))
             .filter(|it| known.insert(identity(it)))
             .collect();
-        let (mut problems, failed) = (Vec::new(), self.cannot("create ACLs", Side::Target));
+        let mut problems = Vec::new();
+        let failed = self.cannot("create ACLs", Side::Target);
         for chunk in missing.chunks(TOPICS_PER_REQUEST) {
             for (acl, outcome) in self.target.create_acls(chunk).await.context(&failed)? {
                 problems.extend(

@@ -33,7 +33,8 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
             samples.add(&format!("klamm_mirror_{name}"), help, &labels, value);
         }
     };
-    let (count, seconds) = (|count: i64| count as f64, |ms: i64| ms as f64 / 1000.0);
+    let count = |count: i64| count as f64;
+    let seconds = |ms: i64| ms as f64 / 1000.0;
     add(
         "problems",
         "Faults that klamm mirror status lists.",
@@ -56,10 +57,8 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
         );
     }
     for group in &status.groups {
-        let (labels, written) = (
-            [("group", group.group.as_str())],
-            group.last_checkpoint_ms.map(seconds),
-        );
+        let labels = [("group", group.group.as_str())];
+        let written = group.last_checkpoint_ms.map(seconds);
         add(
             "last_checkpoint_timestamp_seconds",
             "The time of the newest checkpoint.",

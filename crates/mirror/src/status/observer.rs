@@ -200,7 +200,8 @@ impl Observer {
                 .values_mut()
                 .for_each(|it| it.end = it.start.max(it.end - 1));
         }
-        let (mut all, lag_max) = (Partitions::new(), self.flow().config.get("offset.lag.max")?);
+        let mut all = Partitions::new();
+        let lag_max = self.flow().config.get("offset.lag.max")?;
         for (name, source) in sources {
             let target = targets.remove(&self.remote(&name)).unwrap_or_default();
             let stored = self
@@ -279,7 +280,9 @@ impl Observer {
         synced: &Committed,
         all: &Partitions,
     ) -> Option<GroupStatus> {
-        let (mut repeated, mut missing, mut is_synced) = (None, 0, true);
+        let mut repeated = None;
+        let mut missing = 0;
+        let mut is_synced = true;
         for (name, upstream) in committed {
             let Some(progress) = all.get(name) else {
                 continue;
