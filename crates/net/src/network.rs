@@ -214,7 +214,8 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     if let [only] = addresses[..] {
         return TcpStream::connect(only).await;
     }
-    let (mut addresses, mut attempts) = (addresses.into_iter(), Vec::new());
+    let mut addresses = addresses.into_iter();
+    let mut attempts = Vec::new();
     loop {
         attempts.extend(
             addresses

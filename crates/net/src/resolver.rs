@@ -222,7 +222,9 @@ impl Resolver {
             oldest.and_then(|oldest| names.remove(&oldest));
         }
         let (end, ended) = watch::channel(());
-        let (resolver, asked, started_at) = (self.clone(), host.to_owned(), Instant::now());
+        let resolver = self.clone();
+        let asked = host.to_owned();
+        let started_at = Instant::now();
         let store = move |answer| {
             resolver.store(&asked, answer, started_at.elapsed());
             drop(end);
@@ -283,7 +285,8 @@ fn on_a_thread(
 ) -> Ask {
     let look_up = Arc::new(look_up);
     Box::new(move |host, answer| {
-        let (look_up, host) = (look_up.clone(), host.to_owned());
+        let look_up = look_up.clone();
+        let host = host.to_owned();
         let thread = std::thread::Builder::new().name("klamm-look-up".to_owned());
         thread.spawn(move || answer(look_up(&host))).map(drop)
     })

@@ -66,7 +66,9 @@ impl Link {
                 stream = secured.map_err(|source| PeerError::broken(&peer, source))?;
             }
             let versions = Versions::only_negotiation();
-            let (peer, client_id, sasl) = (peer.clone(), client_id.into(), security.sasl.clone());
+            let peer = peer.clone();
+            let client_id = client_id.into();
+            let sasl = security.sasl.clone();
             let mut link = Self {
                 stream,
                 peer,

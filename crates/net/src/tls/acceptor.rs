@@ -117,7 +117,8 @@ impl TlsAcceptor {
         while sender.wants_write() {
             let mut flight = Vec::new();
             sender.write_tls(&mut flight)?;
-            let (mut rest, is_server) = (&flight[..], matches!(receiver, Connection::Server(_)));
+            let mut rest = &flight[..];
+            let is_server = matches!(receiver, Connection::Server(_));
             while !rest.is_empty() && receiver.read_tls(&mut rest)? > 0 {
                 receiver
                     .process_new_packets()

@@ -22,7 +22,8 @@ impl<'b> Element<'b> {
 
     /// Returns the values inside this one.
     pub(super) fn items(self) -> Option<Vec<Self>> {
-        let (mut rest, mut items) = (self.content, Vec::new());
+        let mut rest = self.content;
+        let mut items = Vec::new();
         while self.tag & CONSTRUCTED != 0 && !rest.is_empty() {
             let item = Self::parse(rest)?;
             rest = &rest[item.whole.len()..];

@@ -77,7 +77,8 @@ pub(super) fn decrypt(
     let [salt, count] = parameters.items().unwrap_or_default()[..] else {
         return Err(UNSUPPORTED);
     };
-    let (salt, rounds) = (salt.content, iterations(count)?);
+    let salt = salt.content;
+    let rounds = iterations(count)?;
     if is_id(id.content, MD5_DES) {
         let derived = (1..rounds).fold(md5(&[password.as_bytes(), salt]), |last, _| md5(&[&last]));
         return Ok(cbc::<des::Des>(&derived[..8], &derived[8..], data).filter(is_sequence));
@@ -95,10 +96,8 @@ pub(super) fn decrypt(
     let (_, cipher, key_bytes) = known.ok_or(UNSUPPORTED)?;
     Ok(spellings(password).into_iter().find_map(|password| {
         let derive = |kind, size| kdf::derive_key::<Sha1>(&password, salt, kind, rounds, size).ok();
-        let (key, vector) = (
-            derive(Pkcs12KeyType::EncryptionKey, key_bytes)?,
-            derive(Pkcs12KeyType::Iv, 8)?,
-        );
+        let key = derive(Pkcs12KeyType::EncryptionKey, key_bytes)?;
+        let vector = derive(Pkcs12KeyType::Iv, 8)?;
         cipher(&key, &vector, data).filter(is_sequence)
     }))
 }

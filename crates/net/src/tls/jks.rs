@@ -38,7 +38,9 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     };
     let mut trusted = Vec::new();
     for _ in 0..fields.number(4)? {
-        let (tag, _alias, _date) = (fields.number(4)?, fields.sized(2)?, fields.take(8)?);
+        let tag = fields.number(4)?;
+        let _alias = fields.sized(2)?;
+        let _date = fields.take(8)?;
         match tag {
             CERTIFICATE_ENTRY => trusted.push(fields.certificate()?),
             KEY_ENTRY => {

@@ -154,7 +154,8 @@ fn open_safe(safe: Element<'_>, password: &str) -> Result<Option<Vec<u8>>, Store
 impl Bags {
     fn add(&mut self, contents: &[u8]) -> Option<()> {
         for bag in Element::parse(contents)?.items()? {
-            let (kind, value) = (bag.item(0)?.content, bag.item(1)?.item(0)?);
+            let kind = bag.item(0)?.content;
+            let value = bag.item(1)?.item(0)?;
             let attributes = bag.item(2).and_then(Element::items).unwrap_or_default();
             let attribute = |id: &str| {
                 let is_it = |attribute: &&Element<'_>| {
@@ -162,11 +163,9 @@ impl Bags {
                 };
                 attributes.iter().find(is_it)?.item(1)?.item(0)?.octets()
             };
-            let (alias, key_id, is_trusted) = (
-                attribute(ALIAS),
-                attribute(KEY_ID),
-                attribute(TRUSTED).is_some(),
-            );
+            let alias = attribute(ALIAS);
+            let key_id = attribute(KEY_ID);
+            let is_trusted = attribute(TRUSTED).is_some();
             let is_encrypted = is_id(kind, ENCRYPTED_KEY_BAG);
             if is_encrypted || is_id(kind, KEY_BAG) {
                 self.keys.push(Bag {

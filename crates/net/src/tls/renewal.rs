@@ -41,12 +41,14 @@ impl RenewingAcceptor {
     /// Returns the configuration for a new connection.
     pub async fn config(&self) -> Arc<ServerConfig> {
         let mut stores = self.0.lock().await;
-        let (current, tried) = (stores.current.clone(), stores.tried.clone());
+        let current = stores.current.clone();
+        let tried = stores.tried.clone();
         let retries = stores
             .failed_at
             .is_some_and(|at| at.elapsed() >= RETRY_AFTER);
         let changed = tokio::task::spawn_blocking(move || {
-            let (settings, digest) = (&*current.settings, StoreDigest::read(&current.settings));
+            let settings = &*current.settings;
+            let digest = StoreDigest::read(&current.settings);
             let load = || {
                 current
                     .reload_revocations(settings)

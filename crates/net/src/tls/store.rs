@@ -241,14 +241,12 @@ pub(super) fn chain(
     path: &str,
     password: Option<&str>,
 ) -> Result<Vec<CertificateDer<'static>>, StoreError> {
-    let (bytes, opening) = (
-        read_file(path)?,
-        Opening {
-            wants_key: true,
-            store_password: password,
-            key_password: password,
-        },
-    );
+    let bytes = read_file(path)?;
+    let opening = Opening {
+        wants_key: true,
+        store_password: password,
+        key_password: password,
+    };
     let store = match pem::parse(
         &bytes,
         Opening {

@@ -40,7 +40,8 @@ pub fn examine_der(bytes: &[u8]) -> bool {
 
     // A fuzzer cannot sign, so the rules that follow the signatures are also called directly.
     let path: Vec<_> = certificates.iter().collect();
-    let (host, now) = (GeneralName::of_host(HOST), UnixTime::since_unix_epoch(NOW));
+    let host = GeneralName::of_host(HOST);
+    let now = UnixTime::since_unix_epoch(NOW);
     let _ = (
         java::check_rules(&path, &revocations),
         web::objection(&path, now),

@@ -82,7 +82,8 @@ impl Anchors {
             Some(path) if is_acceptable(&path) => Ok(()),
             _ => Err(Error::UnknownIssuer),
         };
-        let (end, others) = (EndEntityCert::try_from(&own.der).ok()?, encodings(shown));
+        let end = EndEntityCert::try_from(&own.der).ok()?;
+        let others = encodings(shown);
         let verified = end.verify_for_usage(
             SIGNATURES.all,
             &self.anchors,
@@ -148,10 +149,8 @@ pub(super) fn objection(path: &[&Certificate], now: UnixTime) -> Option<Error> {
         return None;
     }
     let anchors = [webpki::anchor_from_trusted_cert(&anchor.der).ok()?];
-    let (end, others) = (
-        EndEntityCert::try_from(&own.der).ok()?,
-        encodings(intermediates.iter().copied()),
-    );
+    let end = EndEntityCert::try_from(&own.der).ok()?;
+    let others = encodings(intermediates.iter().copied());
     let error = end
         .verify_for_usage(
             SIGNATURES.all,

@@ -65,7 +65,8 @@ impl<'c> Policies<'c> {
 
     /// Keeps the expected policies that the certificate has. Returns whether any of its policies has qualifiers.
     fn narrow(&mut self, certificate: &'c Certificate, is_last: bool) -> der::Result<bool> {
-        let (before, mut has_qualifiers) = (std::mem::take(&mut self.expected), false);
+        let before = std::mem::take(&mut self.expected);
+        let mut has_qualifiers = false;
         if before.is_empty() {
             return Ok(false);
         }
@@ -120,12 +121,14 @@ impl<'c> Policies<'c> {
     }
 
     fn map(&mut self, certificate: &'c Certificate) -> der::Result<()> {
-        let (before, mut mapped) = (self.expected.clone(), Vec::new());
+        let before = self.expected.clone();
+        let mut mapped = Vec::new();
         for mapping in certificate.sequence(POLICY_MAPPINGS)?.unwrap_or_default() {
             let [from, to] = asn1::items(mapping)?[..] else {
                 return Err(malformed());
             };
-            let (from, to) = (from.value(), to.value());
+            let from = from.value();
+            let to = to.value();
             if from == ANY || to == ANY {
                 return Err(malformed());
             }

@@ -146,10 +146,8 @@ impl List {
             return Err(malformed());
         };
         asn1::seconds(this_update)?;
-        let (issuer, next_update_s) = (
-            DistinguishedName::parse(issuer)?,
-            rest.first().and_then(|time| asn1::seconds(*time).ok()),
-        );
+        let issuer = DistinguishedName::parse(issuer)?;
+        let next_update_s = rest.first().and_then(|time| asn1::seconds(*time).ok());
         let mut list = Self {
             signed,
             issuer,

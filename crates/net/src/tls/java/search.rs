@@ -69,7 +69,8 @@ impl<'c, 'r> Search<'c, 'r> {
 
     /// Returns whether the path, which ends with `last`, could be completed.
     fn extend(&mut self, last: &'c Certificate) -> bool {
-        let (trusted, shown) = (self.trusted, self.shown);
+        let trusted = self.trusted;
+        let shown = self.shown;
         for anchor in trusted
             .iter()
             .filter(|anchor| anchor.subject == last.issuer && is_authority(anchor))

@@ -130,10 +130,8 @@ impl MessageEncrypter for Tls13 {
         let mut record = PrefixedPayload::with_capacity(length);
         record.extend_from_chunks(&plain.payload);
         record.extend_from_slice(&[plain.typ.into()]);
-        let (nonce, head) = (
-            unique(Nonce::new(&self.iv, number)),
-            Aad::from(make_tls13_aad(length)),
-        );
+        let nonce = unique(Nonce::new(&self.iv, number));
+        let head = Aad::from(make_tls13_aad(length));
         let tag = self
             .key
             .seal_in_place_separate_tag(nonce, head, record.as_mut());
@@ -180,7 +178,8 @@ impl MessageEncrypter for Tls12 {
         plain: OutboundPlainMessage<'_>,
         number: u64,
     ) -> Result<OutboundOpaqueMessage, Error> {
-        let (nonce, sent) = (Nonce::new(&self.iv, number), self.sent_nonce_bytes);
+        let nonce = Nonce::new(&self.iv, number);
+        let sent = self.sent_nonce_bytes;
         let mut record =
             PrefixedPayload::with_capacity(self.encrypted_payload_len(plain.payload.len()));
         record.extend_from_slice(&nonce.0[NONCE_LEN - sent..]);
@@ -209,7 +208,8 @@ impl MessageDecrypter for Tls12 {
         mut record: InboundOpaqueMessage<'a>,
         number: u64,
     ) -> Result<InboundPlainMessage<'a>, Error> {
-        let (mut nonce, sent) = (Nonce::new(&self.iv, number), self.sent_nonce_bytes);
+        let mut nonce = Nonce::new(&self.iv, number);
+        let sent = self.sent_nonce_bytes;
         let length = record
             .payload
             .len()

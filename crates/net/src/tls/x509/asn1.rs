@@ -16,7 +16,8 @@ pub(crate) fn malformed() -> Error {
 
 /// Returns the values that follow each other in `bytes`.
 pub(crate) fn values(bytes: &[u8]) -> Result<Vec<AnyRef<'_>>> {
-    let (mut reader, mut values) = (SliceReader::new(bytes)?, Vec::new());
+    let mut reader = SliceReader::new(bytes)?;
+    let mut values = Vec::new();
     while !reader.is_finished() {
         values.push(AnyRef::decode(&mut reader)?);
     }

@@ -164,10 +164,8 @@ impl Extension {
             }
             _ => return Err(malformed()),
         };
-        let (id, value) = (
-            asn1::content(id, Tag::ObjectIdentifier)?,
-            asn1::content(value, Tag::OctetString)?,
-        );
+        let id = asn1::content(id, Tag::ObjectIdentifier)?;
+        let value = asn1::content(value, Tag::OctetString)?;
         Ok(Self {
             id: id.to_vec(),
             is_critical,

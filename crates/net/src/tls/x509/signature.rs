@@ -303,7 +303,8 @@ impl Algorithm {
                 asn1::field(&fields, number).ok_or_else(malformed)?,
             )?)
         };
-        let ((hash, _), (mask, mask_hash)) = (named(0)?, named(1)?);
+        let (hash, _) = named(0)?;
+        let (mask, mask_hash) = named(1)?;
         let salt_bytes = asn1::field(&fields, 2)
             .map_or(Ok(20), u16::from_der)?
             .into();
