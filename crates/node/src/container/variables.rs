@@ -98,7 +98,8 @@ impl Variables {
     }
 
     pub(super) fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, Error> {
-        let (mut given, mut from_files) = (BTreeMap::new(), BTreeMap::new());
+        let mut given = BTreeMap::new();
+        let mut from_files = BTreeMap::new();
         for (name, value) in pairs
             .into_iter()
             .filter(|(name, value)| !is_service_link(name, value))

@@ -40,7 +40,8 @@ impl Mounts {
         let mount = |line: &str| {
             let (fields, filesystem) = line.split_once(" - ")?;
             let mut fields = fields.split(' ').skip(3);
-            let (source, point) = (fields.next()?, fields.next()?.replace("\\040", " "));
+            let source = fields.next()?;
+            let point = fields.next()?.replace("\\040", " ");
             // Docker and Podman keep a volume in `NAME/_data`, containerd that of an image in `volumes/NAME`.
             let name = source
                 .strip_suffix("/_data")
@@ -138,11 +139,9 @@ pub(super) fn check_writable(folders: &[PathBuf]) -> Result<(), Error> {
             let (Ok(found), Err(error)) = (path.metadata(), access(&path, Access::WRITE_OK)) else {
                 continue;
             };
-            let (own, owner, path) = (
-                rustix::process::geteuid().as_raw(),
-                found.uid(),
-                path.display(),
-            );
+            let own = rustix::process::geteuid().as_raw();
+            let owner = found.uid();
+            let path = path.display();
             let remedy = match owner {
                 _ if error == rustix::io::Errno::ROFS => {
                     format!("mount a volume at {}", folder.display())

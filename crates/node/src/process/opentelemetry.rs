@@ -98,7 +98,8 @@ fn run(
 /// Posts a body in every interval. An outage is logged once.
 async fn send(endpoint: Option<Endpoint>, body: impl Fn() -> Option<Vec<u8>>) {
     let Some(endpoint) = endpoint else { return };
-    let (mut ticks, mut was_failing) = (tokio::time::interval(endpoint.interval), false);
+    let mut ticks = tokio::time::interval(endpoint.interval);
+    let mut was_failing = false;
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -119,7 +120,8 @@ impl Endpoint {
         } else {
             body
         };
-        let (deadline, mut backoff) = (Instant::now() + self.timeout, RETRY_BACKOFF);
+        let deadline = Instant::now() + self.timeout;
+        let mut backoff = RETRY_BACKOFF;
         loop {
             let request = self
                 .client
@@ -216,7 +218,8 @@ impl Variables {
                 format!("OTEL_EXPORTER_OTLP_{option}")
             }
         };
-        let (endpoint, protocol) = (name("ENDPOINT"), name("PROTOCOL"));
+        let endpoint = name("ENDPOINT");
+        let protocol = name("PROTOCOL");
         let exporters = self.word(&format!("OTEL_{signal}_EXPORTER"));
         let url = match self.get(&endpoint) {
             _ if exporters.is_some_and(|list| list.split(',').all(|it| it.trim() != "otlp")) => {

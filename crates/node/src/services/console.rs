@@ -38,7 +38,8 @@ impl OfNode {
 
     /// Returns the console that would serve this node's cluster at `address`.
     pub fn new(loaded: &Loaded, address: &str) -> Result<Self, Error> {
-        let (layers, (listener, access)) = (&loaded.layers, choose_listener(loaded)?);
+        let layers = &loaded.layers;
+        let (listener, access) = choose_listener(loaded)?;
         let texts = SecurityConfig::texts(layers, &listener.name, None);
         let is_trust = |name: &str| {
             name.starts_with("ssl.truststore.") || name == "ssl.endpoint.identification.algorithm"

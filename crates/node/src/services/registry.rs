@@ -128,10 +128,8 @@ impl OfNode {
     }
 
     pub(super) fn start(self, broker: &klamm_broker::Server) -> Running {
-        let (bound, slot) = (
-            broker.addresses().to_vec(),
-            self.validates.then(|| broker.schemas()),
-        );
+        let bound = broker.addresses().to_vec();
+        let slot = self.validates.then(|| broker.schemas());
         Running::spawn("the schema registry", move |mut stopped| async move {
             let server = tokio::select! {
                 server = self.open(&bound) => server?,

@@ -92,15 +92,13 @@ async fn ask(nodes: &[Client], question: Question) -> Answer {
     };
     let mut asked = JoinSet::new();
     for node in nodes {
-        let (node, rules) = (
-            node.clone(),
-            Rules {
-                topic: topic.clone(),
-                is_key,
-                strategy,
-                checks_content,
-            },
-        );
+        let node = node.clone();
+        let rules = Rules {
+            topic: topic.clone(),
+            is_key,
+            strategy,
+            checks_content,
+        };
         asked.spawn(async move { rules.admit(&node, id).await });
     }
     let mut failure = String::new();

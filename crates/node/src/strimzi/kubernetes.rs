@@ -142,7 +142,8 @@ fn read_object(path: &str, deadline: Instant) -> Result<Values, String> {
         .enable_all()
         .build();
     let runtime = runtime.map_err(|error| error.to_string())?;
-    let (client, token) = (client()?, account_file("token")?);
+    let client = client()?;
+    let token = account_file("token")?;
     loop {
         match runtime.block_on(get(&client, &url, &token)) {
             Ok(data) => return Ok(data),
@@ -212,10 +213,8 @@ fn api_server() -> Result<String, String> {
     let variable = |name: &str| {
         std::env::var(name).map_err(|_| format!("{name} is not set, as it is in every pod"))
     };
-    let (host, port) = (
-        variable("KUBERNETES_SERVICE_HOST")?,
-        variable("KUBERNETES_SERVICE_PORT")?,
-    );
+    let host = variable("KUBERNETES_SERVICE_HOST")?;
+    let port = variable("KUBERNETES_SERVICE_PORT")?;
     Ok(if host.contains(':') {
         format!("[{host}]:{port}")
     } else {

@@ -58,7 +58,8 @@ pub fn run(
         mounted("metadata.version")?.trim(),
     )?;
 
-    let (progress, stopping) = (agent.progress(), agent.clone());
+    let progress = agent.progress();
+    let stopping = agent.clone();
     let stop = Box::pin(async move {
         stop.await;
         stopping.note_stopping();

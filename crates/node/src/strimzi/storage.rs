@@ -96,8 +96,10 @@ fn may_begin_metadata(node: &NodeConfig, others: &[&Path]) -> bool {
 
 /// Moves the metadata log if `source` has it. A move that was interrupted at any step goes on.
 fn move_metadata(source: &Path, target: &Path) -> io::Result<()> {
-    let (old, retired) = (source.join(METADATA_LOG), source.with_extension(RETIRED));
-    let (new, copy) = (target.join(METADATA_LOG), target.with_extension(COPY));
+    let old = source.join(METADATA_LOG);
+    let retired = source.with_extension(RETIRED);
+    let new = target.join(METADATA_LOG);
+    let copy = target.with_extension(COPY);
     if old.is_dir() && is_formatted(target) && !has_segments(&new) {
         copy_durably(&old, &copy)?;
         // From here on the retired folder proves that the copy is whole.

@@ -265,7 +265,8 @@ impl Plan {
             let made = self.variables.settings();
             let unread: Vec<_> = made.values().map(|made| made.origin.as_str()).collect();
             if !unread.is_empty() {
-                let (file, unread) = (file.display(), unread.join(", "));
+                let file = file.display();
+                let unread = unread.join(", ");
                 self.warnings.push(format!(
                     "{file} is mounted, so as in Bitnami's image these are not read: {unread}"
                 ));

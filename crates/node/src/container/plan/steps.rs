@@ -24,10 +24,8 @@ impl Plan {
                 escaped(value, &[])
             )
         };
-        let (path, text): (_, String) = (
-            self.root.join(FILE),
-            settings.into_iter().map(line).collect(),
-        );
+        let path = self.root.join(FILE);
+        let text: String = settings.into_iter().map(line).collect();
         let file = std::fs::File::options()
             .write(true)
             .create(true)

@@ -163,7 +163,8 @@ impl Plan {
             remarks +=
                 " Set CONTROLLER_PASSWORD to a password of letters and digits in the file .env.";
         }
-        let (broker, controller) = (self.settings_of_brokers(), self.settings_of_controller());
+        let broker = self.settings_of_brokers();
+        let controller = self.settings_of_controller();
         let mut broker = variable_lines(
             if self.is_bitnami {
                 "KAFKA_CFG_"
@@ -293,10 +294,8 @@ fn owned<const N: usize>(settings: [(&str, &str); N]) -> Settings {
 fn variable_lines(prefix: &str, settings: &Settings) -> String {
     let mut lines = format!("      CLUSTER_ID: '{CLUSTER_ID}'\n");
     for (name, value) in settings {
-        let (name, value) = (
-            name.to_uppercase().replace('.', "_"),
-            value.replace('\'', "''"),
-        );
+        let name = name.to_uppercase().replace('.', "_");
+        let value = value.replace('\'', "''");
         lines += &format!("      {prefix}{name}: '{value}'\n");
     }
     lines
