@@ -123,10 +123,8 @@ impl Sample {
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
-            let (topics, cluster) = (
-                admin.list_topics(true).await?,
-                admin.describe_cluster(true).await?,
-            );
+            let topics = admin.list_topics(true).await?;
+            let cluster = admin.describe_cluster(true).await?;
             let led = topics.iter().flat_map(|topic| {
                 topic
                     .partitions
@@ -134,7 +132,8 @@ impl Sample {
                     .filter(|it| it.leader.is_some())
                     .map(|it| TopicPartition::new(&topic.name, it.index))
             });
-            let (at, led) = (Instant::now(), led.collect());
+            let at = Instant::now();
+            let led = led.collect();
             let serving = cluster
                 .brokers
                 .iter()
@@ -153,7 +152,9 @@ impl Sample {
                 nodes::client_traffic(admin),
                 in_time(groups(admin)),
             );
-            let (traffic, clients, mut gaps) = (traffic?, clients?, Vec::new());
+            let traffic = traffic?;
+            let clients = clients?;
+            let mut gaps = Vec::new();
             gaps.extend(
                 ends.as_ref()
                     .err()
@@ -178,7 +179,8 @@ impl Sample {
                 .into_iter()
                 .filter_map(|(id, it)| Some((id, it.ok()?)))
                 .collect();
-            let (ends, groups) = (ends.unwrap_or_default(), groups.unwrap_or_default());
+            let ends = ends.unwrap_or_default();
+            let groups = groups.unwrap_or_default();
             Ok(Self {
                 at,
                 cluster,
@@ -196,7 +198,8 @@ impl Sample {
     /// Returns the activity since an earlier sample.
     pub fn since(&self, earlier: &Self) -> Activity {
         let seconds = self.at.duration_since(earlier.at).as_secs_f64().max(0.001);
-        let (mut brokers, mut topics) = (BTreeMap::new(), BTreeMap::new());
+        let mut brokers = BTreeMap::new();
+        let mut topics = BTreeMap::new();
         for node in &self.cluster.brokers {
             let row = BrokerActivity {
                 broker: node.broker.id,
@@ -371,7 +374,8 @@ fn rates<T, K: Ord, const N: usize>(
     later: &Answers<Counters<T>>,
     counts: impl Fn(&T) -> (K, [u64; N]),
 ) -> Option<BTreeMap<K, [f64; N]>> {
-    let (earlier, later) = (earlier.get(&node)?.known()?, later.get(&node)?.known()?);
+    let earlier = earlier.get(&node)?.known()?;
+    let later = later.get(&node)?.known()?;
     let seconds =
         (later.at_ms > earlier.at_ms).then(|| (later.at_ms - earlier.at_ms) as f64 / 1000.0)?;
     let before: BTreeMap<_, _> = earlier

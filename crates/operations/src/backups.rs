@@ -167,7 +167,9 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Backup>> {
             return Ok(Vec::new());
         };
         let connection = admin.connection(Some(leader(&topic)?)).await?;
-        let (mut backups, mut offset, mut end) = (BTreeMap::new(), 0, i64::MAX);
+        let mut backups = BTreeMap::new();
+        let mut offset = 0;
+        let mut end = i64::MAX;
         let name = TopicPartition::new(TOPIC, 0);
         while offset < end {
             let from = FetchFrom {

@@ -99,7 +99,8 @@ pub(crate) fn all<K, T>(
     outcomes: Outcomes<K, T>,
     name: fn(&K) -> String,
 ) -> Result<Vec<(K, T)>, Error> {
-    let (mut done, mut refused) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut refused = Vec::new();
     for (item, outcome) in outcomes {
         match outcome {
             Ok(result) => done.push((item, result)),

@@ -61,7 +61,8 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
             .iter()
             .filter_map(|(topic, it)| Some((topic, it.mirror.as_ref()?)))
         {
-            let (peer, role) = (state.peer_alias.clone(), state.role);
+            let peer = state.peer_alias.clone();
+            let role = state.role;
             all.insert(
                 &**topic,
                 Exact {

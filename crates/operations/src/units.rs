@@ -71,7 +71,8 @@ pub fn parse_bytes(text: &str) -> Option<i64> {
     let end = text
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(text.len());
-    let (number, unit) = (text[..end].parse::<i64>().ok()?, text[end..].trim_start());
+    let number = text[..end].parse::<i64>().ok()?;
+    let unit = text[end..].trim_start();
     let (_, factor) = BYTES.iter().find(|(name, _)| *name == unit)?;
     number.checked_mul(*factor)
 }

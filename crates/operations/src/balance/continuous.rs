@@ -40,8 +40,11 @@ pub trait Host: Send + Sync {
 #[inline(never)]
 pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
     Box::pin(async move {
-        let (mut memory, mut admin, mut looked_at) = (Memory::default(), None, None::<Instant>);
-        let (mut work, mut known_drains) = (Work::default(), Listed::new());
+        let mut memory = Memory::default();
+        let mut admin = None;
+        let mut looked_at = None::<Instant>;
+        let mut work = Work::default();
+        let mut known_drains = Listed::new();
         host.publish(&work);
         while let Some(config) = host.config() {
             // A person waits for a new drain, so it does not wait for the interval.
@@ -154,7 +157,8 @@ async fn round(
             [step.before.clone(), step.after.clone()],
         );
     }
-    let (left_out, all) = (carry_out(admin, &plan, overseer).await?, plan.steps.len());
+    let left_out = carry_out(admin, &plan, overseer).await?;
+    let all = plan.steps.len();
     host.report(
         false,
         &format!(
@@ -244,7 +248,8 @@ impl Memory {
             .iter()
             .filter(|partition| !partition.is_moving)
         {
-            let (name, replicas) = (&partition.name, partition.brokers());
+            let name = &partition.name;
+            let replicas = partition.brokers();
             let is_own = self
                 .own_steps
                 .get(name)

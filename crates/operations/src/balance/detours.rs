@@ -115,9 +115,11 @@ impl Search<'_> {
     }
 
     fn help(&mut self, host: usize) -> bool {
-        let (measure, band) = (self.measure, self.bands[self.measure as usize]);
+        let measure = self.measure;
+        let band = self.bands[self.measure as usize];
         let load = |host: usize| self.model.hosts[host].load.of(measure) as f64;
-        let (gives, needed) = (load(host) > band.even, self.excess(host) / 4.0);
+        let gives = load(host) > band.even;
+        let needed = self.excess(host) / 4.0;
         let mut beginnings = Vec::new();
         self.each_shift(host, |shift| {
             let amount = shift.load.of(measure) as f64;
@@ -134,8 +136,10 @@ impl Search<'_> {
 
     /// Makes the first shift and those that mend it, or takes them all back.
     fn follow(&mut self, host: usize, first: Shift) -> bool {
-        let (excess, unevenness) = (self.excess(host), self.unevenness());
-        let (mut done, mut next) = (Vec::new(), Some(first));
+        let excess = self.excess(host);
+        let unevenness = self.unevenness();
+        let mut done = Vec::new();
+        let mut next = Some(first);
         self.stress = vec![[1.0; Measure::ALL.len()]; self.model.hosts.len()];
         self.stress[host][self.measure as usize] = DETOUR_STRESS_FIRST;
         let mut looks = 0..DETOUR_SHIFTS_MAX;
@@ -143,7 +147,8 @@ impl Search<'_> {
             && let Some(seats) = self.seats_after(&shift)
         {
             done.push((shift, self.model.seat(shift.item, seats)));
-            let (now, at) = (self.unevenness(), self.measure as usize);
+            let now = self.unevenness();
+            let at = self.measure as usize;
             let harms = (0..at).any(|it| now[it] > unevenness[it]);
             if !harms && now[at] < unevenness[at] * 0.999 && self.excess(host) <= excess / 2.0 {
                 for (shift, _) in done {
@@ -204,12 +209,11 @@ impl Search<'_> {
             .into_iter()
             .filter(|&host| harms[host] > 0.0)
             .find_map(|host| {
-                let (mut best, mut most) = (None, 1e-9);
+                let mut best = None;
+                let mut most = 1e-9;
                 self.each_shift(host, |shift| {
-                    let (mut giver, mut taker) = (
-                        self.model.hosts[shift.from].load,
-                        self.model.hosts[shift.to].load,
-                    );
+                    let mut giver = self.model.hosts[shift.from].load;
+                    let mut taker = self.model.hosts[shift.to].load;
                     giver -= shift.load;
                     taker += shift.load;
                     let gain = harms[shift.from] + harms[shift.to]

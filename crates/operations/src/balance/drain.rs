@@ -114,7 +114,9 @@ impl<'d> Drain<'d> {
         watcher: &'a mut (dyn FnMut(&Remainder) + Send),
     ) -> Operation<'a, ()> {
         Box::pin(async move {
-            let (admin, mut has_adopted, mut blocked_since) = (self.admin, false, None);
+            let admin = self.admin;
+            let mut has_adopted = false;
+            let mut blocked_since = None;
             let mut is_watching = false;
             loop {
                 if self.order() != Order::Go {
@@ -302,7 +304,8 @@ pub(super) fn plan(
     ) = ([broker].into(), true, true);
     let plan = Plan::of(picture, &options);
     let planned: BTreeSet<_> = plan.steps.iter().map(|step| &step.partition).collect();
-    let (mut remainder, mut hindered) = (Remainder::default(), BTreeMap::<_, Vec<_>>::new());
+    let mut remainder = Remainder::default();
+    let mut hindered = BTreeMap::<_, Vec<_>>::new();
     for partition in picture
         .partitions
         .iter()

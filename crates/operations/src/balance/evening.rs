@@ -248,7 +248,8 @@ fn worth(gain: f64, cost: f64) -> f64 {
 
 /// Returns the position of the last pan with the largest key.
 fn largest(pans: &[usize], key: impl Fn(usize) -> f64) -> Option<usize> {
-    let (mut found, mut most) = (None, f64::MIN);
+    let mut found = None;
+    let mut most = f64::MIN;
     for (at, &pan) in pans.iter().enumerate() {
         let value = key(pan);
         if value >= most {

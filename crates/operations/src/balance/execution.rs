@@ -157,7 +157,8 @@ impl Overseer for Execution<'_> {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (copied, whole) = (self.bytes.0 as f64 / 1e6, self.bytes.1 as f64 / 1e6);
+        let copied = self.bytes.0 as f64 / 1e6;
+        let whole = self.bytes.1 as f64 / 1e6;
         write!(
             f,
             "{} of {} steps done, {copied:.1} of {whole:.1} MB copied",
@@ -186,7 +187,8 @@ pub(super) async fn finish_leftovers(
                 .copied()
                 .filter(|id| !it.adding.contains(id))
                 .collect();
-            let (after, directories) = (it.target(), BTreeMap::new());
+            let after = it.target();
+            let directories = BTreeMap::new();
             steps.push(Step {
                 partition,
                 before,
@@ -212,7 +214,8 @@ pub(super) async fn carry_out(
     plan: &Plan,
     overseer: &mut dyn Overseer,
 ) -> Result<usize, Error> {
-    let (mut left, mut completed) = (plan.steps.iter().collect::<Vec<_>>(), 0);
+    let mut left = plan.steps.iter().collect::<Vec<_>>();
+    let mut completed = 0;
     let planned_for = plan
         .brokers
         .iter()
@@ -240,7 +243,8 @@ pub(super) async fn carry_out(
             plan.disk_percent_max,
         );
         let Some(steps) = chosen else { break };
-        let (count, bytes) = (steps.len(), steps.iter().map(Step::copied_bytes).sum());
+        let count = steps.len();
+        let bytes = steps.iter().map(Step::copied_bytes).sum();
         completed += Wave::new(admin, steps).run(overseer, false).await?;
         overseer.ended(count, bytes);
     }
@@ -285,10 +289,8 @@ fn next_wave(
     throttle: u64,
     percent_max: u64,
 ) -> Vec<Step> {
-    let (mut busy, mut added) = (
-        BTreeMap::<_, (usize, u64)>::new(),
-        BTreeMap::<_, u64>::new(),
-    );
+    let mut busy = BTreeMap::<_, (usize, u64)>::new();
+    let mut added = BTreeMap::<_, u64>::new();
     let mut wave: Vec<Step> = Vec::new();
     left.retain(|&step| {
         let Some(partition) = picture.partition(&step.partition) else {

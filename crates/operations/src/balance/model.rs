@@ -115,7 +115,8 @@ impl Model {
             let is_leaving = options.leaving_brokers.contains(&id);
             let is_excluded = broker.state == State::Serving
                 && (is_leaving || options.excluded_brokers.contains(&id));
-            let (first, next_rack) = (self.disks.len(), racks.len());
+            let first = self.disks.len();
+            let next_rack = racks.len();
             self.disks
                 .extend(broker.directories.iter().map(|directory| Disk {
                     volume: directory.volume,
@@ -162,10 +163,8 @@ impl Model {
             .iter()
             .map(|seat| &self.hosts[seat.host])
             .filter(|host| host.state == State::Cordoned);
-        let (is_cordoned, stays_cordoned) = (
-            cordoned.clone().count() > 0,
-            cordoned.any(|host| !host.is_leaving),
-        );
+        let is_cordoned = cordoned.clone().count() > 0;
+        let stays_cordoned = cordoned.any(|host| !host.is_leaving);
         let has_source = seats
             .iter()
             .any(|it| it.is_in_sync && Some(self.hosts[it.host].id) == partition.leader);
@@ -322,7 +321,8 @@ impl Model {
 
     /// Whether an item is spread over racks at least as well after its replica has gone to another host.
     pub(super) fn keeps_racks(&self, item: &Item, from: usize, to: usize) -> bool {
-        let (from, to) = (self.hosts[from].rack, self.hosts[to].rack);
+        let from = self.hosts[from].rack;
+        let to = self.hosts[to].rack;
         from == to || self.in_rack(item, to) < self.in_rack(item, from)
     }
 
@@ -396,7 +396,9 @@ impl Model {
 impl Item {
     /// Returns the load of one of its replicas.
     pub(super) fn load(&self, leads: bool) -> Load {
-        let (leaders, bytes, traffic) = (u64::from(leads), self.bytes, self.traffic);
+        let leaders = u64::from(leads);
+        let bytes = self.bytes;
+        let traffic = self.traffic;
         Load {
             replicas: 1,
             bytes,

@@ -212,7 +212,8 @@ impl Plan {
                 distance > band.width,
             )
         };
-        let ((before, is_uneven), (after, stays_uneven)) = (of(|it| it.before), of(|it| it.after));
+        let (before, is_uneven) = of(|it| it.before);
+        let (after, stays_uneven) = of(|it| it.after);
         Skew {
             before,
             after,
@@ -349,10 +350,8 @@ fn step(
 }
 
 fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
-    let (mut hosts, mut disks) = (
-        vec![Load::default(); model.hosts.len()],
-        vec![Load::default(); model.disks.len()],
-    );
+    let mut hosts = vec![Load::default(); model.hosts.len()];
+    let mut disks = vec![Load::default(); model.disks.len()];
     for (partition, item) in picture.partitions.iter().zip(&model.items) {
         for seat in &item.home {
             let leads = partition.leader == Some(model.hosts[seat.host].id);
@@ -373,7 +372,8 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
                     .volume
                     .map(|volume| volume.percent_with(0)),
             });
-            let (rack, directories) = (broker.rack.clone(), directories.collect());
+            let rack = broker.rack.clone();
+            let directories = directories.collect();
             BrokerChange {
                 id: host.id,
                 rack,
@@ -397,7 +397,9 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
         Measure::Replicas,
     );
     for (index, (broker, host)) in picture.brokers.values().zip(&model.hosts).enumerate() {
-        let (id, state, held) = (host.id, host.state, host.load.replicas);
+        let id = host.id;
+        let state = host.state;
+        let held = host.load.replicas;
         notes.extend(match state {
             _ if host.is_leaving => (held > 0).then(|| {
                 format!(

@@ -99,7 +99,8 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
         .filter(|&item| may_leave(&model.items[item]))
         .collect();
     by_size.sort_by_key(|&item| model.items[item].bytes);
-    let (ceiling, mut has_moved) = (model.ceiling(), false);
+    let ceiling = model.ceiling();
+    let mut has_moved = false;
     while let Some(volume) = model.disks[disk]
         .volume
         .filter(|it| it.percent_with(0) > ceiling)

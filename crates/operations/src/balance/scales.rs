@@ -184,7 +184,8 @@ impl<'m> Scales<'m> {
             true => &items[..],
             false => &items[..items.partition_point(|&(weight, _)| weight as f64 <= weight_max)],
         };
-        let (from, to) = (self.pans[from].place, self.pans[to].place);
+        let from = self.pans[from].place;
+        let to = self.pans[to].place;
         let movable = |&(_, item): &(u64, usize)| {
             Some((item, self.carried(&self.model.items[item], from, to)?))
         };
@@ -195,7 +196,8 @@ impl<'m> Scales<'m> {
     }
 
     pub(super) fn has_candidate(&self, from: usize, to: usize) -> bool {
-        let (Pan { place, items, .. }, to) = (&self.pans[from], self.pans[to].place);
+        let Pan { place, items, .. } = &self.pans[from];
+        let to = self.pans[to].place;
         items
             .iter()
             .any(|&(_, item)| self.carried(&self.model.items[item], *place, to).is_some())
@@ -203,7 +205,9 @@ impl<'m> Scales<'m> {
 
     /// `None` if the item may not go between these places.
     fn carried(&self, item: &Item, from: usize, to: usize) -> Option<Weights> {
-        let (model, bytes, traffic) = (&*self.model, item.bytes as f64, item.traffic as f64);
+        let model = &*self.model;
+        let bytes = item.bytes as f64;
+        let traffic = item.traffic as f64;
         let led = item.leader_traffic as f64;
         match self.way {
             Way::Lead => item.position_on(to).map(|_| [0.0, 0.0, 0.0, 1.0, led]),
@@ -241,14 +245,16 @@ impl<'m> Scales<'m> {
             if amount == 0.0 {
                 continue;
             }
-            let ((giver, upper), (taker, lower)) =
-                (self.weighed(from, measure), self.weighed(to, measure));
+            let (giver, upper) = self.weighed(from, measure);
+            let (taker, lower) = self.weighed(to, measure);
             if measure <= self.measure {
                 let outside = |by: f64| {
-                    let (over, under) = (upper.excess(giver - by), lower.excess(taker + by));
+                    let over = upper.excess(giver - by);
+                    let under = lower.excess(taker + by);
                     over * over + under * under
                 };
-                let (before, after) = (outside(0.0), outside(amount));
+                let before = outside(0.0);
+                let after = outside(amount);
                 // Each plan ends because a pan that is outside must gain by every shift.
                 if after > before || (measure == self.measure && before > 0.0 && after == before) {
                     return None;
@@ -268,11 +274,9 @@ impl<'m> Scales<'m> {
 
     /// Returns the cost of a shift; that of an empty replica is about 1.
     pub(super) fn cost(&self, item: usize, from: usize, to: usize) -> f64 {
-        let (item, from, to) = (
-            &self.model.items[item],
-            self.pans[from].place,
-            self.pans[to].place,
-        );
+        let item = &self.model.items[item];
+        let from = self.pans[from].place;
+        let to = self.pans[to].place;
         let copy = 1.0 + item.bytes as f64 / self.average[Measure::Bytes as usize].max(1.0);
         // A change of what the plan changes anyway adds nothing to it.
         let revised = 0.05;
@@ -294,7 +298,9 @@ impl<'m> Scales<'m> {
 
     /// Shifts an item, and returns the seats that it had. `None` if the target has no room any more.
     pub(super) fn shift(&mut self, index: usize, from: usize, to: usize) -> Option<Vec<Seat>> {
-        let (model, from, to) = (&*self.model, self.pans[from].place, self.pans[to].place);
+        let model = &*self.model;
+        let from = self.pans[from].place;
+        let to = self.pans[to].place;
         let item = &model.items[index];
         let (seats, reason) = match self.way {
             Way::Lead => (model.led_by(index, to)?, Reason::Leader),

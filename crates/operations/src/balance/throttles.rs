@@ -82,7 +82,8 @@ pub(super) async fn set(
 
 /// Takes off the throttles of these steps.
 pub(super) async fn clear(admin: &Admin, steps: &[Step]) -> Result<(), Error> {
-    let (wanted, deadline) = (entries(steps), Instant::now() + SHOWN_WITHIN);
+    let wanted = entries(steps);
+    let deadline = Instant::now() + SHOWN_WITHIN;
     // A short wave is over before every broker knows of its throttles.
     loop {
         let present = lists(admin, wanted.keys().cloned().collect()).await?;
@@ -250,7 +251,8 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
             ..DescribeConfigsRequest::default()
         };
         for result in admin.connection(None).await?.call(&request).await?.results {
-            let (topic, code) = (result.resource_name.to_string(), result.error_code);
+            let topic = result.resource_name.to_string();
+            let code = result.error_code;
             if code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
                 continue;
             } else if code.is_error() {

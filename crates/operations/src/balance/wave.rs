@@ -101,7 +101,8 @@ impl<'w> Wave<'w> {
     async fn begin(&self) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for step in self.steps.iter().filter(|step| step.before != step.after) {
-            let (partition_index, replicas) = (step.partition.partition, Some(step.after.clone()));
+            let partition_index = step.partition.partition;
+            let replicas = Some(step.after.clone());
             let target = ReassignablePartition {
                 partition_index,
                 replicas,
@@ -162,8 +163,10 @@ impl<'w> Wave<'w> {
     }
 
     async fn follow(&mut self, overseer: &mut dyn Overseer) -> Result<(), Error> {
-        let (mut least_left, mut advanced_at) = ((usize::MAX, u64::MAX), Instant::now());
-        let (mut first_count, mut allowance) = (None, 0);
+        let mut least_left = (usize::MAX, u64::MAX);
+        let mut advanced_at = Instant::now();
+        let mut first_count = None;
+        let mut allowance = 0;
         let has_directories = self.steps.iter().any(|step| !step.directories.is_empty());
         for look in 1u32.. {
             if overseer.order() != Order::Go {
@@ -312,7 +315,8 @@ impl<'w> Wave<'w> {
     /// Sends replicas to their log directories, and returns the partitions that are not there yet. A new
     /// replica begins in a directory of its broker's choice.
     async fn steer(&mut self, listed: &Listed) -> Result<Vec<TopicPartition>, Error> {
-        let (mut astray, mut orders) = (Vec::new(), BTreeMap::<i32, BTreeMap<_, _>>::new());
+        let mut astray = Vec::new();
+        let mut orders = BTreeMap::<i32, BTreeMap<_, _>>::new();
         for step in self.live() {
             for (&broker, path) in &step.directories {
                 let copy = listed.get(&(broker, step.partition.clone()));
@@ -343,7 +347,8 @@ impl<'w> Wave<'w> {
 
     /// Returns each step's present size, and the bytes that are still to copy.
     fn count(&self, listed: &Listed) -> (Vec<u64>, u64) {
-        let (mut sizes, mut left) = (Vec::new(), 0);
+        let mut sizes = Vec::new();
+        let mut left = 0;
         for step in &self.steps {
             let copy = |broker| listed.get(&(broker, step.partition.clone()));
             let whole = step
@@ -374,10 +379,8 @@ impl<'w> Wave<'w> {
             .zip(first.iter().zip(now))
             .filter(|it| *it.1.0 > 0)
         {
-            let (bytes, followers) = (
-                now.saturating_sub(*first),
-                step.before.len() - 1 + step.copies(),
-            );
+            let bytes = now.saturating_sub(*first);
+            let followers = step.before.len() - 1 + step.copies();
             *grown.entry(step.before[0]).or_default() += bytes * followers as u64;
             step.copiers()
                 .for_each(|id| *grown.entry(id).or_default() += bytes);

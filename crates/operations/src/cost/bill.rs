@@ -261,7 +261,8 @@ impl Measurement {
             &prices,
             requests_per_month,
         );
-        let (racks, gaps) = (self.racks, self.gaps.clone());
+        let racks = self.racks;
+        let gaps = self.gaps.clone();
         Ok(Bill {
             prices,
             racks,
@@ -292,13 +293,13 @@ impl Measurement {
             replicated,
             consumed,
         } = counters.bytes;
-        let (relayed, [produced, replicated, consumed]) = (
-            replicated.store,
-            [produced, replicated, consumed].map(|routes| self.flow(routes)),
-        );
+        let relayed = replicated.store;
+        let [produced, replicated, consumed] =
+            [produced, replicated, consumed].map(|routes| self.flow(routes));
         let per_month = prices.of_bytes(produced.total() + replicated.total() + consumed.total())
             + requests_per_month;
-        let (topic, is_relayed) = (counters.topic.clone(), counters.is_relayed);
+        let topic = counters.topic.clone();
+        let is_relayed = counters.is_relayed;
         TopicCost {
             topic,
             is_relayed,

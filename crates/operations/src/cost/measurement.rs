@@ -110,10 +110,8 @@ impl Counters {
         let seconds = (self.uptime_ms - earlier.uptime_ms).max(1) as f64 / 1000.0;
         // The counters of a topic that was created again have fallen, and count from 0.
         let growth = |now: f64, before: f64| if now >= before { now - before } else { now };
-        let (less, rate) = (
-            |one: f64, other: f64| (one - other).max(0.0),
-            |count: f64, _| count / seconds,
-        );
+        let less = |one: f64, other: f64| (one - other).max(0.0);
+        let rate = |count: f64, _| count / seconds;
         // A deletion moves bytes from one counter to another, so only the growth of their sum tells the new ones.
         let mut rest = self.all_bytes().with(earlier.all_bytes(), less);
         let before: BTreeMap<_, _> = earlier
@@ -156,8 +154,9 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
             earlier = ask_all(admin, facts::RACKS).await?;
             tokio::time::sleep(time).await;
         }
-        let (mut brokers, mut gaps, mut named_racks) =
-            (Vec::<Counters>::new(), Vec::new(), BTreeSet::new());
+        let mut brokers = Vec::<Counters>::new();
+        let mut gaps = Vec::new();
+        let mut named_racks = BTreeSet::new();
         for (id, answer) in ask_all::<Counters>(admin, facts::RACKS).await? {
             gaps.extend(answer.why_unknown().map(|why| format!("broker {id} {why}")));
             match answer.known() {

@@ -83,8 +83,11 @@ pub(super) async fn make(
     validate_only: bool,
 ) -> Result<(), Error> {
     let admin = cluster.admin;
-    let (mut settings, mut topics, mut partitions) = (Vec::new(), Vec::new(), BTreeMap::new());
-    let (mut names, mut acls) = (Vec::new(), Vec::new());
+    let mut settings = Vec::new();
+    let mut topics = Vec::new();
+    let mut partitions = BTreeMap::new();
+    let mut names = Vec::new();
+    let mut acls = Vec::new();
     for change in batch {
         match change {
             Change::Settings(resource, differences) => {

@@ -194,7 +194,8 @@ impl AclEntry {
 
 impl fmt::Display for AclEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (permission, operation) = (word(&self.permission), word(&self.operation));
+        let permission = word(&self.permission);
+        let operation = word(&self.operation);
         write!(
             f,
             "{permission} {} to {operation} {} {}",

@@ -191,7 +191,8 @@ impl Plan {
                 .map(|quota| (quota.to_entity(), limits(quota)))
                 .collect()
         };
-        let (mut have, none) = (by_entity(have), Settings::new());
+        let mut have = by_entity(have);
+        let none = Settings::new();
         for (entity, wanted) in by_entity(want) {
             let differences = differences(
                 &have.remove(&entity).unwrap_or_default(),
@@ -211,10 +212,8 @@ impl Plan {
 
     /// Denials are created first and deleted last, so that nobody has a right in between that neither side gives.
     fn acls(&mut self, have: &BTreeSet<AclEntry>, want: &BTreeSet<AclEntry>) {
-        let (mut new, mut unnamed): (Vec<_>, Vec<_>) = (
-            want.difference(have).collect(),
-            have.difference(want).collect(),
-        );
+        let mut new: Vec<_> = want.difference(have).collect();
+        let mut unnamed: Vec<_> = have.difference(want).collect();
         new.sort_by_key(|acl| !acl.denies());
         unnamed.sort_by_key(|acl| acl.denies());
         self.changes
@@ -256,7 +255,8 @@ pub(super) fn differences(
 ) -> Vec<Difference> {
     let names: BTreeSet<_> = have.keys().chain(want.keys()).collect();
     let differences = names.into_iter().filter_map(|name| {
-        let (old, new) = (have.get(name), want.get(name));
+        let old = have.get(name);
+        let new = want.get(name);
         let is_same = old
             .zip(new)
             .is_some_and(|(old, new)| are_same(name, old, new));

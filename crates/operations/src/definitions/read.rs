@@ -57,7 +57,8 @@ impl Definitions {
     #[inline(never)]
     pub fn read_like<'a>(cluster: Cluster<'a>, like: &'a Self) -> Operation<'a, Self> {
         Box::pin(async move {
-            let (admin, mut read) = (cluster.admin, Self::default());
+            let admin = cluster.admin;
+            let mut read = Self::default();
             if like.topics.is_some() {
                 read.topics = Some(topics(admin, &mut read.unread).await?);
             }

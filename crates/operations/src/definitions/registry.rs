@@ -99,16 +99,15 @@ async fn settings(client: &Client, subject: &str) -> Result<Settings, Error> {
 }
 
 async fn versions(client: &Client, subject: &str) -> Result<Vec<Version>, Error> {
-    let (path, mut versions) = (["subjects", subject, "versions"], Vec::new());
+    let path = ["subjects", subject, "versions"];
+    let mut versions = Vec::new();
     // An alias would answer with the versions of its subject.
     if subject.ends_with(':') || !get(client, &["config", subject], "").await?["alias"].is_null() {
         return Ok(versions);
     }
     let numbers = |list: Value| -> Vec<i32> { serde_json::from_value(list).unwrap_or_default() };
-    let (all, live) = (
-        numbers(get(client, &path, "deleted=true").await?),
-        numbers(get(client, &path, "").await?),
-    );
+    let all = numbers(get(client, &path, "deleted=true").await?);
+    let live = numbers(get(client, &path, "").await?);
     for number in all {
         let Registered { id, schema, .. } = client.version(subject, number).await?;
         versions.push(Version {
@@ -191,7 +190,8 @@ pub(super) async fn register(
     subject: &str,
     version: &Version,
 ) -> Result<(), Error> {
-    let (path, mut body) = (["subjects", subject, "versions"], json!(version.schema));
+    let path = ["subjects", subject, "versions"];
+    let mut body = json!(version.schema);
     let Some(id) = version.id else {
         return client.request("POST", &path, "", body).await.map(drop);
     };

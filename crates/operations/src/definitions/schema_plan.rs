@@ -13,7 +13,8 @@ use super::{Change, Plan, Schemas, Settings, Subject, Version};
 
 impl Plan {
     pub(super) fn schemas(&mut self, have: &Schemas, want: &Schemas) {
-        let (none, mut locks) = (Subject::default(), Vec::new());
+        let none = Subject::default();
+        let mut locks = Vec::new();
         let mut present = have.settings.clone();
         present.retain(|name, _| want.settings.contains_key(name));
         self.subject_settings("", &present, &want.settings, &mut locks);
@@ -236,7 +237,8 @@ pub fn are_same(a: &Schema, b: &Schema) -> bool {
 
 /// Returns each character of JSON with whether it belongs to a string.
 pub(super) fn json_characters(json: &str) -> impl Iterator<Item = (char, bool)> {
-    let (mut is_inside, mut is_escaped) = (false, false);
+    let mut is_inside = false;
+    let mut is_escaped = false;
     json.chars().map(move |c| {
         let was_inside = is_inside;
         is_inside ^= c == '"' && !is_escaped;

@@ -83,7 +83,9 @@ async fn check_schemas(
     have: &Schemas,
     changes: &[Change],
 ) -> Result<Vec<String>, Error> {
-    let (mut obstacles, mut changed, mut added) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    let mut obstacles = Vec::new();
+    let mut changed = BTreeSet::new();
+    let mut added = BTreeMap::new();
     for change in changes {
         match change {
             Change::SubjectSettings(name, _) => drop(changed.insert(name.as_str())),

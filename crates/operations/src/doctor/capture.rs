@@ -38,7 +38,8 @@ struct Facts {
 }
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
-    let (mut report, mut has_statuses) = (Report::default(), false);
+    let mut report = Report::default();
+    let mut has_statuses = false;
     for topic in patient
         .picture
         .topics
@@ -102,7 +103,8 @@ async fn statuses(
 ) -> Result<Option<BTreeMap<String, Status>>, Error> {
     let mut statuses = BTreeMap::new();
     for reader in Reader::of_topic(patient.admin, topic).await? {
-        let (offsets, mut is_foreign) = (reader.start_offset..reader.end_offset, false);
+        let offsets = reader.start_offset..reader.end_offset;
+        let mut is_foreign = false;
         let mut look = |record: &Record<'_>| {
             is_foreign |= !record.key.is_some_and(|key| key.starts_with(KEY_START));
         };

@@ -20,7 +20,8 @@ const CLOCK_DIFFERENCE_SECONDS_MAX: i64 = 60;
 const GROWTH_MS_MIN: i64 = 10 * 60_000;
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
-    let (mut report, conditions) = (Report::default(), nodes::conditions(patient.admin).await?);
+    let mut report = Report::default();
+    let conditions = nodes::conditions(patient.admin).await?;
     let mut later = BTreeMap::new();
     if patient.options.sample.is_zero() {
         report.note_untold(
@@ -47,10 +48,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .and_then(|it| it.known())
             .map_or(&[][..], |it| &it.disks);
         for directory in directories {
-            let (total_bytes, usable_bytes) = (
-                directory.total_bytes.max(0) as u64,
-                directory.usable_bytes.max(0) as u64,
-            );
+            let total_bytes = directory.total_bytes.max(0) as u64;
+            let usable_bytes = directory.usable_bytes.max(0) as u64;
             let sampled = later
                 .get(id)
                 .into_iter()
@@ -150,7 +149,8 @@ pub(super) fn judge_clocks(conditions: &Answers<Condition>) -> Option<Finding> {
     let clocks = conditions
         .iter()
         .filter_map(|(id, answer)| Some((answer.known()?.at_ms, id)));
-    let ((earliest_ms, behind), (latest_ms, ahead)) = (clocks.clone().min()?, clocks.max()?);
+    let (earliest_ms, behind) = clocks.clone().min()?;
+    let (latest_ms, ahead) = clocks.max()?;
     let seconds = latest_ms.saturating_sub(earliest_ms) / 1000;
     (seconds >= CLOCK_DIFFERENCE_SECONDS_MAX).then(|| {
         let what = format!("The clock of node {behind} is {seconds} s behind that of node {ahead}");
@@ -198,17 +198,14 @@ pub(super) fn judge_disk(
     } else {
         Warning
     };
-    let (free, consequence) = (
-        shown_bytes(disk.usable_bytes),
-        "A full disk takes no records.",
-    );
+    let free = shown_bytes(disk.usable_bytes);
+    let consequence = "A full disk takes no records.";
     let finding = match full_in_ms {
         Some(ms) => {
-            let (left, time) = (shown_duration(ms), format_time(now_ms + ms));
-            let (growth, period) = (
-                shown_bytes(disk.growth_bytes.unsigned_abs()),
-                shown_duration(disk.growth_ms),
-            );
+            let left = shown_duration(ms);
+            let time = format_time(now_ms + ms);
+            let growth = shown_bytes(disk.growth_bytes.unsigned_abs());
+            let period = shown_duration(disk.growth_ms);
             Finding::new(severity, "disk-filling", format!("The disk under {name} will be full in {left}, at {}Z", &time[..16]))
                 .because(format!("It has {free} left, and grew by {growth} in {period}. That goes on unless retention sets in. {consequence}"))
         }

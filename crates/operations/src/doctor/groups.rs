@@ -25,7 +25,8 @@ const CHANGES_MIN: usize = 4;
 const LOOK: Duration = Duration::from_millis(500);
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
-    let (admin, mut report) = (patient.admin, Report::default());
+    let admin = patient.admin;
+    let mut report = Report::default();
     let mut listed = admin.list_groups(&[], &[]).await?;
     listed.retain(|group| !group.id.starts_with("__"));
     let mut lags = GroupLag::of(admin, listed).await?;
@@ -95,7 +96,8 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
     if behind_ms <= lag_ms_max {
         return None;
     }
-    let (id, group) = (&lag.group.id, word(&lag.group.id));
+    let id = &lag.group.id;
+    let group = word(&lag.group.id);
     let records: i64 = lag.positions.iter().filter_map(|it| it.lag).sum();
     let what = format!(
         "Group {id} is {} and {records} records behind, most on {}",
@@ -147,7 +149,8 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
         .filter_map(|it| Some((&it.partition, starts.get(&it.partition)? - it.offset?)));
     let (partitions, counts): (Vec<&TopicPartition>, Vec<i64>) =
         lost.filter(|(_, count)| *count > 0).unzip();
-    let (id, topic) = (&lag.group.id, &partitions.first()?.topic);
+    let id = &lag.group.id;
+    let topic = &partitions.first()?.topic;
     let what = format!(
         "Group {id} has missed up to {} records of {}",
         counts.iter().sum::<i64>(),
@@ -178,7 +181,8 @@ pub(super) fn judge_lead(lag: &GroupLag) -> Option<Finding> {
         .filter(is_ahead)
         .map(|position| &position.partition)
         .collect();
-    let (id, chosen) = (&lag.group.id, partition_options(&partitions));
+    let id = &lag.group.id;
+    let chosen = partition_options(&partitions);
     (!partitions.is_empty()).then(|| {
         Finding::new(Warning, "group-ahead", format!("Group {id} has an offset beyond the end of {}", names(&partitions)))
             .because("The log was truncated or restored, or the offset is of another cluster. Its lag shows as 0, and it may skip the records up to that offset.")
@@ -236,7 +240,8 @@ async fn changes(patient: &Patient<'_>, group: &str) -> usize {
         ids.sort();
         ids
     };
-    let (began, mut seen) = (Instant::now(), Vec::new());
+    let began = Instant::now();
+    let mut seen = Vec::new();
     while began.elapsed() < patient.options.sample {
         seen.extend(patient.admin.describe_group(group).await.map(members));
         seen.dedup();

@@ -251,10 +251,8 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), 
     // The first question fails if no broker answers, and must not count against the quorum's time.
     admin.describe_cluster(false).await?;
     let quorum = timeout(ANSWER_TIME_MAX, health::quorum(admin)).await;
-    let (topics, cluster) = (
-        admin.list_topics(true).await?,
-        admin.describe_cluster(true).await?,
-    );
+    let topics = admin.list_topics(true).await?;
+    let cluster = admin.describe_cluster(true).await?;
     let moves = match quorum {
         Ok(Ok(Quorum { leader: ..0, .. })) | Err(_) => None,
         Ok(_) => timeout(ANSWER_TIME_MAX, admin.list_partition_reassignments(None))
@@ -270,7 +268,8 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), 
         _ => health::unknown_quorum(-1),
     };
     let moves = moves.and_then(Result::ok);
-    let (knows_moves, moves) = (moves.is_some(), moves.unwrap_or_default());
+    let knows_moves = moves.is_some();
+    let moves = moves.unwrap_or_default();
     if !knows_moves {
         report
             .unchecked

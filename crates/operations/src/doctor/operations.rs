@@ -108,10 +108,8 @@ pub(super) fn judge_drains(
             .moves
             .values()
             .any(|moving| moving.removing.contains(&id));
-        let (go_on, cancel) = (
-            format!("klamm broker decommission {id} --execute"),
-            format!("klamm broker decommission {id} --cancel"),
-        );
+        let go_on = format!("klamm broker decommission {id} --execute");
+        let cancel = format!("klamm broker decommission {id} --cancel");
         if !picture
             .cluster
             .brokers

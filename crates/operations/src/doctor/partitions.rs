@@ -13,7 +13,8 @@ use crate::units::shown_bytes;
 const DISPLACED_PERCENT_MAX: usize = 10;
 
 pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>) -> Vec<Finding> {
-    let (mut health, mut findings) = (picture.findings(), Vec::new());
+    let mut health = picture.findings();
+    let mut findings = Vec::new();
     if !health.has_quorum_leader {
         findings.push(
             Finding::new(
@@ -129,7 +130,8 @@ fn absentees(
             .filter(|it| !it.is_future);
         sizes.extend(replicas.map(|it| ((*id, &it.partition), it.size_bytes)));
     }
-    let (serving, mut lacks) = (serving(picture), BTreeMap::<i32, i64>::new());
+    let serving = serving(picture);
+    let mut lacks = BTreeMap::<i32, i64>::new();
     for (name, partition) in picture
         .partitions()
         .filter(|(name, _)| partitions.binary_search(name).is_ok())

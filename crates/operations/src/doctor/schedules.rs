@@ -29,7 +29,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 }
 
 fn judge(schedule: &Schedule) -> Option<Finding> {
-    let (inbox, names) = (&schedule.inbox, arguments(schedule));
+    let inbox = &schedule.inbox;
+    let names = arguments(schedule);
     let correction =
         (!schedule.faults.is_empty()).then(|| format!("klamm schedule create {names}"));
     match schedule.state() {

@@ -28,7 +28,9 @@ const THROTTLED: [&str; 2] = [
 const TOPIC: i8 = 2;
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
-    let (admin, picture, mut report) = (patient.admin, &patient.picture, Report::default());
+    let admin = patient.admin;
+    let picture = &patient.picture;
+    let mut report = Report::default();
     // All settings of all topics would be megabytes.
     let resources = picture.topics.iter().map(|topic| DescribeConfigsResource {
         resource_type: TOPIC,
@@ -43,7 +45,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         resources: resources.collect(),
         ..Default::default()
     };
-    let (mut topics, mut refused) = (BTreeMap::new(), Vec::new());
+    let mut topics = BTreeMap::new();
+    let mut refused = Vec::new();
     for result in admin.connection(None).await?.call(&request).await?.results {
         refused.extend(
             result
@@ -203,11 +206,9 @@ pub(super) fn judge_brokers(
     picture: &Picture,
     settings: &BTreeMap<String, Settings>,
 ) -> Vec<Finding> {
-    let (brokers, voters, mut findings) = (
-        picture.cluster.brokers.len(),
-        picture.quorum.voters.len(),
-        Vec::new(),
-    );
+    let brokers = picture.cluster.brokers.len();
+    let voters = picture.quorum.voters.len();
+    let mut findings = Vec::new();
     let having = |fault: &dyn Fn(&Settings) -> bool| -> Vec<&String> {
         settings
             .iter()

@@ -81,7 +81,8 @@ pub(super) fn of_partitions(directories: &BTreeMap<i32, Vec<LogDir>>) -> Vec<Fin
         let (index, largest) = sizes.iter().max_by_key(|(_, bytes)| **bytes)?;
         let others = (sizes.values().sum::<i64>() - largest).checked_div(sizes.len() as i64 - 1)?;
         (*largest >= LARGEST_BYTES_MIN && largest / FACTOR_MIN >= others).then(|| {
-            let (largest, others) = (shown_bytes(largest.unsigned_abs()), shown_bytes(others.unsigned_abs()));
+            let largest = shown_bytes(largest.unsigned_abs());
+            let others = shown_bytes(others.unsigned_abs());
             Finding::new(Notice, "partitions-uneven", format!("{topic}-{index} has {largest}, and the other partitions {others} on average"))
                 .because("A few keys have most of the records, or the other partitions are new. One consumer does most of the work.")
                 .run(format!("klamm topic offsets {}{topic}", end_of_options(topic)))

@@ -10,11 +10,9 @@ use crate::time::shown_duration;
 const CONSEQUENCE: &str = "Consumers with read_committed get nothing behind its first record, and compaction stops there.";
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
-    let (admin, ms_max, mut report) = (
-        patient.admin,
-        patient.options.transaction_ms_max,
-        Report::default(),
-    );
+    let admin = patient.admin;
+    let ms_max = patient.options.transaction_ms_max;
+    let mut report = Report::default();
     let led: Vec<_> = patient
         .picture
         .partitions()
@@ -37,11 +35,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 }
 
 async fn find_long(patient: &Patient<'_>) -> Result<Vec<Finding>, Error> {
-    let (admin, ms_max, mut findings) = (
-        patient.admin,
-        patient.options.transaction_ms_max,
-        Vec::new(),
-    );
+    let admin = patient.admin;
+    let ms_max = patient.options.transaction_ms_max;
+    let mut findings = Vec::new();
     let open = TransactionFilter {
         states: vec!["Ongoing".to_owned()],
         ..TransactionFilter::default()
@@ -85,10 +81,8 @@ fn hangs(
 }
 
 fn takes_long(transaction: &TransactionDescription, open_ms: i64) -> Finding {
-    let (id, timeout) = (
-        &transaction.transactional_id,
-        shown_duration(transaction.timeout_ms.into()),
-    );
+    let id = &transaction.transactional_id;
+    let timeout = shown_duration(transaction.timeout_ms.into());
     let what = format!(
         "The transaction of {id} has been open for {} on {}",
         shown_duration(open_ms),

@@ -105,14 +105,16 @@ pub(crate) async fn age_ms(
             .await
             .ok()?;
         if matches!(fetched, Err(ErrorCode::OFFSET_OUT_OF_RANGE)) {
-            let (spec, isolation) = (OffsetSpec::Earliest, IsolationLevel::ReadUncommitted);
+            let spec = OffsetSpec::Earliest;
+            let isolation = IsolationLevel::ReadUncommitted;
             let starts = offsets::look_up(admin, std::slice::from_ref(partition), spec, isolation)
                 .await
                 .ok()?;
             offset = *starts.get(partition)?;
             continue;
         }
-        let (mut bytes, mut aborted) = (fetched.ok()?.bytes, Vec::new());
+        let mut bytes = fetched.ok()?.bytes;
+        let mut aborted = Vec::new();
         // No consumer commits behind aborted records, so they would look like a lag that never ends.
         if klamm_records::batches(&bytes)
             .flatten()

@@ -177,7 +177,8 @@ impl Inventory {
 
     /// Returns the findings on users who cannot log in to a new cluster as it is.
     pub fn logins(&self, target: Option<&Self>) -> Vec<Finding> {
-        let ((scram, others), mut findings) = (self.users_to_create(target), Vec::new());
+        let (scram, others) = self.users_to_create(target);
+        let mut findings = Vec::new();
         if !scram.is_empty() {
             let what = format!(
                 "{} a password that cannot be read: {}",

@@ -125,8 +125,10 @@ pub(super) async fn throttled(admin: &Admin, mut moves: Moves) -> Result<Moves, 
 
 /// Returns the topics and brokers of some moves that others have no part in.
 fn without<'m>(moves: &'m Moves, others: &Moves) -> (BTreeSet<&'m str>, BTreeSet<i32>) {
-    let (mut own_topics, mut own_brokers) = (topics(moves), brokers(moves));
-    let (other_topics, other_brokers) = (topics(others), brokers(others));
+    let mut own_topics = topics(moves);
+    let mut own_brokers = brokers(moves);
+    let other_topics = topics(others);
+    let other_brokers = brokers(others);
     own_topics.retain(|topic| !other_topics.contains(*topic));
     own_brokers.retain(|id| !other_brokers.contains(id));
     (own_topics, own_brokers)

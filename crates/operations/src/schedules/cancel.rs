@@ -57,7 +57,8 @@ pub fn cancel<'a>(
             key: name.as_bytes(),
             value: Some(value),
         };
-        let (entry, mut headers) = (cancellation.entry(), vec![header(RECEIPT, &b"true"[..])]);
+        let entry = cancellation.entry();
+        let mut headers = vec![header(RECEIPT, &b"true"[..])];
         let (key, partitions) = match cancellation {
             // Clients differ in the partition that they choose for a key, so all get it.
             Cancellation::ById { key, id } => {

@@ -226,7 +226,8 @@ pub fn check_names(target: &str, inbox: &Inbox) -> Result<(), Error> {
 
 /// Refuses a topic that is something else, and an inbox whose pending records are gone.
 async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Result<(), Error> {
-    let (name, pending) = (new.inbox.name(), new.inbox.changelog(PENDING));
+    let name = new.inbox.name();
+    let pending = new.inbox.changelog(PENDING);
     if find_topic(admin, &pending).await?.is_some() || new.accepts_loss {
         return Ok(());
     }

@@ -137,7 +137,8 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
             ..Schedule::default()
         };
         // The starts come before the positions, so that the scheduler's own deletions do not look like a loss.
-        let (partitions, isolation) = (partitions_of(&topic), IsolationLevel::ReadUncommitted);
+        let partitions = partitions_of(&topic);
+        let isolation = IsolationLevel::ReadUncommitted;
         let starts = look_up(admin, &partitions, OffsetSpec::Earliest, isolation).await?;
         let totals = totals(admin, inbox).await?;
         let committed = committed_offsets(admin, inbox, &topic).await?;

@@ -95,7 +95,8 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Inbox>> {
 pub(super) async fn has_scheduled_records(admin: &Admin, topic: &Topic) -> Result<bool, Error> {
     let mut is_found = false;
     for reader in Reader::of_topic(admin, topic).await? {
-        let (start, end) = (reader.start_offset, reader.end_offset);
+        let start = reader.start_offset;
+        let end = reader.end_offset;
         for offsets in [
             start..end.min(start + SAMPLE_OFFSETS),
             start.max(end - SAMPLE_OFFSETS)..end,

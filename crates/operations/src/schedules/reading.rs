@@ -70,7 +70,8 @@ impl<'a> Reader<'a> {
         bytes_max: usize,
         visit: &mut (dyn FnMut(&Record<'_>) + Send),
     ) -> Result<usize, Error> {
-        let (mut offset, mut bytes) = (offsets.start, 0);
+        let mut offset = offsets.start;
+        let mut bytes = 0;
         while offset < offsets.end && bytes <= bytes_max {
             let leader = self
                 .leader
@@ -110,7 +111,9 @@ impl<'a> Reader<'a> {
 
     /// Returns the value of the last committed record; `None` if there is none.
     async fn last_value(&self) -> Result<Option<Vec<u8>>, Error> {
-        let (mut last, mut end_offset, mut count) = (None, self.end_offset, TAIL_OFFSETS);
+        let mut last = None;
+        let mut end_offset = self.end_offset;
+        let mut count = TAIL_OFFSETS;
         while last.is_none() && end_offset > self.start_offset {
             let start_offset = self.start_offset.max(end_offset - count);
             self.read(start_offset..end_offset, usize::MAX, &mut |record| {

@@ -204,7 +204,8 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
             .iter()
             .flat_map(|it| operations.items().iter().map(move |op| (it, op)))
         {
-            let (principal, operation) = (self::principal(principal)?, self::operation(operation)?);
+            let principal = self::principal(principal)?;
+            let operation = self::operation(operation)?;
             acls.extend(resources.iter().map(|(kind, pattern, name)| AclEntry {
                 principal: principal.clone(),
                 permission: permission.name().to_owned(),

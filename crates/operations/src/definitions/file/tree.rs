@@ -164,7 +164,9 @@ impl<'t> Builder<'t> {
 
 /// Pairs keys with values. The key `<<` brings in the entries of other maps that this one lacks.
 fn entries(children: Vec<Node>) -> Result<Vec<Entry>> {
-    let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut entries = Vec::new();
+    let mut merged = Vec::new();
+    let mut keys = BTreeSet::new();
     let mut children = children.into_iter();
     while let Some((key, value)) = children.next().zip(children.next()) {
         if matches!(key.value, Value::Merge) {

@@ -269,11 +269,9 @@ fn readable(schema: &Schema) -> String {
     {
         return schema.text.clone();
     }
-    let (mut out, mut depth, mut characters) = (
-        String::new(),
-        0usize,
-        json_characters(&schema.text).peekable(),
-    );
+    let mut out = String::new();
+    let mut depth = 0usize;
+    let mut characters = json_characters(&schema.text).peekable();
     while let Some((c, is_text)) = characters.next() {
         match c {
             _ if is_text => out.push(c),
