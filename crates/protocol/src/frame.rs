@@ -43,7 +43,8 @@ pub fn encode(
     w: &mut Writer,
     write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<(), EncodeError> {
-    let (position, before) = (w.as_bytes().len(), w.total_len());
+    let position = w.as_bytes().len();
+    let before = w.total_len();
     w.i32(0);
     write(w)?;
     let length = w.total_len() - before - PREFIX_LEN;

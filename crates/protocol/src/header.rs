@@ -9,7 +9,8 @@ use crate::{ApiKey, Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, R
 /// Every body checks its own.
 pub fn decode_request<'a>(r: &mut Reader<'a>) -> Result<(ApiKey, RequestHeader<'a>), DecodeError> {
     let mut ahead = r.clone();
-    let (number, version) = (ahead.i16()?, ahead.i16()?);
+    let number = ahead.i16()?;
+    let version = ahead.i16()?;
     let Some(key) = ApiKey::from_i16(number) else {
         return Err(DecodeError::new(r, DecodeErrorKind::UnknownApiKey(number)));
     };

@@ -47,7 +47,8 @@ impl fmt::Display for Uuid {
 impl Uuid {
     /// Six bits from bit `6 * index` on; zeros past the end.
     fn sextet(self, index: usize) -> usize {
-        let (byte, bit) = (index * 6 / 8, index * 6 % 8);
+        let byte = index * 6 / 8;
+        let bit = index * 6 % 8;
         let low = self.0.get(byte + 1).copied().unwrap_or(0);
         let pair = u16::from_be_bytes([self.0[byte], low]);
         usize::from(pair >> (10 - bit)) & 0x3f

@@ -72,7 +72,8 @@ pub mod mirror_write {
                 name: "".into(),
             }
         });
-        let (timeout_ms, topic_data) = (request.timeout_ms, topic_data.collect());
+        let timeout_ms = request.timeout_ms;
+        let topic_data = topic_data.collect();
         ProduceRequest {
             transactional_id: None,
             acks: ACKS,
