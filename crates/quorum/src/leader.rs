@@ -71,7 +71,8 @@ impl Quorum {
 
     /// Appends control records, which are in force at once.
     pub(crate) fn append_control(&mut self, records: Vec<ControlRecord>) -> Output {
-        let (base_offset, epoch) = (self.log.end_offset, self.epoch);
+        let base_offset = self.log.end_offset;
+        let epoch = self.epoch;
         self.log.append(epoch, records.len() as i64);
         for (offset, record) in (base_offset..).zip(&records) {
             self.on_control_record(offset, record);

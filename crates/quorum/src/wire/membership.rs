@@ -87,7 +87,8 @@ pub fn updated_voter(
     check_endpoints(&endpoints, listener)?;
     let key = named_voter(request.voter_id, request.voter_directory_id)?;
     let levels = &request.kraft_version_feature;
-    let (min, max) = (levels.min_supported_version, levels.max_supported_version);
+    let min = levels.min_supported_version;
+    let max = levels.max_supported_version;
     if min < 0 || max < min {
         return Err(ErrorCode::INVALID_REQUEST);
     }

@@ -145,7 +145,8 @@ impl SnapshotPiece {
             epoch: partition.current_leader.leader_epoch,
             leader_id: leader_id(partition.current_leader.leader_id),
         };
-        let (size, position) = (partition.size, partition.position);
+        let size = partition.size;
+        let position = partition.position;
         let records = response.topics[0].partitions[0].unaligned_records.take();
         let bytes = match records {
             Some(Records::Bytes(bytes)) => bytes.into_owned(),
