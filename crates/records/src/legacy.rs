@@ -158,7 +158,8 @@ impl<'a> LegacyBatch<'a> {
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let mut crc = flate2::Crc::new();
         crc.update(&self.bytes[BatchHeader::MAGIC_AT..]);
-        let (stored, computed) = (self.crc, crc.sum());
+        let stored = self.crc;
+        let computed = crc.sum();
         if stored == computed {
             Ok(())
         } else {

@@ -240,7 +240,8 @@ fn check_header(batch: &Batch<'_>, rules: &ProduceRules) -> Result<(), ProduceEr
 }
 
 fn check_size(header: &BatchHeader, rules: &ProduceRules) -> Result<(), ProduceError> {
-    let (size, max) = (header.size(), rules.max_message_bytes);
+    let size = header.size();
+    let max = rules.max_message_bytes;
     if size > max {
         Err(ProduceError::TooLarge { size, max })
     } else {

@@ -54,7 +54,8 @@ impl Encoder {
         self.previous.clear();
         self.previous.resize(block.len(), NONE);
         self.known_to = 0;
-        let (mut written, mut at) = (0, 0);
+        let mut written = 0;
+        let mut at = 0;
         while at + LAST_MATCH_BYTES <= block.len() {
             let Some(mut found) = self.longest(block, at) else {
                 at += 1;
