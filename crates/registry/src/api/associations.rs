@@ -71,7 +71,8 @@ fn link(call: &Call<'_>, wanted: &Value) -> Result<Value> {
 
 /// Returns the association that a new one repeats or updates, and refuses one that conflicts.
 fn existing<'a>(call: &Call<'a>, new: &Value) -> Result<Option<&'a Value>> {
-    let (subject, mut found) = (text(new, "subject"), None);
+    let subject = text(new, "subject");
+    let mut found = None;
     for old in call.store.associations() {
         let same = |name: &str| old[name] == new[name];
         if same("resourceId") && same("associationType") {
@@ -81,7 +82,8 @@ fn existing<'a>(call: &Call<'a>, new: &Value) -> Result<Option<&'a Value>> {
                 && same("resourceNamespace")
                 && (same("lifecycle") || may_change))
             {
-                let (part, name) = (text(new, "associationType"), text(new, "resourceName"));
+                let part = text(new, "associationType");
+                let name = text(new, "resourceName");
                 return Err(Refusal::new(
                     40903,
                     format!("An association of type '{part}' already exists for resource '{name}'"),

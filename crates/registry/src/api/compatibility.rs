@@ -13,7 +13,8 @@ use crate::limits::QUOTED_CHARS_MAX;
 use crate::store::{LATEST, Version};
 
 pub(super) fn test(call: &Call<'_>) -> Result<Value> {
-    let (subject, names_version) = (call.subject(), call.path.parameters.len() > 1);
+    let subject = call.subject();
+    let names_version = call.path.parameters.len() > 1;
     let body = call.body(if names_version {
         "testCompatibilityBySubjectName"
     } else {
@@ -154,12 +155,10 @@ impl Call<'_> {
 }
 
 fn reserved_field_faults(new: &Canonical, latest: Option<&Version>) -> Vec<String> {
-    let (now, before) = (
-        reserved(&new.schema),
-        latest
-            .map(|latest| reserved(&latest.schema))
-            .unwrap_or_default(),
-    );
+    let now = reserved(&new.schema);
+    let before = latest
+        .map(|latest| reserved(&latest.schema))
+        .unwrap_or_default();
     let removed = before.difference(&now).map(|name| {
         format!(
             "The new schema has reserved field {name} removed from its metadata \

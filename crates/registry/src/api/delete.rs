@@ -14,11 +14,9 @@ const ALREADY_DELETED: &str = "was soft deleted.Set permanent=true to delete per
 const NOT_YET_DELETED: &str = "was not deleted first before being permanently deleted";
 
 pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
-    let (subject, number, is_permanent) = (
-        &call.subject(),
-        call.version_number()?,
-        call.flag("permanent"),
-    );
+    let subject = &call.subject();
+    let number = call.version_number()?;
+    let is_permanent = call.flag("permanent");
     let version = call.store.version(subject, number, true);
     let version =
         version.ok_or_else(|| call.missing(subject, true, Refusal::no_version(number)))?;
@@ -57,7 +55,8 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
 }
 
 pub(super) fn subject(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
-    let (subject, is_permanent) = (&call.subject(), call.flag("permanent"));
+    let subject = &call.subject();
+    let is_permanent = call.flag("permanent");
     let numbers: Vec<_> = call
         .store
         .versions(subject, is_permanent)

@@ -11,10 +11,8 @@ use super::submitted::{Canonical, schema_in};
 use crate::store::{LATEST, Version};
 
 pub(super) fn by_schema(call: &Call<'_>) -> Result<Value> {
-    let (subject, schema) = (
-        call.subject(),
-        schema_in(&call.body("lookUpSchemaUnderSubject")?)?,
-    );
+    let subject = call.subject();
+    let schema = schema_in(&call.body("lookUpSchemaUnderSubject")?)?;
     for namesake in call
         .namesakes(&subject)
         .iter()
@@ -50,7 +48,8 @@ fn look_in(call: &Call<'_>, subject: &str, schema: &Schema) -> Result<Option<Val
 }
 
 pub(super) fn by_metadata(call: &Call<'_>) -> Result<Value> {
-    let (subject, with_deleted) = (call.subject(), call.flag("deleted"));
+    let subject = call.subject();
+    let with_deleted = call.flag("deleted");
     let wanted: Vec<_> = call.all("key").into_iter().zip(call.all("value")).collect();
     let found = call
         .store

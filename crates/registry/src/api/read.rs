@@ -33,7 +33,8 @@ pub(super) fn subjects(call: &Call<'_>) -> Result<Value> {
 }
 
 pub(super) fn versions(call: &Call<'_>) -> Result<Value> {
-    let (subject, negates) = (call.subject(), call.flag("deletedAsNegative"));
+    let subject = call.subject();
+    let negates = call.flag("deletedAsNegative");
     if !call.store.has_subject(&subject, call.lists(true)) {
         return Err(Refusal::no_subject(&subject));
     }
@@ -175,7 +176,8 @@ pub(super) fn ids_of_guid(call: &Call<'_>) -> Result<Value> {
 
 fn versions_with_guid<'a>(call: &Call<'a>) -> impl Iterator<Item = &'a Version> {
     let guid = Guid::parse(&call.path.parameters[0]);
-    let (store, rights) = (call.store, call.rights);
+    let store = call.store;
+    let rights = call.rights;
     store.contexts().filter_map(move |context| {
         let all = store.find(Index::Guid(context.to_owned(), guid?));
         all.filter(|version| rights.sees(&version.subject))
@@ -215,7 +217,8 @@ pub(super) fn cluster(Call { registry, .. }: &Call<'_>) -> Result<Value> {
 impl<'a> Call<'a> {
     /// Returns the version that the path names.
     pub(super) fn version(&self, with_deleted: bool) -> Result<&'a Version> {
-        let (subject, number) = (self.subject(), self.version_number()?);
+        let subject = self.subject();
+        let number = self.version_number()?;
         let found = self
             .namesakes(&subject)
             .iter()
@@ -225,12 +228,10 @@ impl<'a> Call<'a> {
 
     /// Describes a version as the parameters `format`, `referenceFormat` and `findTags` ask.
     pub(super) fn show(&self, version: &Version) -> Result<Value> {
-        let (
-            mut json,
-            Version {
-                subject, schema, ..
-            },
-        ) = (described(version), version);
+        let mut json = described(version);
+        let Version {
+            subject, schema, ..
+        } = version;
         if let Some(format) = self.text("format").filter(|format| !format.is_empty()) {
             json["schema"] = self
                 .parsed(subject, schema)?

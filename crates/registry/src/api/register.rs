@@ -27,7 +27,8 @@ pub(super) struct Registration {
 }
 
 pub(super) fn register(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
-    let (subject, body) = (call.subject(), call.body("register")?);
+    let subject = call.subject();
+    let body = call.body("register")?;
     check_name(&subject, true)?;
     let id = member::<i32>(&body, "id")?.filter(|id| *id >= 0);
     if id.is_some() {
@@ -105,7 +106,8 @@ impl Registration {
                 ));
             }
         }
-        let (id, guid) = (self.id_for(call, &new.schema)?, new.schema.guid());
+        let id = self.id_for(call, &new.schema)?;
+        let guid = new.schema.guid();
         let version = Version {
             subject: self.subject,
             number,

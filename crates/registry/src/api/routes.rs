@@ -268,7 +268,8 @@ pub(super) fn dispatch(registry: &Registry, request: &Request, rights: &Rights) 
         Ok(found) => found,
         Err(status) => return unrouted(status),
     };
-    let (call, mut records) = (Call::new(registry, request, rights, path), Vec::new());
+    let call = Call::new(registry, request, rights, path);
+    let mut records = Vec::new();
     let result = check(&call, need).and_then(|()| match handler {
         Read(handler) => handler(&call),
         Change(handler) => handler(&call, &mut records),

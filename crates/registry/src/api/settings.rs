@@ -192,7 +192,8 @@ fn clear_for_import(call: &Call<'_>, scope: &str, records: &mut Vec<Record>) -> 
 }
 
 pub(super) fn delete_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
-    let (scope, is_recursive) = (call.named_subject(), call.flag("recursive"));
+    let scope = call.named_subject();
+    let is_recursive = call.flag("recursive");
     let deleted = call
         .own(Setting::Mode, &scope)
         .or(is_recursive.then(|| json!({})));

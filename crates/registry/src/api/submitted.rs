@@ -140,10 +140,8 @@ impl<'a> Resolver<'a> {
         parent: &str,
         reference: &Reference,
     ) -> std::result::Result<&'a Version, String> {
-        let (subject, number) = (
-            subject::beside(parent, &reference.subject),
-            reference.version,
-        );
+        let subject = subject::beside(parent, &reference.subject);
+        let number = reference.version;
         if reference.name.is_empty() || number == 0 {
             return Err("a reference needs a name, a subject and a version".to_owned());
         }

@@ -37,7 +37,8 @@ impl Entity {
 }
 
 pub(super) fn modify(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
-    let (subject, body) = (call.subject(), call.body("modifyTags")?);
+    let subject = call.subject();
+    let body = call.body("modifyTags")?;
     check_name(&subject, true)?;
     let base = call.version(false)?.schema.clone();
     let schema = Schema {
@@ -65,10 +66,8 @@ pub(super) fn apply_to_registration(
     body: &Value,
     new: &mut Registration,
 ) -> Result<()> {
-    let (mut added, removed) = (
-        listed(body, "schemaTagsToAdd")?,
-        listed(body, "schemaTagsToRemove")?,
-    );
+    let mut added = listed(body, "schemaTagsToAdd")?;
+    let removed = listed(body, "schemaTagsToRemove")?;
     if !added.is_empty() || !removed.is_empty() {
         new.number.get_or_insert(LATEST);
     }

@@ -93,10 +93,8 @@ impl Api {
 
     /// Returns the user's name, if there is a login, and the source of its rights.
     async fn admit(&self, head: &Parts, host: IpAddr) -> Result<(Option<String>, Access), Refusal> {
-        let (header, is_open) = (
-            head.headers.get(AUTHORIZATION),
-            is_open(&self.open_paths, head.uri.path()),
-        );
+        let header = head.headers.get(AUTHORIZATION);
+        let is_open = is_open(&self.open_paths, head.uri.path());
         match (&self.callers, &self.login) {
             (Some(_), _) if is_open && header.is_none() => Ok((None, Access::Nobody)),
             (Some(callers), _) => {
@@ -160,8 +158,10 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         .node
         .upgrade()
         .ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
-    let (request, is_forwarded) = (Arc::new(request), head.headers.contains_key("X-Forward"));
-    let (api, authorization) = (api.clone(), head.headers.get(AUTHORIZATION).cloned());
+    let request = Arc::new(request);
+    let is_forwarded = head.headers.contains_key("X-Forward");
+    let api = api.clone();
+    let authorization = head.headers.get(AUTHORIZATION).cloned();
     // A task of its own, so that a caller cannot keep its change out of the audit log by hanging up.
     let answering = tokio::spawn(async move {
         let (response, is_change) = node

@@ -169,12 +169,12 @@ impl Node {
         request: &Arc<Request>,
         access: &Access,
     ) -> Result<Response, Refusal> {
-        let (mut rights, failed) = (access.rights(), || {
-            Refusal::new(500, "Internal Server Error")
-        });
+        let mut rights = access.rights();
+        let failed = || Refusal::new(500, "Internal Server Error");
         for _ in 0..RIGHTS_ROUNDS_MAX {
             let permit = self.evaluations.clone().acquire_owned().await;
-            let (registry, request) = (registry.clone(), request.clone());
+            let registry = registry.clone();
+            let request = request.clone();
             let evaluation = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 (registry.handle_with(&request, &rights), rights)

@@ -55,7 +55,8 @@ impl Topic {
             changes: 0,
         };
         let (sender, replayed) = watch::channel(state.clone());
-        let (topic, progress) = (name.clone(), log.progress());
+        let topic = name.clone();
+        let progress = log.progress();
         tasks.spawn(async move {
             let mut replay = |_: &TopicPartition, records: &[klamm_client::Record<'_>]| {
                 state

@@ -108,10 +108,8 @@ impl Store {
             self.remove(subject, number);
             return Ok(());
         };
-        let (id, context) = (
-            integer(&value["id"]).ok_or("it has no id")?,
-            subject::context(subject),
-        );
+        let id = integer(&value["id"]).ok_or("it has no id")?;
+        let context = subject::context(subject);
         // Also the id of a schema that is skipped below is never given out again.
         self.context_mut(context).id_max = id.max(self.id_max(context));
         let schema = Schema::deserialize(&value).map_err(|_| "its schema has an unknown form")?;
@@ -123,8 +121,9 @@ impl Store {
             Arc::make_mut(&mut self.late).insert(place, timestamp_ms);
             return Err("its id belongs to another schema");
         }
-        let (subject, guid, is_deleted) =
-            (subject.to_owned(), schema.guid(), value["deleted"] == true);
+        let subject = subject.to_owned();
+        let guid = schema.guid();
+        let is_deleted = value["deleted"] == true;
         self.insert(Version {
             subject,
             number,

@@ -12,7 +12,8 @@ pub(crate) fn scope(subject: &str) -> String {
 
 /// Whether a subject begins with a prefix; `:*:` stands for every context.
 pub(crate) fn has_prefix(subject: &str, prefix: &str) -> bool {
-    let ((context, name), (wanted, start)) = (split(subject), split(prefix));
+    let (context, name) = split(subject);
+    let (wanted, start) = split(prefix);
     (wanted == "*" || wanted == context) && name.starts_with(start)
 }
 
