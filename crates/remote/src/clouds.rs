@@ -53,10 +53,8 @@ pub(crate) fn s3_through(
     let mut credentials = Arc::clone(s3(config, further)?.credentials());
     if let Some(role) = &access.role {
         let http = client(config)?.connect(&ClientOptions::new().with_allow_http(true));
-        let (http, region) = (
-            http.map_err(|error| failed("S3", error))?,
-            required(&config.region, "the region")?,
-        );
+        let http = http.map_err(|error| failed("S3", error))?;
+        let region = required(&config.region, "the region")?;
         credentials = Arc::new(AssumedRole::new(role, region, credentials, http)?);
     }
     let client = Client {
@@ -268,7 +266,8 @@ fn options<'c, K: FromStr>(
     settings: impl IntoIterator<Item = (K, Option<&'c str>)>,
     further: &[(&str, &str)],
 ) -> Result<Vec<(K, String)>, OpenError> {
-    let (mut options, mut counts) = (Vec::new(), true);
+    let mut options = Vec::new();
+    let mut counts = true;
     if let Some(path) = &config.credentials_file {
         for (number, line) in (1..).zip(read(path)?.lines().map(str::trim)) {
             if line.starts_with('[') {

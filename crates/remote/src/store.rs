@@ -101,7 +101,9 @@ impl Store {
             self.objects.clone(),
             Path::from(format!("{}/{key}", self.config.prefix)),
         );
-        let (key, address, patience) = (key.to_owned(), self.address.clone(), self.patience);
+        let key = key.to_owned();
+        let address = self.address.clone();
+        let patience = self.patience;
         let (thread, _) =
             &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         let running = thread.spawn(async move { tokio::time::timeout(patience, request).await });
@@ -227,7 +229,8 @@ fn start_thread(urgency: Urgency) -> io::Result<(Handle, oneshot::Sender<()>)> {
         .thread_name("klamm-remote")
         .max_blocking_threads(FILE_THREADS_MAX)
         .build()?;
-    let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+    let handle = runtime.handle().clone();
+    let (stop, stopped) = oneshot::channel();
     std::thread::Builder::new()
         .name("klamm-remote".to_owned())
         .spawn(move || {
