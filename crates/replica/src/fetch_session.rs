@@ -378,7 +378,8 @@ impl FetchSessions {
         for (key, wanted) in request.partitions {
             session.upsert(key, wanted);
         }
-        let (partitions, session_len) = (session.wanted(), session.len());
+        let partitions = session.wanted();
+        let session_len = session.len();
         if session_len == 0 {
             self.sessions.remove(&session_id);
             return Ok(FetchPlan {

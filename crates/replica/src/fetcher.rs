@@ -158,7 +158,8 @@ impl Fetcher {
         if self.sent.is_empty() {
             self.changed = self.keys().collect();
         }
-        let (session_id, session_epoch) = (self.session_id, self.session_epoch);
+        let session_id = self.session_id;
+        let session_epoch = self.session_epoch;
         let mut request = FetcherRequest {
             session_id,
             session_epoch,

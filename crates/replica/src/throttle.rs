@@ -19,7 +19,8 @@ pub struct Throttle {
 impl Throttle {
     /// Without a bound yet, over this many windows of this length.
     pub fn new(window_ms: i64, windows_max: usize) -> Self {
-        let (window_ms, windows_max) = (window_ms.max(1), windows_max.max(1));
+        let window_ms = window_ms.max(1);
+        let windows_max = windows_max.max(1);
         Self {
             bytes_per_second_max: u64::MAX,
             window_ms,

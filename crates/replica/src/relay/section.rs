@@ -60,7 +60,8 @@ pub fn checksum(section: &[u8]) -> u32 {
 /// # Errors
 /// If the bytes end within an entry.
 pub fn entries(section: &[u8]) -> Result<Vec<(Head, &[u8])>, DecodeError> {
-    let (mut reader, mut entries) = (Reader::new(section), Vec::new());
+    let mut reader = Reader::new(section);
+    let mut entries = Vec::new();
     while !reader.remaining().is_empty() {
         let head = Head {
             key: FetchKey {

@@ -151,7 +151,8 @@ impl SharePartition {
             let holders = runs.filter_map(|(_, run)| run.holder.as_mut());
             return holders.for_each(|holder| holder.lock_deadline_ms = lock_deadline_ms);
         }
-        let (released, given_up) = (self.released_state(), self.given_up_state());
+        let released = self.released_state();
+        let given_up = self.given_up_state();
         let is_rejected = !matches!(kind, GAP | ACCEPT | RELEASE);
         let cause = if is_rejected {
             DeadLetterCause::Rejected

@@ -123,7 +123,8 @@ impl InFlight {
     /// Joins finished runs that follow each other. Returns the number of offsets between them, which are not in
     /// the log and count as finished from now on.
     pub(super) fn merge_finished(&mut self) -> i64 {
-        let (mut absorbed, mut offsets_between) = (Vec::new(), 0);
+        let mut absorbed = Vec::new();
+        let mut offsets_between = 0;
         let mut previous: Option<&mut Run> = None;
         for (first, run) in &mut self.runs {
             match &mut previous {

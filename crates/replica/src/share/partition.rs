@@ -240,7 +240,9 @@ impl SharePartition {
         if self.timer_ms.is_none_or(|timer_ms| timer_ms > now_ms) {
             return None;
         }
-        let (mut changes, mut completed, mut next_ms) = (Changes::default(), 0, None);
+        let mut changes = Changes::default();
+        let mut completed = 0;
+        let mut next_ms = None;
         let released = self.released_state();
         for (first, run) in self.in_flight.iter_mut() {
             run.waits_until_ms = run.waits_until_ms.filter(|until_ms| *until_ms > now_ms);
@@ -317,7 +319,8 @@ impl SharePartition {
     /// # Panics
     /// If something does not.
     pub fn check_invariants(&self) {
-        let (mut end, mut finished) = (self.start_offset, 0);
+        let mut end = self.start_offset;
+        let mut finished = 0;
         for (first, run) in self.in_flight.iter() {
             assert!(first >= end && run.last >= first, "runs overlap at {first}");
             assert!(

@@ -200,7 +200,8 @@ impl ShareSessions {
 
 impl Session {
     fn new(connection_id: u64) -> Self {
-        let (partitions, places) = (BTreeMap::new(), BTreeMap::new());
+        let partitions = BTreeMap::new();
+        let places = BTreeMap::new();
         Self {
             connection_id,
             next_epoch: 1,

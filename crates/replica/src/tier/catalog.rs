@@ -158,10 +158,8 @@ impl Catalog {
         at: i64,
         record: &RemoteLogSegmentMetadataRecord<'_>,
     ) -> Result<(), ReplayError> {
-        let (id, of) = (
-            record.remote_log_segment_id.id,
-            &record.remote_log_segment_id.topic_id_partition,
-        );
+        let id = record.remote_log_segment_id.id;
+        let of = &record.remote_log_segment_id.topic_id_partition;
         let offsets = record.start_offset..record.end_offset.saturating_add(1);
         let epochs: Epochs = record
             .segment_leader_epochs

@@ -300,10 +300,12 @@ fn retained_from(
             written_ms: max_timestamp,
         }
     };
-    let (mut parts, mut end) = (Vec::new(), start);
+    let mut parts = Vec::new();
+    let mut end = start;
     for span in remote.spans_beyond(start, local.lineage()) {
         if span.offsets.end > end {
-            let (offsets, segment) = (span.offsets.start.max(end)..span.offsets.end, &span.segment);
+            let offsets = span.offsets.start.max(end)..span.offsets.end;
+            let segment = &span.segment;
             parts.push(part(
                 offsets,
                 &segment.offsets,

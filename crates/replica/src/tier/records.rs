@@ -170,7 +170,8 @@ impl Stamp {
 
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes.strip_prefix(STAMP_MAGIC)?);
-        let (metadata_offset, log_start_offset) = (reader.i64().ok()?, reader.i64().ok()?);
+        let metadata_offset = reader.i64().ok()?;
+        let log_start_offset = reader.i64().ok()?;
         let mut size = || u32::try_from(reader.i32().ok()?).ok();
         let object_bytes = size().filter(|bytes| bytes.is_power_of_two())?;
         let sizes = [size()?, size()?, size()?, size()?, size()?, size()?];
