@@ -57,10 +57,13 @@ struct Place {
 pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
     let invalid =
         |problem: String| Problem::new(42204, format!("Invalid consumer configuration: {problem}"));
-    let (group, proxy) = (&call.parameters[0], &call.proxy);
+    let group = &call.parameters[0];
+    let proxy = &call.proxy;
     let mut config = proxy.config.consumer(&call.user.caller.client)?;
-    let (mut name, mut format, mut read_timeout, mut bytes_min) =
-        (None, Format::Binary, proxy.config.read_timeout, 0);
+    let mut name = None;
+    let mut format = Format::Binary;
+    let mut read_timeout = proxy.config.read_timeout;
+    let mut bytes_min = 0;
     for (setting, value) in call
         .optional::<Map<String, Value>>(body)
         .await?

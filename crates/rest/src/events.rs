@@ -49,7 +49,8 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
         } else {
             Format::String
         });
-    let (only, name) = (call.query::<i32>("partition")?, &call.parameters[0]);
+    let only = call.query::<i32>("partition")?;
+    let name = &call.parameters[0];
     let topic = call.topic(name).await?;
     if !call
         .admin()
@@ -67,7 +68,8 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
     }
     let mut config = call.proxy.config.consumer(&call.user.caller.client)?;
     (config.auto_offset_reset, config.allow_auto_create_topics) = (AutoOffsetReset::None, false);
-    let (isolation, consumer) = (config.isolation_level, Consumer::new(config)?);
+    let isolation = config.isolation_level;
+    let consumer = Consumer::new(config)?;
     consumer.limit_decompressed_bytes(DECODED_BYTES_MAX);
     let mut events = Events {
         _share: call.user.take(&call.proxy.streams, STREAMS)?,
@@ -85,7 +87,8 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
     // A client that loses the stream before its first record still goes on from here.
     let opening = format!("id: {}\n\n", events.id());
     let rest = stream::unfold(Some(events), |events| async move {
-        let (mut events, mut chunk) = (events?, String::new());
+        let mut events = events?;
+        let mut chunk = String::new();
         match events.fill(&mut chunk).await {
             Ok(()) => Some((chunk, Some(events))),
             Err(problem) => Some((
@@ -128,10 +131,8 @@ impl Events {
             }
         };
         let ends = self.list(topic, OffsetSpec::Latest, isolation).await?;
-        let (starts, firsts) = (
-            self.list(topic, spec, isolation).await?,
-            self.offsets.clone(),
-        );
+        let starts = self.list(topic, spec, isolation).await?;
+        let firsts = self.offsets.clone();
         for (index, end) in ends {
             let start = starts.get(&index).copied().flatten().or(end);
             self.offsets

@@ -59,7 +59,8 @@ impl Rest<'_> {
 
     /// A repeated name keeps its first place and gets its last value.
     fn object(&mut self, depth: usize) -> Option<String> {
-        let (mut members, mut places) = (Vec::new(), HashMap::new());
+        let mut members = Vec::new();
+        let mut places = HashMap::new();
         while !self.skip('}') {
             let name = self.value(depth)?;
             self.skip(':');

@@ -70,10 +70,8 @@ pub(crate) fn find(head: &Parts) -> Result<(Handler, Vec<String>)> {
         .split_terminator('/')
         .map(decoded)
         .collect();
-    let (segments, mut status) = (
-        segments.ok_or(StatusCode::BAD_REQUEST)?,
-        StatusCode::NOT_FOUND,
-    );
+    let segments = segments.ok_or(StatusCode::BAD_REQUEST)?;
+    let mut status = StatusCode::NOT_FOUND;
     for (method, pattern, handler) in ROUTES {
         let pairs = || pattern.split('/').zip(&segments);
         if pattern.split_terminator('/').count() != segments.len()

@@ -81,7 +81,8 @@ impl Server {
             guard: Guard::new(&hosts, &config.allowed_origins),
             config,
         });
-        let (mut listeners, mut tasks) = (Vec::new(), JoinSet::new());
+        let mut listeners = Vec::new();
+        let mut tasks = JoinSet::new();
         for (has_tls, wanted) in &proxy.config.listeners {
             let refused = |error| ServerError::Listen(wanted.to_string(), error);
             let tls = has_tls
@@ -90,7 +91,8 @@ impl Server {
             let socket = TcpListener::bind((wanted.host.as_str(), wanted.port))
                 .await
                 .map_err(refused)?;
-            let (scheme, proxy) = (if *has_tls { "https" } else { "http" }, proxy.clone());
+            let scheme = if *has_tls { "https" } else { "http" };
+            let proxy = proxy.clone();
             listeners.push((scheme, socket.local_addr().map_err(refused)?));
             let handler: Handler =
                 Arc::new(move |request| Box::pin(proxy.clone().serve(scheme, request)));

@@ -41,7 +41,8 @@ pub(crate) struct User {
 
 impl Users {
     pub(crate) fn new(config: &Config) -> std::result::Result<Self, SettingError> {
-        let (client, security) = (&config.client.client, &config.client.client.security);
+        let client = &config.client.client;
+        let security = &config.client.client.security;
         let is_set = |name: &&str| security.get(name).is_some();
         let has_sasl = security
             .get("security.protocol")
@@ -73,7 +74,8 @@ impl Users {
                 })?)))
             }
             _ => {
-                let (client, admin) = (client.clone(), Admin::new(config.client.clone()));
+                let client = client.clone();
+                let admin = Admin::new(config.client.clone());
                 Ok(Self::Everybody(Arc::new(Caller {
                     name: None,
                     client,
@@ -88,7 +90,9 @@ impl Users {
         let callers = match self {
             Self::Callers(callers) => callers,
             Self::Everybody(caller) => {
-                let (caller, owner, account) = (caller.clone(), String::new(), host.to_string());
+                let caller = caller.clone();
+                let owner = String::new();
+                let account = host.to_string();
                 return Ok(User {
                     caller,
                     owner,

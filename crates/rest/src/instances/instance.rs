@@ -144,7 +144,8 @@ impl Instance {
         if self.ready.is_empty() {
             filled?;
         }
-        let (mut list, mut bytes) = (Vec::new(), 0);
+        let mut list = Vec::new();
+        let mut bytes = 0;
         let fits =
             |bytes: usize, record: &ConsumerRecord| bytes == 0 || bytes + size(record) <= bytes_max;
         while let Some((record, json)) = self.ready.pop_front_if(|(record, _)| fits(bytes, record))
@@ -247,11 +248,9 @@ async fn to_json(
     format: Format,
     schemas: &mut Deserializer,
 ) -> Result<String> {
-    let (whole, place, offset) = (
-        record.as_record(),
-        record.topic_partition(),
-        record.offset(),
-    );
+    let whole = record.as_record();
+    let place = record.topic_partition();
+    let offset = record.offset();
     let unreadable = |part: &str, problem: Problem| {
         let advice = if problem.code == RETRIABLE {
             ""
@@ -279,7 +278,8 @@ async fn to_json(
         .decode(Payload::value_of(&whole), schemas)
         .await
         .map_err(|it| unreadable("value", it))?;
-    let (topic, partition) = (Value::from(record.topic()), record.partition());
+    let topic = Value::from(record.topic());
+    let partition = record.partition();
     Ok(format!(
         r#"{{"topic":{topic},"key":{key},"value":{value},"partition":{partition},"offset":{offset}}}"#
     ))

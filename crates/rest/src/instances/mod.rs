@@ -55,7 +55,8 @@ impl Instances {
         name: &str,
         make: impl FnOnce() -> Result<Instance>,
     ) -> Result<()> {
-        let (mut all, key) = (self.all.lock(), key(user, group, name));
+        let mut all = self.all.lock();
+        let key = key(user, group, name);
         if all.contains_key(&key) {
             let problem = "Consumer with specified consumer ID already exists in the specified consumer group.";
             return Err(Problem::new(40902, problem));

@@ -24,7 +24,8 @@ impl Wanted {
         {
             return Ok(found.clone());
         }
-        let (registry, asked) = (call.user.registry(&call.proxy.registry), Instant::now());
+        let registry = call.user.registry(&call.proxy.registry);
+        let asked = Instant::now();
         let version = self.version(call, &registry).await?;
         let serializer = Serializer::new(&registry, &version)
             .await?
@@ -38,16 +39,14 @@ impl Wanted {
         } = version;
         let format =
             Format::of_schema(&schema.schema_type).ok_or_else(|| invalid("its type is unknown"))?;
-        let (found, mut kept) = (
-            Arc::new(Found {
-                format,
-                subject,
-                id,
-                version,
-                serializer,
-            }),
-            kept.lock(),
-        );
+        let found = Arc::new(Found {
+            format,
+            subject,
+            id,
+            version,
+            serializer,
+        });
+        let mut kept = kept.lock();
         if kept.len() >= SERIALIZERS_MAX {
             kept.clear();
         }

@@ -108,7 +108,8 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     for index in [indexes().min(), indexes().max()].into_iter().flatten() {
         reach(&call, topic, index).await?;
     }
-    let (mut offsets, mut status) = (Vec::with_capacity(encoded.len()), StatusCode::OK);
+    let mut offsets = Vec::with_capacity(encoded.len());
+    let mut status = StatusCode::OK;
     for result in waves::write(&call, topic, &encoded).await {
         offsets.push(match result {
             Ok(it) => {
@@ -149,7 +150,8 @@ async fn schema(
             ),
         ));
     }
-    let (topic, strategy) = (call.parameters[0].clone(), SubjectStrategy::TopicName);
+    let topic = call.parameters[0].clone();
+    let strategy = SubjectStrategy::TopicName;
     match (Wanted {
         topic,
         is_key,

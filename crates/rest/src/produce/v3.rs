@@ -92,7 +92,8 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     let first = first.ok_or_else(|| Problem::new(400, "Null input provided. Data is required."))?;
     let (sender, receiver) = mpsc::channel(STREAMED_RECORDS_MAX);
     tokio::spawn(async move {
-        let (_share, room) = (share, Semaphore::new(STREAMED_BYTES_MAX));
+        let _share = share;
+        let room = Semaphore::new(STREAMED_BYTES_MAX);
         let (queue, waiting) = mpsc::channel(STREAMED_RECORDS_MAX);
         let reading = async {
             let queue = queue;
@@ -119,7 +120,8 @@ async fn read_all<'r>(
     queue: &mpsc::Sender<Waiting<'r>>,
     room: &'r Semaphore,
 ) -> Result<()> {
-    let (mut body, mut objects) = (pin!(body), Objects::default());
+    let mut body = pin!(body);
+    let mut objects = Objects::default();
     while let Some(piece) = timeout(IDLE_TIMEOUT, body.next())
         .await
         .map_err(|_| StatusCode::REQUEST_TIMEOUT)?

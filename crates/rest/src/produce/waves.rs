@@ -89,7 +89,8 @@ fn passed() -> Problem {
 
 /// Records that share no lane cannot pass each other, so any number of them is one wave.
 fn wave_length(records: &[Outgoing]) -> usize {
-    let (mut lanes, mut bytes) = (HashSet::new(), 0);
+    let mut lanes = HashSet::new();
+    let mut bytes = 0;
     for (index, record) in records.iter().enumerate() {
         bytes += record.bytes();
         if record.lane().is_some_and(|lane| !lanes.insert(lane)) && bytes > WAVE_BYTES_MAX {
@@ -124,7 +125,8 @@ async fn write_wave(
             .lane()
             .is_some_and(|lane| last_written.get(&lane) > Some(&index))
     };
-    let (mut results, mut suspects) = (Vec::with_capacity(wave.len()), Vec::new());
+    let mut results = Vec::with_capacity(wave.len());
+    let mut suspects = Vec::new();
     for (index, outcome) in outcomes.into_iter().enumerate() {
         results.push(match outcome {
             Outcome::Settled(result) => result,
@@ -158,9 +160,11 @@ async fn send_again(
     topic: &str,
     records: &[(&Outgoing, Option<i32>)],
 ) -> Vec<Result<Delivered>> {
-    let (mut results, mut length_max) = (Vec::with_capacity(records.len()), records.len());
+    let mut results = Vec::with_capacity(records.len());
+    let mut length_max = records.len();
     while results.len() < records.len() {
-        let (rest, mut bytes) = (&records[results.len()..], 0);
+        let rest = &records[results.len()..];
+        let mut bytes = 0;
         let fitting = rest.iter().take(length_max).take_while(|(record, _)| {
             bytes += record.bytes();
             bytes <= WAVE_BYTES_MAX
@@ -240,7 +244,8 @@ async fn attempt(
     records: &[(&Outgoing, Option<i32>)],
     flushes: bool,
 ) -> (Vec<Outcome>, bool) {
-    let (mut deliveries, mut jam) = (Vec::with_capacity(records.len()), None::<Problem>);
+    let mut deliveries = Vec::with_capacity(records.len());
+    let mut jam = None::<Problem>;
     for &(
         Outgoing {
             timestamp_ms,
@@ -259,7 +264,9 @@ async fn attempt(
                 value: value.as_deref(),
             })
             .collect();
-        let (timestamp_ms, key, value) = (*timestamp_ms, key.as_deref(), value.as_deref());
+        let timestamp_ms = *timestamp_ms;
+        let key = key.as_deref();
+        let value = value.as_deref();
         let record = ProducerRecord {
             topic,
             partition,
@@ -282,7 +289,8 @@ async fn attempt(
     if flushes {
         producer.flush().await;
     }
-    let (mut outcomes, mut has_failed) = (Vec::with_capacity(records.len()), false);
+    let mut outcomes = Vec::with_capacity(records.len());
+    let mut has_failed = false;
     for delivery in deliveries {
         outcomes.push(match delivery {
             Err(problem) => Outcome::Settled(Err(problem)),
