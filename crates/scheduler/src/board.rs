@@ -85,7 +85,8 @@ impl Board {
 
     /// Notes a problem, or with `None` its end, and logs each change.
     pub(crate) fn set_problem(&self, cause: Cause, text: Option<String>) {
-        let (inbox, problems) = (self.config.inbox.name(), &mut self.notes().problems);
+        let inbox = self.config.inbox.name();
+        let problems = &mut self.notes().problems;
         let before = problems
             .remove(&cause)
             .filter(|problem| problem.confirmed_at.elapsed() < PROBLEM_LIFE);

@@ -126,10 +126,8 @@ impl Config {
             }
         }
         // A tick that is written twice does no harm, and one that comes late is of no use.
-        let (timeout, request_timeout) = (
-            TICK_TIMEOUT_MS.to_string(),
-            (TICK_TIMEOUT_MS / 2).to_string(),
-        );
+        let timeout = TICK_TIMEOUT_MS.to_string();
+        let request_timeout = (TICK_TIMEOUT_MS / 2).to_string();
         let own = [
             ("enable.idempotence", "false"),
             ("linger.ms", "0"),

@@ -40,10 +40,8 @@ pub(crate) fn deliver(context: &Context<'_>, entry: &Entry<'_>, timestamp: i64) 
 /// The record keeps all its headers, so that it can be sent to the inbox again once its cause is fixed.
 pub(crate) fn set_aside(context: &Context<'_>, entry: &Entry<'_>, reason: &str) -> ProcessResult {
     let mut headers = copy_headers(entry, &[]);
-    let (partition, offset) = (
-        context.task_id().partition.to_string(),
-        entry.offset.to_string(),
-    );
+    let partition = context.task_id().partition.to_string();
+    let offset = entry.offset.to_string();
     for (name, value) in [
         ("topic", context.application_id()),
         ("partition", &partition),
@@ -83,10 +81,8 @@ fn forward(
     headers: &Headers,
     timestamp: i64,
 ) -> ProcessResult {
-    let (key, value) = (
-        entry.key.map(<[u8]>::to_vec),
-        entry.value.map(<[u8]>::to_vec),
-    );
+    let key = entry.key.map(<[u8]>::to_vec);
+    let value = entry.value.map(<[u8]>::to_vec);
     context.forward_to(
         sink,
         Record {

@@ -87,7 +87,8 @@ pub(crate) fn read<'r>(
     };
     let delay_max_ms = milliseconds(config.delay_max);
     if due_ms.saturating_sub(append_ms) > delay_max_ms {
-        let (due, limit) = (format_time(due_ms), shown_duration(delay_max_ms));
+        let due = format_time(due_ms);
+        let limit = shown_duration(delay_max_ms);
         return Err(wrong(&format!(
             "means {due}, and is beyond the longest delay of {limit}"
         )));

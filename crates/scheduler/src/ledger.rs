@@ -126,7 +126,8 @@ impl<'c, 't> Ledger<'c, 't> {
         };
         for row in self.pending.range(Some(&from.to_bytes()), None)? {
             let (key, stored) = row?;
-            let (key, entry) = (read_key(&key)?, read_entry(&stored)?);
+            let key = read_key(&key)?;
+            let entry = read_entry(&stored)?;
             if !take(key, &entry)? {
                 self.totals.next = Some(key);
                 return Ok(());

@@ -39,7 +39,8 @@ pub async fn serve_metrics(
     admin: Admin,
     config: &Config,
 ) -> Infallible {
-    let (inbox, readiness) = (config.inbox.clone(), config.readiness.clone());
+    let inbox = config.inbox.clone();
+    let readiness = config.readiness.clone();
     let site = Arc::new(Site {
         admin: Mutex::new(admin),
         inbox,
@@ -47,7 +48,8 @@ pub async fn serve_metrics(
         guard: Guard::new(&[host], &[]),
     });
     let handler: Handler = Arc::new(move |request| {
-        let (site, head) = (site.clone(), request.into_parts().0);
+        let site = site.clone();
+        let head = request.into_parts().0;
         Box::pin(async move { site.answer(&head).await })
     });
     klamm_http::server::serve(listener, None, handler).await
@@ -91,7 +93,8 @@ impl Site {
 }
 
 fn page(schedule: &Schedule) -> String {
-    let (mut page, inbox) = (Page::default(), ("inbox", schedule.inbox.as_str()));
+    let mut page = Page::default();
+    let inbox = ("inbox", schedule.inbox.as_str());
     page.family(
         "klamm_schedule_state",
         Kind::Gauge,

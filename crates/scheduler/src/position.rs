@@ -18,7 +18,8 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
     let totals = schedules::totals(admin, inbox).await?;
     let target = &board.config.target;
     if let Some(other) = totals.values().find(|totals| totals.target != *target) {
-        let (inbox, earlier) = (inbox.name(), &other.target);
+        let inbox = inbox.name();
+        let earlier = &other.target;
         return Err(Error::Obstacles(vec![format!(
             "the inbox {inbox} belongs to {earlier}, and not to {target}"
         )]));

@@ -67,8 +67,10 @@ fn run_erased<'a>(
 ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + 'a>> {
     Box::pin(async move {
         schedules::check_names(&config.target, &config.inbox)?;
-        let (streams, producer) = (config.streams()?, config.producer()?);
-        let (board, admin) = (Arc::new(Board::new(config)), producer.admin());
+        let streams = config.streams()?;
+        let producer = config.producer()?;
+        let board = Arc::new(Board::new(config));
+        let admin = producer.admin();
         tokio::select! {
             biased;
             ended = keep_running(&board, &admin, &streams, stop.as_mut()) => ended,
@@ -189,7 +191,8 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
     let consumed = Consumed::<Bytes, Bytes>::new()
         .timestamps(timestamps)
         .offset_reset(OffsetReset::Earliest);
-    let (for_tasks, for_partitioner) = (board.clone(), board.clone());
+    let for_tasks = board.clone();
+    let for_partitioner = board.clone();
     // With equal counts a record stays with the partition that its producer has chosen, by whichever hash.
     let produced = Produced::<Bytes, Bytes>::new().partitioner(Arc::new(move |_, count| {
         let notes = for_partitioner.notes();

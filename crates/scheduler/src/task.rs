@@ -51,7 +51,8 @@ impl Processor<Bytes, Bytes> for Task {
         self.partition = context.task_id().partition;
         let mut ledger = Ledger::open(context, &mut self.totals)?;
         ledger.load()?;
-        let (earlier, target) = (&ledger.totals.target, &self.board.config.target);
+        let earlier = &ledger.totals.target;
+        let target = &self.board.config.target;
         if !earlier.is_empty() && earlier != target {
             return Err(ProcessError::other(format!(
                 "the inbox belongs to {earlier}, and not to {target}"
@@ -75,7 +76,8 @@ impl Processor<Bytes, Bytes> for Task {
         record: Record<'_, Bytes, Bytes>,
         context: &Context<'_>,
     ) -> ProcessResult {
-        let (offset, append_ms) = (context.record_metadata().offset, record.timestamp);
+        let offset = context.record_metadata().offset;
+        let append_ms = record.timestamp;
         // The group's offsets can expire or be reset, and the inbox keeps its records for a while. An inbox that was
         // created again has low offsets too, but later times.
         if offset < self.totals.read_offset && append_ms <= self.totals.read_ms {
@@ -166,13 +168,15 @@ impl Task {
 
     /// Delivers what it may. Returns the pause before the next turn; `None` if none is needed.
     fn take_turn(&mut self, now_ms: i64, context: &Context<'_>) -> ProcessResult<Option<Duration>> {
-        let (board, partition) = (self.board.clone(), self.partition);
+        let board = self.board.clone();
+        let partition = self.partition;
         if board.notes().pace.confirm(partition) {
             board.set_problem(Cause::Refusal, None);
             return Ok(Some(TURN_INTERVAL));
         }
         self.horizon_ms = self.horizon_ms.min(now_ms);
-        let (horizon_ms, is_due) = (self.horizon_ms, self.has_due_entry());
+        let horizon_ms = self.horizon_ms;
+        let is_due = self.has_due_entry();
         let mut notes = board.notes();
         let turn = notes
             .pace
@@ -187,7 +191,10 @@ impl Task {
         // A broker refuses a timestamp that is far ahead of its own clock.
         let timestamp = now_ms.saturating_sub(self.ahead_ms).max(horizon_ms);
         let before = self.totals.clone();
-        let (mut first, mut delivered, mut dead_letters, mut bytes) = (None, 0, 0, 0);
+        let mut first = None;
+        let mut delivered = 0;
+        let mut dead_letters = 0;
+        let mut bytes = 0;
         let mut ledger = Ledger::open(context, &mut self.totals)?;
         ledger.take_first(now_ms, &mut |key, entry| {
             let Some((target, turn)) = &allowed else {
@@ -275,7 +282,8 @@ impl Task {
             self.board
                 .set_problem(Cause::Changelog, Some(CHANGELOG_IS_DELETED.to_owned()));
         }
-        let (problem, receipts) = (self.board.problem(), self.totals.receipts.len());
+        let problem = self.board.problem();
+        let receipts = self.totals.receipts.len();
         self.totals
             .receipts
             .retain(|receipt| receipt.at_ms.abs_diff(now_ms) < RECEIPT_LIFE_MS as u64);
