@@ -101,7 +101,8 @@ pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, Jaas
     let mut tokens = tokens(text, "=;{}")?.into_iter().peekable();
     let mut sections = BTreeMap::new();
     while let Some(name) = tokens.next() {
-        let (error, mut modules) = (JaasError::Section(sections.len() + 1), Vec::new());
+        let error = JaasError::Section(sections.len() + 1);
+        let mut modules = Vec::new();
         tokens.next_if_eq("{").ok_or(error)?;
         while let Some(class) = tokens.next_if(|token| token != "}") {
             modules.push(module(&class, &mut tokens)?);

@@ -23,7 +23,8 @@ pub struct SignedPolicy {
 
 impl Default for SignedPolicy {
     fn default() -> Self {
-        let (sub_claim, scope_claim) = ("sub".to_owned(), "scope".to_owned());
+        let sub_claim = "sub".to_owned();
+        let scope_claim = "scope".to_owned();
         Self {
             sub_claim,
             scope_claim,
@@ -104,7 +105,8 @@ impl SignedPolicy {
         claims: &Claims,
         now_ms: i64,
     ) -> Result<(f64, Option<f64>), TokenRefusal> {
-        let (now, skew) = (now_ms as f64 / 1000.0, f64::from(self.clock_skew_seconds));
+        let now = now_ms as f64 / 1000.0;
+        let skew = f64::from(self.clock_skew_seconds);
         let expires = claims
             .seconds("exp")?
             .ok_or(TokenRefusal::invalid("the token has no end"))?;

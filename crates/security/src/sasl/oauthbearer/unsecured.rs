@@ -109,7 +109,8 @@ impl UnsecuredPolicy {
         issued: Option<f64>,
         now_ms: i64,
     ) -> Result<(), TokenRefusal> {
-        let (now, skew) = (now_ms as f64, f64::from(self.clock_skew_ms));
+        let now = now_ms as f64;
+        let skew = f64::from(self.clock_skew_ms);
         if now - skew >= 1000.0 * expires {
             return Err(TokenRefusal::invalid("the token has expired"));
         }
