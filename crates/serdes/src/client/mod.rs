@@ -199,7 +199,8 @@ impl Client {
     /// Fetches all that a schema refers to, depth first.
     #[doc(hidden)]
     pub async fn imports(&self, subject: &str, schema: &Schema) -> Result<Vec<Import>, Error> {
-        let (mut imports, mut seen) = (Vec::new(), HashSet::new());
+        let mut imports = Vec::new();
+        let mut seen = HashSet::new();
         let mut open = vec![(
             subject.to_owned(),
             schema.references.clone().into_iter(),

@@ -14,9 +14,12 @@ impl Client {
     pub fn from_properties<'p>(
         properties: impl IntoIterator<Item = (&'p str, &'p str)>,
     ) -> Result<Self, ConfigError> {
-        let (mut urls, mut tls, mut login) = ("", None::<SecuritySettings>, None);
+        let mut urls = "";
+        let mut tls = None::<SecuritySettings>;
+        let mut login = None;
         for (name, value) in properties {
-            let (own, value) = (name.strip_prefix("schema.registry."), value.trim());
+            let own = name.strip_prefix("schema.registry.");
+            let value = value.trim();
             let mut log_in = |credentials: String| {
                 let mut header =
                     HeaderValue::try_from(credentials).map_err(|error| invalid(name, error))?;

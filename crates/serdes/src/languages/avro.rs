@@ -56,7 +56,8 @@ impl Resolution<'_> {
     }
 
     fn resolve(&mut self, reader_id: Id, writer_id: Id, path: &str) -> Vec<Fault> {
-        let (reader, writer) = (&self.reader.types[reader_id], &self.writer.types[writer_id]);
+        let reader = &self.reader.types[reader_id];
+        let writer = &self.writer.types[writer_id];
         match (&reader.kind, &writer.kind) {
             (_, Kind::Union(written)) => {
                 let branches = written.iter().enumerate();

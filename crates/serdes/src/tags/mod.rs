@@ -145,7 +145,8 @@ impl FieldTags {
     }
 
     fn position(&self, types: impl IntoIterator<Item = Id>) -> Position {
-        let (mut open, mut found) = (Vec::from_iter(types), BTreeSet::new());
+        let mut open = Vec::from_iter(types);
+        let mut found = BTreeSet::new();
         while let Some(id) = open.pop() {
             if found.insert(id) {
                 open.extend(&self.types[id].alike);
@@ -243,7 +244,8 @@ fn listed(attribute: Option<&Value>) -> Tags {
 
 /// `?` stands for a character and `*` for any text, both within a name. `**` also reaches across dots.
 fn fits(pattern: &str, name: &str) -> bool {
-    let (name, mut signs) = (name.as_bytes(), pattern.bytes().peekable());
+    let name = name.as_bytes();
+    let mut signs = pattern.bytes().peekable();
     // For each length, whether the pattern so far fits the name's start of that length.
     let mut fitting = vec![false; name.len() + 1];
     fitting[0] = true;

@@ -12,7 +12,8 @@ const SCALAR: Id = 0;
 const BYTES: Id = 1;
 
 pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
-    let (file, tags) = (schema.link()?, schema.tags());
+    let file = schema.link()?;
+    let tags = schema.tags();
     let messages: Vec<MessageDescriptor> = file.parent_pool().all_messages().collect();
     let mut types = vec![
         Type::default(),

@@ -55,7 +55,8 @@ impl Annotations {
     }
 
     fn compile(&self, document: &Value) -> Option<(Schemas, SchemaIndex)> {
-        let (mut compiler, mut schemas) = (Compiler::new(), Schemas::new());
+        let mut compiler = Compiler::new();
+        let mut schemas = Schemas::new();
         // The default loader would open the files that a `$ref` names.
         compiler.use_loader(Box::new(SchemeUrlLoader::new()));
         compiler.add_resource(ORIGIN, document.clone()).ok()?;

@@ -85,7 +85,8 @@ impl Comparison<'_> {
 
     /// Reports the faults of a pair, and returns whether it has none.
     fn pair(&mut self, read: Id, written: Id, path: &str) -> bool {
-        let (reader, writer) = (self.reader.target(read), self.writer.target(written));
+        let reader = self.reader.target(read);
+        let writer = self.writer.target(written);
         // In the newer drafts Confluent reports a fault once for each `$ref` that leads to it.
         let pair: Pair = (
             reader,
@@ -98,7 +99,8 @@ impl Comparison<'_> {
         if self.faults.len() > FAULTS_MAX || self.assumed.contains(&pair) || !self.budget.enter() {
             return true;
         }
-        let (faults, trail) = (self.faults.len(), self.trail.len());
+        let faults = self.faults.len();
+        let trail = self.trail.len();
         self.assumed.insert(pair);
         self.trail.push(pair);
         if discriminant(&reader.shape) == discriminant(&writer.shape) {
@@ -130,7 +132,8 @@ impl Comparison<'_> {
 
     /// Whether the reader accepts a writer of another shape.
     fn is_widened(&mut self, read: Id, written: Id) -> bool {
-        let (reader, writer) = (self.reader.target(read), self.writer.target(written));
+        let reader = self.reader.target(read);
+        let writer = self.writer.target(written);
         match (&reader.shape, &writer.shape) {
             (Shape::Anything, _) | (_, Shape::Nothing) => true,
             _ if reader.is_connect_bytes && writer.is_connect_bytes => true,

@@ -19,10 +19,8 @@ pub(super) const LENIENTLY_ALLOWED: [&str; 9] = [
 /// Confluent's.
 pub(super) fn message(name: &str, path: &str, Check { reader, writer, .. }: Check) -> String {
     let at = format!("at path '#{}'", if path.is_empty() { "/" } else { path });
-    let (ours, theirs) = (
-        format!("the {reader} schema"),
-        format!("the {writer} schema"),
-    );
+    let ours = format!("the {reader} schema");
+    let theirs = format!("the {writer} schema");
     let missing = format!("{at} which is missing in {theirs}");
     let uncovered = "and is not covered by its partially open content model";
     let description = match (name, name.rsplit('_').next().unwrap_or(name)) {

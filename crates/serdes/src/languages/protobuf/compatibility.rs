@@ -74,7 +74,8 @@ impl<'a> Comparison<'a> {
         if self.faults.len() > FAULTS_MAX || !self.budget.enter() {
             return;
         }
-        let (read, mut written) = (by_number(reader), by_number(writer));
+        let read = by_number(reader);
+        let mut written = by_number(writer);
         self.oneofs(reader, writer, &mut written, place);
         for number in BTreeSet::from_iter(read.keys().chain(written.keys())) {
             let place = &place.at(&number.to_string());

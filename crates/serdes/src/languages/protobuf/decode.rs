@@ -90,7 +90,8 @@ impl Walk {
         let mut singles = BTreeSet::new();
         while !rest.is_empty() {
             let key = decode_varint(rest).ok()?;
-            let (number, wire_type) = (u32::try_from(key >> 3).ok()?, key & 7);
+            let number = u32::try_from(key >> 3).ok()?;
+            let wire_type = key & 7;
             if wire_type == GROUP_END {
                 break;
             }

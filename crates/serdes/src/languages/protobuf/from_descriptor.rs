@@ -168,10 +168,8 @@ fn field(json: &Value, is_proto3: bool) -> Field {
 }
 
 fn ranges(json: &Value, past_end: i32) -> Ranges {
-    let (first, last) = (
-        number(&json["start"]),
-        number(&json["end"]).saturating_sub(past_end),
-    );
+    let first = number(&json["start"]);
+    let last = number(&json["end"]).saturating_sub(past_end);
     Ranges {
         ranges: vec![Range::Numbers(first, (last != first).then_some(last))],
         options: options(json),

@@ -41,11 +41,10 @@ fn special(message: &DynamicMessage) -> Option<Value> {
 }
 
 fn any(message: &DynamicMessage) -> Option<Value> {
-    let (url, bytes) = (
-        message.get_field_by_number(1)?,
-        message.get_field_by_number(2)?,
-    );
-    let (url, bytes) = (url.as_str()?, bytes.as_bytes()?);
+    let url = message.get_field_by_number(1)?;
+    let bytes = message.get_field_by_number(2)?;
+    let url = url.as_str()?;
+    let bytes = bytes.as_bytes()?;
     let packed = packed_type(&message.descriptor(), url.as_bytes())
         .and_then(|of| regrouped_message(of, bytes).ok());
     Some(

@@ -36,7 +36,8 @@ impl Protobuf {
 
     /// Links the file with its imports, to encode and decode its messages.
     pub fn link(&self) -> Result<FileDescriptor, String> {
-        let (names, mut pool) = (Names::of(self), DescriptorPool::new());
+        let names = Names::of(self);
+        let mut pool = DescriptorPool::new();
         let imported = self
             .imported
             .iter()
