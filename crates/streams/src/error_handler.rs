@@ -89,7 +89,9 @@ impl ErrorHandler for LogAndFail {
 
 impl ErrorHandler for LogAndContinue {
     fn handle(&self, context: &ErrorContext<'_>, error: &BoxError) -> (Decision, Vec<DeadLetter>) {
-        let (topic, partition, offset) = (context.topic, context.partition, context.offset);
+        let topic = context.topic;
+        let partition = context.partition;
+        let offset = context.offset;
         tracing::warn!(node = context.node, topic, partition, offset, %error, "skipped a record");
         (
             Decision::Resume,

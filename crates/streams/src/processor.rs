@@ -313,7 +313,9 @@ impl<'c, K: 'static, V: 'static> FixedKeyContext<'c, K, V> {
 
     /// Forwards a value with the record's timestamp and headers.
     pub fn forward(&self, value: Option<&V>) -> ProcessResult {
-        let (key, timestamp, headers) = (self.key, self.timestamp, self.headers);
+        let key = self.key;
+        let timestamp = self.timestamp;
+        let headers = self.headers;
         self.context.forward(Record {
             key,
             value,

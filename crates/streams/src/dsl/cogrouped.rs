@@ -198,7 +198,8 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
         let place = self.groups[0].place();
         let serdes = (key.clone(), value.clone());
         let (store, is_named) = table_store(&mut place.graph(), materialized, AGGREGATE, serdes);
-        let (start, sends_old): (Start<A>, _) = (Arc::new(start), Switch::default());
+        let start: Start<A> = Arc::new(start);
+        let sends_old = Switch::default();
         let name = store.name.clone();
         let traits = Traits {
             versioned: Some(store.is_versioned()),
@@ -311,7 +312,8 @@ impl<K: Clone + 'static, A: HasSerde + Clone> WindowedCogroupedKStream<K, A> {
         let serdes = (key.clone(), value.clone());
         let (store, error) = time_store(name.clone(), &materialized, serdes, needed, kind);
         error.into_iter().for_each(|error| place.fail(error));
-        let (start, sends_old): (Start<A>, _) = (Arc::new(start), Switch::default());
+        let start: Start<A> = Arc::new(start);
+        let sends_old = Switch::default();
         let windowed =
             |group: &Arc<dyn Group<K, A>>| group.windowed(&name, self.windows, &start, &sends_old);
         let suppliers = self.streams.groups.iter().map(windowed).collect();
@@ -360,7 +362,8 @@ impl<K: Clone + 'static, A: HasSerde + Clone> SessionCogroupedKStream<K, A> {
         let limits = (needed, EmitStrategy::OnWindowUpdate);
         let (store, error) = time_store(name.clone(), &materialized, serdes, limits, kind);
         error.into_iter().for_each(|error| place.fail(error));
-        let (start, merge): (Start<A>, Merger<K, A>) = (Arc::new(start), Arc::new(merge));
+        let start: Start<A> = Arc::new(start);
+        let merge: Merger<K, A> = Arc::new(merge);
         let sends_old = Switch::default();
         let sessions = |group: &Arc<dyn Group<K, A>>| {
             group.sessions(&name, self.windows, (&start, merge.clone()), &sends_old)

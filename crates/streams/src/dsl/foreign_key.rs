@@ -74,7 +74,8 @@ fn add_topic<K: 'static, V: 'static>(
     partitioner: Option<PartitionFn<K, V>>,
 ) -> Place {
     let supplier: Supplier = {
-        let (key, value) = (key.clone(), Arc::new(ValueWriter(value.clone())));
+        let key = key.clone();
+        let value = Arc::new(ValueWriter(value.clone()));
         let topic = topic.to_owned();
         Arc::new(move || {
             let topic = SinkTopic::Named(topic.clone());
@@ -244,7 +245,8 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         join: TableJoinFn<V, U, R>,
         subscribe: Subscribe<K, V, F>,
     ) -> Place {
-        let (view, subscribe_name) = (self.view.clone(), names.registration.clone());
+        let view = self.view.clone();
+        let subscribe_name = names.registration.clone();
         let uses = view.store_names();
         let supplier: Supplier = Arc::new(move || {
             Box::new(Respond {
@@ -323,7 +325,9 @@ fn receive<K: 'static, F: 'static>(
     store: &Arc<StoreBuilder>,
     (key, foreign_key): (&SharedSerde<K>, &SharedSerde<F>),
 ) -> Place {
-    let (key, foreign_key, name) = (key.clone(), foreign_key.clone(), store.name.clone());
+    let key = key.clone();
+    let foreign_key = foreign_key.clone();
+    let name = store.name.clone();
     let supplier: Supplier = Arc::new(move || {
         Box::new(Receive {
             store: name.clone(),
@@ -346,7 +350,8 @@ fn answer<K: 'static, F: 'static, U: 'static>(
     other: &KTable<F, U>,
     foreign_key: &SharedSerde<F>,
 ) -> Place {
-    let (view, foreign_key) = (other.view.clone(), foreign_key.clone());
+    let view = other.view.clone();
+    let foreign_key = foreign_key.clone();
     let uses = view.store_names();
     let supplier: Supplier = Arc::new(move || {
         Box::new(Answer::<K, F, U> {
@@ -369,8 +374,9 @@ fn announce<K: 'static, F: 'static, U: Clone + 'static>(
     store: &Arc<StoreBuilder>,
     foreign_key: &SharedSerde<F>,
 ) -> Place {
-    let (foreign_key, name, versioned_semantics) =
-        (foreign_key.clone(), store.name.clone(), Switch::default());
+    let foreign_key = foreign_key.clone();
+    let name = store.name.clone();
+    let versioned_semantics = Switch::default();
     let traits = Traits {
         versioned_semantics: vec![(None, versioned_semantics.clone())],
         ..Traits::default()

@@ -346,7 +346,8 @@ where
     A: Clone + 'static,
     F: Fold<K, V, A>,
 {
-    let (store, sends_old) = (store.to_owned(), sends_old.clone());
+    let store = store.to_owned();
+    let sends_old = sends_old.clone();
     Arc::new(move || {
         Box::new(Aggregate::<K, V, A, F>::new(
             store.clone(),

@@ -33,7 +33,8 @@ pub struct KGroupedTable<K, V> {
 
 impl<K, V> Clone for KGroupedTable<K, V> {
     fn clone(&self) -> Self {
-        let (place, name) = (self.place.clone(), self.name.clone());
+        let place = self.place.clone();
+        let name = self.name.clone();
         Self {
             place,
             name,
@@ -191,7 +192,9 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             versioned: Some(store.is_versioned()),
             ..Traits::default()
         };
-        let (store_name, add, remove) = (store.name.clone(), Arc::new(add), Arc::new(remove));
+        let store_name = store.name.clone();
+        let add = Arc::new(add);
+        let remove = Arc::new(remove);
         let supplier: Supplier = Arc::new(move || {
             Box::new(TableAggregate::<K, V, A, _, _> {
                 store: store_name.clone(),
@@ -224,7 +227,8 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         let topic = repartition_topic(self.name.as_deref().unwrap_or(store));
         let writer = Arc::new(ChangeWriter(self.value.clone()));
         let sink_supplier: Supplier = {
-            let (topic, key) = (topic.clone(), self.key.clone());
+            let topic = topic.clone();
+            let key = self.key.clone();
             Arc::new(move || {
                 let topic = SinkTopic::Named(topic.clone());
                 let mut sink = SinkNode::<K, V>::new(topic, key.clone(), writer.clone());

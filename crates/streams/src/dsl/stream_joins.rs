@@ -95,8 +95,8 @@ impl Names {
             JoinType::Inner => ("KSTREAM-JOINOTHER-", "-other-join"),
             _ => ("KSTREAM-OUTEROTHER-", "-outer-other-join"),
         };
-        let (this_generated, other_generated) =
-            (graph.generate(this_prefix), graph.generate(other_prefix));
+        let this_generated = graph.generate(this_prefix);
+        let other_generated = graph.generate(other_prefix);
         let named = |suffix, generated: &str| {
             name.map_or(generated.to_owned(), |name| format!("{name}{suffix}"))
         };
@@ -223,7 +223,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         joined: StreamJoined,
     ) -> KStream<K, R> {
         let name = self.place.next_name.as_deref();
-        let (left_serdes, right_serdes) = (self.serdes(), other.serdes());
+        let left_serdes = self.serdes();
+        let right_serdes = other.serdes();
         let this = self.for_join(name.map(|name| format!("{name}-left")));
         let other = other.for_join(name.map(|name| format!("{name}-right")));
         let sources = this.copartition(&[&other.sources]);

@@ -87,7 +87,8 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         let this = side(this_kind, self, other, join);
         let that = side(other_kind, other, self, reversed);
         let (this_name, other_name) = {
-            let (mut graph, chosen) = (self.place.graph(), self.place.next_name.as_deref());
+            let mut graph = self.place.graph();
+            let chosen = self.place.next_name.as_deref();
             let this = graph.suffixed(chosen, "-join-this", "KTABLE-JOINTHIS-");
             (
                 this,
@@ -97,7 +98,8 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         let sends_old = Switch::default();
         let store_name = store.as_ref().map(|store| store.name.clone());
         let merge: Supplier = {
-            let (store, sends_old) = (store_name.clone(), sends_old.clone());
+            let store = store_name.clone();
+            let sends_old = sends_old.clone();
             Arc::new(move || Box::new(JoinMerge::<K, R>::new(store.clone(), sends_old.clone())))
         };
         let mut merge = ProcessorSpec::new(&name, merge);

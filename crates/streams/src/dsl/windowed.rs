@@ -115,7 +115,8 @@ where
     A: Clone + 'static,
     F: Fold<K, V, A>,
 {
-    let (store, sends_old) = (store.to_owned(), sends_old.clone());
+    let store = store.to_owned();
+    let sends_old = sends_old.clone();
     let fixed = match windows {
         Windows::Time(windows) => FixedWindows::Time(windows),
         Windows::Unlimited(windows) => FixedWindows::Unlimited(windows),
@@ -259,10 +260,8 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         fold: impl Fold<K, V, A>,
     ) -> KTable<Windowed<K>, A> {
         let place = &self.grouped.place;
-        let (key, value) = (
-            self.grouped.key.clone(),
-            materialized.value.clone().unwrap_or(serde),
-        );
+        let key = self.grouped.key.clone();
+        let value = materialized.value.clone().unwrap_or(serde);
         let (store, is_store_named) = place
             .graph()
             .store_name(materialized.name.as_deref(), prefix);
@@ -454,10 +453,8 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         merge: Merger<K, A>,
     ) -> KTable<Windowed<K>, A> {
         let place = &self.grouped.place;
-        let (key, value) = (
-            self.grouped.key.clone(),
-            materialized.value.clone().unwrap_or(serde),
-        );
+        let key = self.grouped.key.clone();
+        let value = materialized.value.clone().unwrap_or(serde);
         let (store, is_store_named) = place
             .graph()
             .store_name(materialized.name.as_deref(), prefix);
@@ -513,7 +510,8 @@ where
     A: Clone + 'static,
     F: Fold<K, V, A>,
 {
-    let (store, sends_old) = (store.to_owned(), sends_old.clone());
+    let store = store.to_owned();
+    let sends_old = sends_old.clone();
     Arc::new(move || {
         let folds = (fold.clone(), merge.clone());
         Box::new(SessionAggregate::<K, V, A, F>::new(

@@ -96,10 +96,8 @@ fn runtime() -> Result<&'static Handle, BoxError> {
     static RUNTIME: OnceLock<std::io::Result<Handle>> = OnceLock::new();
     let started = RUNTIME.get_or_init(|| {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, thread) = (
-            runtime.handle().clone(),
-            std::thread::Builder::new().name("StreamsCalls".to_owned()),
-        );
+        let handle = runtime.handle().clone();
+        let thread = std::thread::Builder::new().name("StreamsCalls".to_owned());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         Ok(handle)
     });
@@ -122,7 +120,8 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
     fn call(&self, runtime: &Handle, key: Option<&K>, value: &V) -> Call<R> {
         // The closure may make timers or sockets before its future runs.
         let _current = runtime.enter();
-        let (call, limit) = ((self.start)(key, value), self.limits.timeout);
+        let call = (self.start)(key, value);
+        let limit = self.limits.timeout;
         let (answer, result) = sync_channel(1);
         let task = runtime.spawn(async move {
             let ended = tokio::time::timeout(limit, call).await;

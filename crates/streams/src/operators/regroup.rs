@@ -174,7 +174,8 @@ where
         let pair = selected.and_then(|(key, value)| Some((key?, value?)));
         ProcessResult::Ok(pair)
     };
-    let (new, old) = (select(flow.value())?, select(flow.old())?);
+    let new = select(flow.value())?;
+    let old = select(flow.old())?;
     match (&new, &old) {
         (Some((new_key, new)), Some((old_key, old))) if new_key == old_key => context.forward(
             flow.with_key(Some(old_key))

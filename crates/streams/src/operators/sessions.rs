@@ -145,7 +145,9 @@ where
         (fold, merge): (Arc<F>, Merger<K, A>),
         sends_old: Switch,
     ) -> Self {
-        let (closing, rows, takes) = (Closing::default(), None, PhantomData);
+        let closing = Closing::default();
+        let rows = None;
+        let takes = PhantomData;
         Self {
             store,
             windows,
@@ -167,13 +169,15 @@ where
         rows: &Rows<K, A>,
         (key, close_time): (&K, i64),
     ) -> ProcessResult {
-        let (time, gap) = (flow.timestamp, self.windows.gap_ms);
+        let time = flow.timestamp;
+        let gap = self.windows.gap_ms;
         let key_bytes = to_bytes(&*rows.key, key)?;
         let own = Window {
             start: time,
             end: time,
         };
-        let (mut merged, mut aggregate) = (own, self.fold.start());
+        let mut merged = own;
+        let mut aggregate = self.fold.start();
         let mut sessions = Vec::new();
         for Found { window, row, .. } in
             session::find(&rows.slot, &key_bytes, time - gap, time.saturating_add(gap))?
@@ -222,7 +226,8 @@ where
         let Some(last) = Closing::begin(context, &self.store, close_time) else {
             return Ok(());
         };
-        let (from, to) = (last.unwrap_or(0).max(0), close_time - 1);
+        let from = last.unwrap_or(0).max(0);
+        let to = close_time - 1;
         if to < from {
             return Ok(());
         }

@@ -124,8 +124,11 @@ where
     /// A record that comes when windows could start before 0: those start at 0 instead.
     fn process_early(&self) -> ProcessResult {
         let time = self.flow.timestamp;
-        let (mut starts, mut right, mut first) = (Vec::new(), None, None);
-        let (mut has_right, mut previous) = (false, None);
+        let mut starts = Vec::new();
+        let mut right = None;
+        let mut first = None;
+        let mut has_right = false;
+        let mut previous = None;
         for found in window::fetch(&self.output.rows.slot, self.key_bytes, (0, time + 1), false)? {
             let (value, timestamp) = self.output.rows.decode(&found.row)?;
             starts.push(found.start);

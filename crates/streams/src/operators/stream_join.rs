@@ -172,7 +172,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         slot: &StoreSlot,
     ) -> ProcessResult {
         let (_, after) = self.reach();
-        let (clock, grace) = (&open.clock, self.side.windows.grace_ms);
+        let clock = &open.clock;
+        let grace = self.side.windows.grace_ms;
         // Wraps if nothing waits: then there is a look, too, and the next one is an interval later.
         let closes = clock.min_time.get().wrapping_add(after).wrapping_add(grace);
         let now = context.graph.wall_clock.get();
@@ -200,7 +201,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
             grace_ms,
             ..
         } = self.side.windows;
-        let (mut left_is_open, mut right_is_open) = (false, false);
+        let mut left_is_open = false;
+        let mut right_is_open = false;
         let mut closed = Vec::new();
         clock.min_time.set(i64::MAX);
         let mut visit = |key: &[u8], row: &[u8]| {
@@ -335,7 +337,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
         open.clock
             .stream_time
             .set(open.clock.stream_time.get().max(time));
-        let (key, value) = (flow.key::<K>(), flow.value::<T>());
+        let key = flow.key::<K>();
+        let value = flow.value::<T>();
         if self.side.is_outer && key.is_none() && value.is_some() {
             return self.forward_joined(context, flow, None, (value, None));
         }
@@ -351,7 +354,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             self.let_go(context, flow, open, slot)?;
         }
         let (before, after) = self.reach();
-        let (from, to) = ((time - before).max(0), time.saturating_add(after).max(0));
+        let from = (time - before).max(0);
+        let to = time.saturating_add(after).max(0);
         let key = to_bytes(&*open.key, key)?;
         let partners = window::fetch(&open.other, &key, (from, to), false)?;
         partners

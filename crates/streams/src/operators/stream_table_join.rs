@@ -92,7 +92,8 @@ where
 {
     /// Whether the record can have a result.
     fn accepts(&self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult<bool> {
-        let (key, value) = (flow.key::<K>(), flow.value::<V>());
+        let key = flow.key::<K>();
+        let value = flow.value::<V>();
         let has_key = self
             .lookup
             .select
@@ -105,7 +106,8 @@ where
     }
 
     fn join(&self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        let (key, value) = (flow.key::<K>(), flow.value::<V>());
+        let key = flow.key::<K>();
+        let value = flow.value::<V>();
         self.lookup.select.find(key, value, |mapped| {
             let found = match mapped {
                 Some(mapped) if self.table.is_versioned() => {

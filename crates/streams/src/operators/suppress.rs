@@ -103,11 +103,9 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
         };
         // The operators below have last seen the prior value. Kafka forwards the old value of the last update,
         // which an aggregate would then subtract without ever having added it.
-        let (key, new, old) = (
-            key_serde.deserialize(key)?,
-            read(&record.new)?,
-            read(&record.prior)?,
-        );
+        let key = key_serde.deserialize(key)?;
+        let new = read(&record.new)?;
+        let old = read(&record.prior)?;
         let before = context.graph.source.replace(record.source);
         let flow = Flow::nothing(record.timestamp, &record.headers).with_key(Some(&key));
         let result = context.forward(flow.with_change(new.as_ref(), old.as_ref()));
@@ -139,10 +137,8 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
             old: write(flow.old())?,
             new: write(flow.value())?,
         };
-        let (time, key) = (
-            (self.settings.time)(key, flow.timestamp),
-            to_bytes(&**key_serde, key)?,
-        );
+        let time = (self.settings.time)(key, flow.timestamp);
+        let key = to_bytes(&**key_serde, key)?;
         with_buffer(slot, |buffer| {
             buffer.put(time, key, Buffered::of(context, parts))
         });

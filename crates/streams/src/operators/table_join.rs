@@ -67,7 +67,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> TableView<K, R> for JoinVie
     }
 
     fn getter(&self) -> Box<dyn Getter<K, R>> {
-        let (this, other) = (self.this.getter(), self.other.getter());
+        let this = self.this.getter();
+        let other = self.other.getter();
         Box::new(JoinGetter {
             kind: self.kind,
             this,
@@ -91,7 +92,8 @@ impl<K, T, U, R> Getter<K, R> for JoinGetter<K, T, U, R> {
     }
 
     fn get(&self, context: &Context<'_>, key: &K) -> ProcessResult<Value<R>> {
-        let (this, other) = (self.this.get(context, key)?, self.other.get(context, key)?);
+        let this = self.this.get(context, key)?;
+        let other = self.other.get(context, key)?;
         let joins = match self.kind {
             JoinKind::Inner => this.is_some() && other.is_some(),
             JoinKind::Left => this.is_some(),
@@ -104,10 +106,8 @@ impl<K, T, U, R> Getter<K, R> for JoinGetter<K, T, U, R> {
         let time = |timestamp: Option<i64>| timestamp.unwrap_or(-1);
         let timestamp =
             time(this.as_ref().map(|this| this.1)).max(time(other.as_ref().map(|other| other.1)));
-        let (this, other) = (
-            this.as_ref().map(|this| &this.0),
-            other.as_ref().map(|other| &other.0),
-        );
+        let this = this.as_ref().map(|this| &this.0);
+        let other = other.as_ref().map(|other| &other.0);
         Ok((self.join)(this, other)?.map(|joined| (joined, timestamp)))
     }
 }
@@ -163,7 +163,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for TableJoiner<K, T, 
             context.drop_record("it is older than the key's latest update");
             return Ok(());
         }
-        let (new, old) = (flow.value::<T>(), flow.old::<T>());
+        let new = flow.value::<T>();
+        let old = flow.old::<T>();
         let other = self.other_row(context, key)?;
         let needs_other = matches!(self.view.kind, JoinKind::Inner | JoinKind::Right);
         if other.is_none() && (needs_other || (new.is_none() && old.is_none())) {
@@ -243,7 +244,8 @@ impl<K: 'static, R: 'static> Node for JoinMerge<K, R> {
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        let (new, old) = (flow.value::<R>(), flow.old::<R>());
+        let new = flow.value::<R>();
+        let old = flow.old::<R>();
         match (&self.output, flow.key::<K>()) {
             (Some(output), Some(key)) => output.put(context, flow, key, (new, old)),
             _ => context.forward(flow.with_change(new, old.filter(|_| self.sends_old.is_on()))),

@@ -179,10 +179,8 @@ impl<K: 'static, V: 'static> FlushListener for TableOutput<K, V> {
             .as_ref()
             .map_or(context.timestamp, |(_, timestamp)| *timestamp);
         let flow = Flow::nothing(timestamp, context.headers).with_key(Some(&key));
-        let (new, old) = (
-            new.as_ref().map(|(value, _)| value),
-            old.as_ref().map(|(value, _)| value),
-        );
+        let new = new.as_ref().map(|(value, _)| value);
+        let old = old.as_ref().map(|(value, _)| value);
         context.forward(flow.with_change(new, old))
     }
 }

@@ -172,10 +172,8 @@ impl<K: 'static, A: 'static> FlushListener for WindowOutput<K, A> {
             .as_ref()
             .map_or(context.timestamp, |(_, timestamp)| *timestamp);
         let flow = Flow::nothing(timestamp, context.headers).with_key(Some(&windowed));
-        let (new, old) = (
-            new.as_ref().map(|(value, _)| value),
-            old.as_ref().map(|(value, _)| value),
-        );
+        let new = new.as_ref().map(|(value, _)| value);
+        let old = old.as_ref().map(|(value, _)| value);
         context.forward(flow.with_change(new, old))
     }
 }

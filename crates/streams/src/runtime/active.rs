@@ -100,7 +100,9 @@ impl Active {
     /// Processes one run of records. Returns their number.
     pub(super) fn process(&mut self, now_ms: i64) -> Result<usize, StreamsError> {
         self.task.punctuate(now_ms)?;
-        let (began, mut count, mut goes_on) = (Instant::now(), 0, !self.awaits_calls());
+        let began = Instant::now();
+        let mut count = 0;
+        let mut goes_on = !self.awaits_calls();
         while goes_on && self.fill_queues()? {
             let filled = self.task.filled_queues();
             while goes_on && self.task.filled_queues() == filled {

@@ -210,7 +210,8 @@ impl Board {
     pub(super) fn enlist(&mut self) -> Option<Orders> {
         let number =
             (1..=self.threads.len() + 1).find(|number| !self.threads.contains_key(number))?;
-        let ((questions, asked), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let (questions, asked) = mpsc::unbounded_channel();
+        let (stop, stopped) = oneshot::channel();
         (!self.is_closing).then(|| {
             self.threads.insert(
                 number,

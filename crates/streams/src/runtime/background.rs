@@ -31,10 +31,8 @@ pub(super) fn start(application: &Arc<Application>) -> Result<Option<SocketAddr>
     listener
         .into_iter()
         .for_each(|listener| drop(runtime.spawn(serve(listener, application.clone()))));
-    let (application, thread) = (
-        application.clone(),
-        std::thread::Builder::new().name("StreamsHeartbeat".to_owned()),
-    );
+    let application = application.clone();
+    let thread = std::thread::Builder::new().name("StreamsHeartbeat".to_owned());
     thread
         .spawn(move || runtime.block_on(application.wait_for(State::has_ended)))
         .map_err(StreamsError::Thread)?;

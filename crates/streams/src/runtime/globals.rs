@@ -61,7 +61,8 @@ impl Globals {
         }
         let consumer =
             environment.consumer(config.consumer(&application.thread_name(thread), "global")?)?;
-        let (mut loading, mut topics) = (BTreeSet::new(), BTreeMap::new());
+        let mut loading = BTreeSet::new();
+        let mut topics = BTreeMap::new();
         for name in topology.global_stores.iter().map(|store| &store.topic) {
             let topic = consumer.topic(name).await.map_err(|error| match error {
                 AdminError::Refused { refusal, .. }

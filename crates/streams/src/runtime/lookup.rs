@@ -73,9 +73,11 @@ impl Lookup {
             lookup.without_input = idle.map(|(task, _)| task).collect();
         }
         lookup.check_topics(&plan)?;
-        let (mut inputs, mut changelogs) = (Vec::new(), BTreeMap::new());
+        let mut inputs = Vec::new();
+        let mut changelogs = BTreeMap::new();
         for (task, role) in &lookup.tasks {
-            let (part, own_inputs) = (plan.part(*task), plan.inputs(*task, &lookup.counts));
+            let part = plan.part(*task);
+            let own_inputs = plan.inputs(*task, &lookup.counts);
             let restored = own_inputs
                 .iter()
                 .filter(|input| part.restored_inputs.contains(&input.topic));

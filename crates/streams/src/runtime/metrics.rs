@@ -266,7 +266,8 @@ impl Application {
 
     /// Returns all metrics in Prometheus' text format, named as its JMX exporter names Kafka's.
     pub(super) fn exposition(&self) -> String {
-        let (mut page, mut family) = (Page::default(), None);
+        let mut page = Page::default();
+        let mut family = None;
         for (
             kind,
             Metric {
@@ -296,7 +297,8 @@ impl Application {
     }
 
     fn typed_metrics(&self) -> Vec<(Kind, Metric)> {
-        let (mut metrics, state) = (Vec::new(), *self.state.borrow());
+        let mut metrics = Vec::new();
+        let state = *self.state.borrow();
         self.read(|board| {
             let mut client = Scope {
                 metrics: &mut metrics,

@@ -130,7 +130,8 @@ impl Streams {
     /// Starts another stream thread. Returns its name; `None` if the instance is closing.
     pub fn add_thread(&self) -> Option<String> {
         let orders = self.application.change(Board::enlist)?;
-        let (application, number) = (self.application.clone(), orders.number);
+        let application = self.application.clone();
+        let number = orders.number;
         let fail = move |application: &Application, error| {
             application.change(|board| board.dismiss(number, Err(StreamsError::Thread(error))));
         };

@@ -46,7 +46,8 @@ impl Plan {
             .filter(|topic| !is_own(topic))
             .cloned()
             .collect();
-        let (mut parts, mut taken) = (self.0.clone(), Vec::new());
+        let mut parts = self.0.clone();
+        let mut taken = Vec::new();
         for part in parts.values_mut() {
             let later: Vec<_> = part.later_inputs().cloned().collect();
             part.inputs.retain(|topic, _| !later.contains(topic));

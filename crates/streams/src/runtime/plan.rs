@@ -191,7 +191,8 @@ struct Planner<'p> {
 impl Planner<'_> {
     fn part(&self, id: i32, members: Vec<usize>) -> Part {
         let mut inputs = BTreeMap::new();
-        let (mut sinks, mut patterns) = (BTreeSet::new(), Vec::new());
+        let mut sinks = BTreeSet::new();
+        let mut patterns = Vec::new();
         for node in members.iter().map(|&member| &self.topology.nodes[member]) {
             match &node.kind {
                 NodeKind::Source { topics, reset, .. } => {

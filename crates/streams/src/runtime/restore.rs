@@ -219,7 +219,8 @@ impl Restorer {
         for record in records.into_iter().flatten() {
             let record = record?;
             if let Some(key) = record.key.filter(|_| record.offset < reading.end) {
-                let (task, store) = (reading.task, &*reading.store);
+                let task = reading.task;
+                let store = &*reading.store;
                 match store.source.as_deref() {
                     Some(reader) => InputRows {
                         task,
@@ -267,11 +268,9 @@ impl Reading {
             restored,
             ..
         } = *self;
-        let (store, offset, is_standby) = (
-            self.store.spec.name(),
-            self.store.offset.get(),
-            self.role == Role::Standby,
-        );
+        let store = self.store.spec.name();
+        let offset = self.store.offset.get();
+        let is_standby = self.role == Role::Standby;
         if stage != RestoreStage::Batch && !is_standby {
             tracing::info!(%task, store, ?stage, offset, end_offset, restored, "restore");
         }

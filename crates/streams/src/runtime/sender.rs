@@ -115,10 +115,8 @@ impl Sender {
             key: it.name.as_bytes(),
             value: it.value.as_deref(),
         });
-        let (headers, timestamp_ms) = (
-            headers.collect::<Vec<_>>(),
-            output.timestamp.or(Some(now_ms)),
-        );
+        let headers = headers.collect::<Vec<_>>();
+        let timestamp_ms = output.timestamp.or(Some(now_ms));
         let record = ProducerRecord {
             topic,
             partition,

@@ -47,7 +47,9 @@ impl Outage {
     /// If the outage is lasting, or the instance closes; outside a stream thread also after 30 s. Return that
     /// error from the serde. It fails the task, and no error handler can skip the record.
     pub fn wait_out<T>(mut attempt: impl FnMut() -> Result<T, Self>) -> Result<T, SerdeError> {
-        let (mut pause, mut began, mut warned) = (RETRY_PAUSE, None, None::<Instant>);
+        let mut pause = RETRY_PAUSE;
+        let mut began = None;
+        let mut warned = None::<Instant>;
         loop {
             let Self { reason, may_pass } = match attempt() {
                 Ok(value) => return Ok(value),

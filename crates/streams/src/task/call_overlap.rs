@@ -46,7 +46,8 @@ impl CallOverlap {
 
 /// Returns the operators below `start`. The search does not go on below `barrier`.
 fn reached(graph: &TaskGraph, start: usize, barrier: Option<usize>) -> BTreeSet<usize> {
-    let (mut found, mut parents) = (BTreeSet::new(), vec![start]);
+    let mut found = BTreeSet::new();
+    let mut parents = vec![start];
     while let Some(parent) = parents.pop() {
         if Some(parent) != barrier {
             parents.extend(

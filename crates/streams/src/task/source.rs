@@ -224,7 +224,8 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
             Ok(parts) => parts,
             Err(error) => return unreadable(graph, node, &raw, Box::new(error)),
         };
-        let (timestamp, headers) = (raw.timestamp, &raw.headers);
+        let timestamp = raw.timestamp;
+        let headers = &raw.headers;
         let context = SerdeContext::of_key(&raw.topic, headers);
         if let Some(prefix) = raw
             .key

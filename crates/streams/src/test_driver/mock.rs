@@ -117,7 +117,9 @@ impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
                     timestamp,
                     headers,
                 } = flow.record::<K, V>();
-                let (key, value, headers) = (key.cloned(), value.cloned(), headers.clone());
+                let key = key.cloned();
+                let value = value.cloned();
+                let headers = headers.clone();
                 let record = TestRecord {
                     key,
                     value,

@@ -47,7 +47,8 @@ impl<K: HasSerde, V: HasSerde> TestRecord<K, V> {
         let key = write(&mut context, self.key.as_ref())?;
         context.turn_to_value();
         let value = write(&mut context, self.value.as_ref())?;
-        let (timestamp, headers) = (self.timestamp, context.headers().clone());
+        let timestamp = self.timestamp;
+        let headers = context.headers().clone();
         Ok(RawRecord {
             topic: topic.into(),
             partition: 0,
@@ -60,7 +61,8 @@ impl<K: HasSerde, V: HasSerde> TestRecord<K, V> {
     }
 
     pub(super) fn read(record: &ProducedRecord) -> Result<Self, SerdeError> {
-        let (topic, headers) = (&*record.topic, &record.headers);
+        let topic = &*record.topic;
+        let headers = &record.headers;
         Ok(Self {
             key: read(&SerdeContext::of_key(topic, headers), record.key.as_deref())?,
             value: read(

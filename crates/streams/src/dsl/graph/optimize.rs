@@ -178,7 +178,8 @@ impl Graph {
         let Kind::Repartition(first) = &self.nodes[first].kind else {
             return None;
         };
-        let (topic, reader) = (first.topic.clone(), first.reader.clone());
+        let topic = first.topic.clone();
+        let reader = first.reader.clone();
         let sink_supplier = first.sink_supplier.clone();
         let shared = self.repartition(&topic, sink_supplier, reader);
         Some((shared.source.clone(), shared))
@@ -220,10 +221,8 @@ impl Graph {
                 format!("{topic}-{part}")
             }
         };
-        let (sink, filter) = (
-            self.generate("KSTREAM-SINK-"),
-            self.generate("KSTREAM-FILTER-"),
-        );
+        let sink = self.generate("KSTREAM-SINK-");
+        let filter = self.generate("KSTREAM-FILTER-");
         let source = self.generate("KSTREAM-SOURCE-");
         Repartition {
             sink: name(sink, "sink"),

@@ -89,7 +89,8 @@ impl Graph {
         match &node.kind {
             Kind::Root => Ok(()),
             Kind::Source(source) => {
-                let (topics, reader) = (source.topics.clone(), source.reader.clone());
+                let topics = source.topics.clone();
+                let reader = source.reader.clone();
                 topology.insert_source(&node.name, topics, reader, source.reset, None)
             }
             Kind::Table(table) => write_table(table, config, topology),

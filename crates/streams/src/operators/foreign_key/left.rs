@@ -88,10 +88,8 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
         let value = flow.value::<V>();
-        let (old, new) = (
-            self.foreign_key(key, flow.old())?,
-            self.foreign_key(key, value)?,
-        );
+        let old = self.foreign_key(key, flow.old())?;
+        let new = self.foreign_key(key, value)?;
         let hash = self.hash(value)?;
         let row = (key, &hash);
         let quietly = Instruction::DeleteQuietly;

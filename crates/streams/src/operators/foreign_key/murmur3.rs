@@ -28,7 +28,8 @@ fn little_endian(bytes: &[u8]) -> u64 {
 
 /// The hash as 16 bytes.
 pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
-    let (mut h1, mut h2) = (SEED, SEED);
+    let mut h1 = SEED;
+    let mut h2 = SEED;
     let mut blocks = data.chunks_exact(16);
     for block in &mut blocks {
         h1 ^= mix_first(little_endian(&block[..8]));

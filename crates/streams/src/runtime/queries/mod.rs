@@ -227,7 +227,8 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
 
     /// Returns the instances to ask for a key.
     pub fn locate(&self, key: &K) -> Result<KeyMetadata, QueryError> {
-        let (partition, instances) = (self.partition_of(key)?, self.instances()?);
+        let partition = self.partition_of(key)?;
+        let instances = self.instances()?;
         let active = instances
             .iter()
             .find(|it| it.active.contains(&partition))
@@ -274,7 +275,8 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
             .key_serde
             .downcast_ref::<SharedSerde<K>>()
             .ok_or_else(|| {
-                let (store, wanted) = (self.terms.store.clone(), std::any::type_name::<(K, V)>());
+                let store = self.terms.store.clone();
+                let wanted = std::any::type_name::<(K, V)>();
                 QueryError::Store(OperatorError::StoreHoldsOther { store, wanted }.into())
             })?;
         let mut bytes = to_bytes(&**serde, key).map_err(|error| QueryError::Store(error.into()))?;
@@ -328,13 +330,12 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         } else {
             1
         };
-        let (query, (reply, mut replies)) = (
-            Arc::new((self.terms.clone(), read)),
-            mpsc::unbounded_channel(),
-        );
+        let query = Arc::new((self.terms.clone(), read));
+        let (reply, mut replies) = mpsc::unbounded_channel();
         let asked = self.application.read(move |board| {
             for thread in board.threads.values().take(asked_max) {
-                let (query, reply) = (query.clone(), reply.clone());
+                let query = query.clone();
+                let reply = reply.clone();
                 let needs_commit = query.0.needs_commit;
                 // A thread that has ended drops the question, and a caller that has gone drops the answer.
                 let mut question: Question = Box::new(move |thread| {

@@ -304,10 +304,8 @@ impl StreamThread {
             .call_out(|| topology.make_task(&self.plan.part(id).members, graph))?;
         let mut active = Active::new(task, stores);
         for partition in lookup.plan.inputs(id, &lookup.counts) {
-            let (committed, topic_id) = (
-                lookup.committed.get(&partition),
-                lookup.topic_ids[&partition.topic],
-            );
+            let committed = lookup.committed.get(&partition);
+            let topic_id = lookup.topic_ids[&partition.topic];
             match committed {
                 Some(committed) => self.consumer.assign_committed(&partition, committed),
                 None => {

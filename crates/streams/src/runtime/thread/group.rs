@@ -186,10 +186,8 @@ impl StreamThread {
         if refusal.code != ErrorCode::INVALID_REQUEST {
             return error;
         }
-        let (admin, group) = (
-            self.consumer.admin(),
-            &self.application.config.application_id,
-        );
+        let admin = self.consumer.admin();
+        let group = &self.application.config.application_id;
         let remark = match timeout(FAREWELL_PATIENCE, admin.describe_streams_application(group)).await {
             Ok(Ok(known)) => {
                 let kept = || self.plan.0.values().flat_map(|part| &part.topics.changelogs);

@@ -236,7 +236,9 @@ impl StreamThread {
     ///
     /// Slow tasks get their turns over several rounds. Together they could otherwise outlast every transaction.
     async fn process(&mut self) -> Result<bool, StreamsError> {
-        let (began, now_ms, is_paused) = (Instant::now(), self.now_ms(), self.is_paused());
+        let began = Instant::now();
+        let now_ms = self.now_ms();
+        let is_paused = self.is_paused();
         let before = self.totals.processed;
         let output_bytes_max = self.transaction_size.share(self.active.len());
         let first = self.next_turn.take();

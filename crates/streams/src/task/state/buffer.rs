@@ -47,7 +47,8 @@ impl Buffered {
             value: None,
             ..source.clone()
         };
-        let (timestamp, headers) = (context.timestamp, context.headers.clone());
+        let timestamp = context.timestamp;
+        let headers = context.headers.clone();
         Self {
             timestamp,
             headers,

@@ -156,7 +156,8 @@ impl StoreBuilder {
         size: Duration,
         retention: Duration,
     ) -> Self {
-        let (size_ms, retention_ms) = (millis(size), millis(retention));
+        let size_ms = millis(size);
+        let retention_ms = millis(retention);
         let kind = StoreKind::Window(WindowSettings {
             size_ms,
             retention_ms,

@@ -246,9 +246,11 @@ impl<'s, K: 'static, V: 'static> Scan<'s, K, V> {
     }
 
     fn fill(&mut self) -> Result<(), OperatorError> {
-        let (mut bytes, mut has_room) = (0, true);
+        let mut bytes = 0;
+        let mut has_room = true;
         if let Contents::Rows(table, _) = &*self.store.slot.contents.borrow() {
-            let (from, to) = (as_slice(&self.from), as_slice(&self.to));
+            let from = as_slice(&self.from);
+            let to = as_slice(&self.to);
             let page = &mut self.page;
             let mut visit = |key: &[u8], row: &[u8]| {
                 page.push_back((key.to_vec(), row.to_vec()));

@@ -98,7 +98,8 @@ impl Segments {
     ) -> Result<Put, TableError> {
         self.observed = self.observed.max(time);
         let left_behind = self.observed.saturating_sub(self.retention_ms);
-        let (segment, oldest) = (self.segment(time), self.segment(left_behind));
+        let segment = self.segment(time);
+        let oldest = self.segment(left_behind);
         if self.forgets_at(time) {
             self.tables = self.tables.split_off(&oldest);
         }
@@ -137,7 +138,8 @@ impl Segments {
         backwards: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), TableError> {
-        let (from, to) = (self.segment(times.0), self.segment(times.1));
+        let from = self.segment(times.0);
+        let to = self.segment(times.1);
         if from > to {
             return Ok(());
         }

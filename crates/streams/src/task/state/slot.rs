@@ -307,7 +307,8 @@ impl StoreSlot {
             self.log_row(context, key, row);
             return Ok(());
         }
-        let (known, mut old) = (self.held_back.borrow().find(key), None);
+        let known = self.held_back.borrow().find(key);
+        let mut old = None;
         if known.is_none() {
             self.read(key, &mut |row| old = Some(Blob::from(row)))?;
         }

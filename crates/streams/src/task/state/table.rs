@@ -85,7 +85,8 @@ impl Table {
 
     /// Writes a row, or deletes it.
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), TableError> {
-        let (key, value) = (Blob::from(self.checked(key)?), value.map(Blob::from));
+        let key = Blob::from(self.checked(key)?);
+        let value = value.map(Blob::from);
         let key_size = key.heap_size();
         let size = |value: &Option<Blob>| key_size + value.as_ref().map_or(0, Blob::heap_size);
         let is_kept = value.is_some() || self.files.is_some();
@@ -260,7 +261,8 @@ fn merge<'r>(
 ) -> Result<(), TableError> {
     let mut unsaved = unsaved.peekable();
     for row in saved {
-        let (row, mut is_hidden) = (row?, false);
+        let row = row?;
+        let mut is_hidden = false;
         while let Some((key, value)) = unsaved.next_if(|(key, _)| is_due(key, row.key())) {
             is_hidden = **key == *row.key();
             if value.as_ref().is_some_and(|value| !visit(key, value)) {

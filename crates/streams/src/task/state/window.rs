@@ -62,7 +62,8 @@ pub(crate) fn fetch(
     backwards: bool,
 ) -> Result<Vec<Found>, OperatorError> {
     let from = from.max(0);
-    let (low, high) = (row_key(key, from, 0), row_key(key, to, i32::MAX));
+    let low = row_key(key, from, 0);
+    let high = row_key(key, to, i32::MAX);
     let keys = (Bound::Included(&low[..]), Bound::Included(&high[..]));
     let mut found = scan(slot, (from, to), keys, backwards, Segments::earliest)?;
     found.retain(|found| found.key == key);
