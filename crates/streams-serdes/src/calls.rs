@@ -103,10 +103,8 @@ fn runtime() -> Result<&'static Handle, Outage> {
     static RUNTIME: OnceLock<std::io::Result<Handle>> = OnceLock::new();
     let started = RUNTIME.get_or_init(|| {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, thread) = (
-            runtime.handle().clone(),
-            std::thread::Builder::new().name("StreamsRegistry".to_owned()),
-        );
+        let handle = runtime.handle().clone();
+        let thread = std::thread::Builder::new().name("StreamsRegistry".to_owned());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         Ok(handle)
     });
