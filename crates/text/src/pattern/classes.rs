@@ -57,7 +57,8 @@ pub(super) fn bracketed(reader: &mut Reader<'_>) -> Result<ClassUnicode, Pattern
     reader.enter()?;
     let is_negated = reader.ahead(0) == Some('^') && reader.eat('^');
     // The intersection of the operands before the last `&&`, and the union of the members after it.
-    let (mut earlier, mut operand) = (None::<ClassUnicode>, None::<ClassUnicode>);
+    let mut earlier = None::<ClassUnicode>;
+    let mut operand = None::<ClassUnicode>;
     loop {
         let member = match reader
             .take()

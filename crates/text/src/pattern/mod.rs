@@ -188,7 +188,9 @@ impl Pattern {
         count_max: usize,
     ) -> Result<String, MatchError> {
         let engine = self.engine_for(Extent::Part, text)?;
-        let (mut result, mut copied, mut from) = (String::new(), 0, 0);
+        let mut result = String::new();
+        let mut copied = 0;
+        let mut from = 0;
         for _ in 0..count_max {
             let Some(groups) = self.search(engine, text, from)? else {
                 break;

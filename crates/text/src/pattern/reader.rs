@@ -42,7 +42,8 @@ pub(super) struct Reader<'s> {
 
 /// Writes the text between `\Q` and `\E` as escapes. Java does so too before it parses.
 pub(super) fn unquoted(source: &str) -> String {
-    let (mut out, mut rest) = (String::new(), source.chars());
+    let mut out = String::new();
+    let mut rest = source.chars();
     while let Some(c) = rest.next() {
         if let Some(quote) = rest.as_str().strip_prefix('Q').filter(|_| c == '\\') {
             let (quoted, after) = quote.split_once(r"\E").unwrap_or((quote, ""));
@@ -186,7 +187,8 @@ impl<'s> Reader<'s> {
     }
 
     fn number(&mut self, radix: u32, count_min: usize, count_max: usize) -> Option<u32> {
-        let (mut number, mut count) = (0, 0);
+        let mut number = 0;
+        let mut count = 0;
         while let Some(digit) = self
             .peek()
             .and_then(|c| c.to_digit(radix))
