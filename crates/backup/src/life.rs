@@ -33,9 +33,10 @@ impl Life {
             ..Self::default()
         };
         for topic in admin.list_topics(true).await? {
-            match topic.is_internal || &*topic.name == backups::TOPIC {
-                true => life.own_topic_ids.push(topic.id.to_string()),
-                false => drop(life.topic_ids.insert(topic.id.to_string())),
+            if topic.is_internal || &*topic.name == backups::TOPIC {
+                life.own_topic_ids.push(topic.id.to_string())
+            } else {
+                drop(life.topic_ids.insert(topic.id.to_string()))
             }
         }
         if let Ok(Ok(quorum)) = timeout(ANSWER_PATIENCE, admin.describe_quorum()).await {

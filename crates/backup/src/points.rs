@@ -144,9 +144,10 @@ pub(crate) async fn around(
     let mut point = None;
     while low < high {
         let middle = store.manifest(low.midpoint(high)).await?;
-        match newest.time_of(&middle) <= time_ms {
-            true => (low, point) = (middle.number + 1, middle.newest_point()),
-            false => high = middle.number,
+        if newest.time_of(&middle) <= time_ms {
+            (low, point) = (middle.number + 1, middle.newest_point())
+        } else {
+            high = middle.number
         }
     }
     let before = match point.filter(|(number, _)| *number >= first) {

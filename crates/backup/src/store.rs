@@ -114,9 +114,10 @@ impl Store {
         if self.encryption_of(key).is_some() {
             // Only the whole object can be checked against its tag.
             let content = self.get(key).await?.ok_or_else(|| Error::missing(key))?;
-            return match range.end <= content.len() as u64 {
-                true => Ok(content.slice(range.start as usize..range.end as usize)),
-                false => Err(short(content.len() as u64)),
+            return if range.end <= content.len() as u64 {
+                Ok(content.slice(range.start as usize..range.end as usize))
+            } else {
+                Err(short(content.len() as u64))
             };
         }
         match self
@@ -315,12 +316,13 @@ impl Store {
         let key = format::manifest_key(number);
         let bytes = self.get(&key).await?.ok_or_else(|| Error::missing(&key))?;
         let manifest: Manifest = format::decode(&key, &bytes)?;
-        match manifest.number == number {
-            true => Ok(manifest),
-            false => Err(Error::damaged(
+        if manifest.number == number {
+            Ok(manifest)
+        } else {
+            Err(Error::damaged(
                 &key,
                 format!("holds manifest {}", manifest.number),
-            )),
+            ))
         }
     }
 

@@ -207,9 +207,10 @@ impl Restore {
                 .map(|(partition, it)| (partition.clone(), it.offset))
                 .collect();
             let commit = async || {
-                let outcomes = match group.is_share_group {
-                    true => self.admin.alter_share_group_offsets(name, &starts).await?,
-                    false => self.admin.alter_group_offsets(name, &offsets).await?,
+                let outcomes = if group.is_share_group {
+                    self.admin.alter_share_group_offsets(name, &starts).await?
+                } else {
+                    self.admin.alter_group_offsets(name, &offsets).await?
                 };
                 let what = format!("the offsets of group {name}, which must have no members, for");
                 Ok(all(&what, outcomes)?)

@@ -334,11 +334,12 @@ impl Restore {
             ..
         } = &mut self.plan;
         for lack in spans.iter().filter_map(|span| span.lack.clone()) {
-            match options.is_partial {
-                true => warnings.push(lack),
-                false => obstacles.push(format!(
+            if options.is_partial {
+                warnings.push(lack)
+            } else {
+                obstacles.push(format!(
                     "the backup is incomplete: {lack}; choose another --point, or add --partial"
-                )),
+                ))
             }
         }
         let mut configs = state.settings;

@@ -102,26 +102,25 @@ impl Restore {
         if !is_whole {
             want = Definitions::default();
         }
-        let present = match keeps_rights {
-            true => {
-                let like = Definitions {
-                    acls: Some(BTreeSet::new()),
-                    ..Definitions::default()
-                };
-                Some(
-                    Definitions::read_like(
-                        Cluster {
-                            admin: &self.admin,
-                            registry: None,
-                        },
-                        &like,
-                    )
-                    .await?
-                    .acls
-                    .unwrap_or_default(),
+        let present = if keeps_rights {
+            let like = Definitions {
+                acls: Some(BTreeSet::new()),
+                ..Definitions::default()
+            };
+            Some(
+                Definitions::read_like(
+                    Cluster {
+                        admin: &self.admin,
+                        registry: None,
+                    },
+                    &like,
                 )
-            }
-            false => None,
+                .await?
+                .acls
+                .unwrap_or_default(),
+            )
+        } else {
+            None
         };
         let wanted = rights::wanted(&stored, present.as_ref(), is_whole, &mut self.plan);
         want.acls = Some(wanted).filter(|acls| !acls.is_empty());

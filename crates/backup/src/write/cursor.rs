@@ -211,13 +211,14 @@ impl Cursor {
             (self.must_compare, self.log.leader_epoch) = (false, self.led.leader_epoch);
             return true;
         }
-        match is_removed {
+        if is_removed {
             // Nothing proves that the new leader has the same history.
-            true => self.begin_anew(ids),
-            false => self.diverge(
+            self.begin_anew(ids)
+        } else {
+            self.diverge(
                 &format!("it has other records at offset {}", last.offset),
                 ids,
-            ),
+            )
         }
         false
     }

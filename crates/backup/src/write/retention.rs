@@ -57,9 +57,10 @@ impl Ledger {
             };
             let mut packs = Vec::new();
             for pack in &catalog.packs {
-                let kept = match is_needed(pack, &logs) {
-                    true => Some(self.without_erased(pack, &logs, draft).await?),
-                    false => None,
+                let kept = if is_needed(pack, &logs) {
+                    Some(self.without_erased(pack, &logs, draft).await?)
+                } else {
+                    None
                 };
                 draft.dropped.extend(
                     kept.as_ref()
@@ -170,12 +171,13 @@ impl Ledger {
             let needed = stream::iter(packs.iter().filter(|pack| is_needed(pack, &logs)));
             let checks = needed.map(async |pack| {
                 self.store.check_size(&pack.key, pack.bytes()).await?;
-                match damaged.contains(&pack.key) {
-                    true => Err(Error::damaged(
+                if damaged.contains(&pack.key) {
+                    Err(Error::damaged(
                         &pack.key,
                         "has failed a check of its content",
-                    )),
-                    false => Ok(()),
+                    ))
+                } else {
+                    Ok(())
                 }
             });
             let mut checks = checks.buffered(CONCURRENCY_MAX);
@@ -221,12 +223,12 @@ impl Ledger {
     /// Returns a manifest if its successor was built on it. Only then its lists can be trusted.
     async fn of_chain(&self, number: u64) -> Result<Option<Manifest>, Error> {
         let manifest = self.readable(number).await?;
-        let writer = match number == self.last.number {
-            true => Some(self.last.writer.clone()),
-            false => self
-                .readable(number + 1)
+        let writer = if number == self.last.number {
+            Some(self.last.writer.clone())
+        } else {
+            self.readable(number + 1)
                 .await?
-                .map(|next| next.parent_writer),
+                .map(|next| next.parent_writer)
         };
         Ok(manifest.filter(|manifest| Some(&manifest.writer) == writer.as_ref()))
     }
