@@ -68,9 +68,10 @@ impl Event {
         if skipped > 0 {
             tracing::info!(target: TARGET, "{skipped} {} events came too fast to be logged", self.kind.name());
         }
-        match self.is_warning {
-            true => tracing::warn!(target: TARGET, "{}", self.text),
-            false => tracing::info!(target: TARGET, "{}", self.text),
+        if self.is_warning {
+            tracing::warn!(target: TARGET, "{}", self.text)
+        } else {
+            tracing::info!(target: TARGET, "{}", self.text)
         }
     }
 }

@@ -197,9 +197,10 @@ impl Connection {
         let idle_limit =
             u64::try_from(config.connections_max_idle_ms).map_or(NEVER, Duration::from_millis);
         let awaits_login = peer.session.awaits_login();
-        let frame_bytes_max = match awaits_login {
-            true => broker.security().config().sasl_server_max_receive_size,
-            false => config.socket_request_max_bytes,
+        let frame_bytes_max = if awaits_login {
+            broker.security().config().sasl_server_max_receive_size
+        } else {
+            config.socket_request_max_bytes
         };
         let login_limit =
             awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));

@@ -307,9 +307,10 @@ impl Changes {
                 "is silent and cannot be reached (klamm.cut.off.timeout.ms)",
             ),
         };
-        match self.broker.is_some_and(|(id, _)| id == broker_id) {
-            true => format!("it {what}"),
-            false => format!("broker {broker_id} {what}"),
+        if self.broker.is_some_and(|(id, _)| id == broker_id) {
+            format!("it {what}")
+        } else {
+            format!("broker {broker_id} {what}")
         }
     }
 }

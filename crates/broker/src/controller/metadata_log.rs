@@ -274,13 +274,14 @@ impl MetadataLog {
             }
             if next == offset {
                 let end = self.log.log_end_offset();
-                return match offset < end {
-                    true => Err(MetadataLogError::Unreadable {
+                return if offset < end {
+                    Err(MetadataLogError::Unreadable {
                         dir: self.dir.clone(),
                         offset,
                         end,
-                    }),
-                    false => Ok(decoded),
+                    })
+                } else {
+                    Ok(decoded)
                 };
             }
             offset = next;

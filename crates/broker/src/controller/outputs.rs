@@ -228,9 +228,10 @@ impl Driver {
     /// Publishes the first image once it has all records that are known to be committed. A node
     /// that was down for long must not act on old metadata.
     pub(super) fn publish_first(&mut self) {
-        let committed = match self.parts.quorum.is_leader() {
-            true => Some(self.parts.quorum.high_watermark()),
-            false => self.heard_high_watermark,
+        let committed = if self.parts.quorum.is_leader() {
+            Some(self.parts.quorum.high_watermark())
+        } else {
+            self.heard_high_watermark
         };
         let image = self.loader.image();
         let is_caught_up =
@@ -261,9 +262,10 @@ impl Driver {
 
     /// Has `answer` called once everything before an offset is committed and published.
     pub(super) fn answer_at(&mut self, end_offset: i64, answer: Answer) {
-        match self.parts.quorum.high_watermark() >= end_offset {
-            true => self.give(vec![answer]),
-            false => self.answers.entry(end_offset).or_default().push(answer),
+        if self.parts.quorum.high_watermark() >= end_offset {
+            self.give(vec![answer])
+        } else {
+            self.answers.entry(end_offset).or_default().push(answer)
         }
     }
 }

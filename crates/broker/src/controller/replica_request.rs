@@ -189,9 +189,10 @@ impl Driver {
                 self.carry_out(outputs).await?;
                 let told = self.told(Ok(()));
                 let answer = move || drop(reply.send(told));
-                match waits {
-                    true => self.answer_at(end_offset, Box::new(answer)),
-                    false => answer(),
+                if waits {
+                    self.answer_at(end_offset, Box::new(answer))
+                } else {
+                    answer()
                 }
             }
         }

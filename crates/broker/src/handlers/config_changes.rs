@@ -132,9 +132,10 @@ pub(crate) fn judge(
 fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
     let name = asked.resource_name;
     let layers = broker.layers();
-    let resource = match name.is_empty() {
-        true => Resource::ClusterDefault(&layers),
-        false => check_is_here(broker, name).map(|()| Resource::Broker(&layers))?,
+    let resource = if name.is_empty() {
+        Resource::ClusterDefault(&layers)
+    } else {
+        check_is_here(broker, name).map(|()| Resource::Broker(&layers))?
     };
     let current = dynamic_values(&broker.image(), ConfigResourceType::Broker, name);
     let edits = match &asked.wanted {

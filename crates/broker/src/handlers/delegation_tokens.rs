@@ -27,9 +27,10 @@ const REQUESTER_SINCE: i16 = 3;
 /// Tokens are for clients that have logged in, and not by a token.
 fn check_login(context: &RequestContext<'_>) -> Result<(), ErrorCode> {
     let client = context.peer.session.client();
-    match client.by_delegation_token || *client.principal == Principal::anonymous() {
-        true => Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED),
-        false => Ok(()),
+    if client.by_delegation_token || *client.principal == Principal::anonymous() {
+        Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
+    } else {
+        Ok(())
     }
 }
 
@@ -41,14 +42,15 @@ fn secret(context: &RequestContext<'_>) -> Result<String, ErrorCode> {
         .security()
         .token_secret()
         .ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
-    match context
+    if context
         .broker
         .image()
         .metadata_version()
         .supports_delegation_tokens()
     {
-        true => Ok(secret.to_owned()),
-        false => Err(ErrorCode::UNSUPPORTED_VERSION),
+        Ok(secret.to_owned())
+    } else {
+        Err(ErrorCode::UNSUPPORTED_VERSION)
     }
 }
 

@@ -18,9 +18,10 @@ const STRICT_QUOTA_SINCE: i16 = 5;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: DeleteTopicsRequest<'_> = context.decode(&mut body)?;
     if !context.broker.config().delete_topic_enable {
-        let error_code = match context.version >= DISABLED_SINCE {
-            true => ErrorCode::TOPIC_DELETION_DISABLED,
-            false => ErrorCode::INVALID_REQUEST,
+        let error_code = if context.version >= DISABLED_SINCE {
+            ErrorCode::TOPIC_DELETION_DISABLED
+        } else {
+            ErrorCode::INVALID_REQUEST
         };
         return context.respond(&refusal(&request, error_code));
     }

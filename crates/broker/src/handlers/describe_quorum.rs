@@ -76,9 +76,10 @@ fn answer(
 ) -> DescribeQuorumResponse<'static> {
     let state = |replica: &ReplicaDescription| ReplicaState {
         replica_id: replica.key.id,
-        replica_directory_id: match version >= DIRECTORIES_SINCE {
-            true => replica.key.directory_or_zero(),
-            false => Uuid::ZERO,
+        replica_directory_id: if version >= DIRECTORIES_SINCE {
+            replica.key.directory_or_zero()
+        } else {
+            Uuid::ZERO
         },
         log_end_offset: replica.log_end_offset,
         last_fetch_timestamp: replica.last_fetch_ms,

@@ -33,26 +33,25 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         credential_infos: infos.to_vec(),
         ..Default::default()
     };
-    let results = match asked.is_empty() {
-        true => users
+    let results = if asked.is_empty() {
+        users
             .iter()
             .map(|(user, infos)| found(user, infos))
-            .collect(),
-        false => {
-            let answer = |(user, times): (&&str, &usize)| match users.get(user) {
-                _ if *times > 1 => failed(
-                    user,
-                    ErrorCode::DUPLICATE_RESOURCE,
-                    "the user is there twice",
-                ),
-                Some(infos) => found(user, infos),
-                None => {
-                    let message = "the user has no SCRAM credentials";
-                    failed(user, ErrorCode::RESOURCE_NOT_FOUND, message)
-                }
-            };
-            asked.iter().map(answer).collect()
-        }
+            .collect()
+    } else {
+        let answer = |(user, times): (&&str, &usize)| match users.get(user) {
+            _ if *times > 1 => failed(
+                user,
+                ErrorCode::DUPLICATE_RESOURCE,
+                "the user is there twice",
+            ),
+            Some(infos) => found(user, infos),
+            None => {
+                let message = "the user has no SCRAM credentials";
+                failed(user, ErrorCode::RESOURCE_NOT_FOUND, message)
+            }
+        };
+        asked.iter().map(answer).collect()
     };
     context.respond(&DescribeUserScramCredentialsResponse {
         results,

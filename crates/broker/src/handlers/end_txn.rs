@@ -38,14 +38,15 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 })
         };
         // A producer that is not known is refused, and needs none.
-        let unused = match raises_epoch && wants_id() {
-            true => broker
+        let unused = if raises_epoch && wants_id() {
+            broker
                 .coordinators()
                 .producer_ids()
                 .take_or_allocate(broker.controller_client())
                 .await
-                .ok(),
-            false => None,
+                .ok()
+        } else {
+            None
         };
         let producer = TransactionalProducer {
             transactional_id: &request.transactional_id,

@@ -113,9 +113,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     if let Some(beat) = fetch.held_until(&fetched) {
         return Ok(Outcome::Later(Box::pin(fetch.gather(beat))));
     }
-    match fetch.is_complete(&fetched) {
-        true => Ok(Outcome::Respond(fetch.answer(fetched)?)),
-        false => Ok(Outcome::Later(Box::pin(fetch.wait()))),
+    if fetch.is_complete(&fetched) {
+        Ok(Outcome::Respond(fetch.answer(fetched)?))
+    } else {
+        Ok(Outcome::Later(Box::pin(fetch.wait())))
     }
 }
 
@@ -315,9 +316,10 @@ impl Fetch {
         pass: Pass<'_>,
     ) -> FetchedPartition {
         let is_held_up = self.is_held_up(partition);
-        let (max_bytes, min_one_batch) = match is_held_up {
-            true => (0, false),
-            false => (max_bytes, min_one_batch),
+        let (max_bytes, min_one_batch) = if is_held_up {
+            (0, false)
+        } else {
+            (max_bytes, min_one_batch)
         };
         let offered_end = self.offered_end(partition);
         let mut fetched =

@@ -164,11 +164,12 @@ pub(super) fn find_all(
     let mut verdicts: HashMap<&TopicKey, Result<(), ErrorCode>> = HashMap::new();
     let mut found = Vec::with_capacity(planned.len());
     for (key, _) in planned {
-        let verdict = match is_guarded {
-            true => *verdicts
+        let verdict = if is_guarded {
+            *verdicts
                 .entry(&key.topic)
-                .or_insert_with(|| may_read(&key.topic)),
-            false => Ok(()),
+                .or_insert_with(|| may_read(&key.topic))
+        } else {
+            Ok(())
         };
         found.push(verdict.and_then(|()| match &key.topic {
             TopicKey::Id(id) => broker.replicas().partition_by_id(*id, key.partition),

@@ -143,9 +143,10 @@ impl Forwarded {
         let patience_ms = self.broker.config().request_timeout_ms.max(1) as u64;
         let deadline = self.received_at + Duration::from_millis(patience_ms);
         let attempt = |controller: ActiveController| async move {
-            match controller.is_here {
-                true => self.try_here().await.transpose(),
-                false => self.try_there(&controller, deadline).await.transpose(),
+            if controller.is_here {
+                self.try_here().await.transpose()
+            } else {
+                self.try_there(&controller, deadline).await.transpose()
             }
         };
         let answer = self

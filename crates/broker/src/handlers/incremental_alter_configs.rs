@@ -54,9 +54,10 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
         validate_only,
     }
     .into_static();
-    let others = match left.resources.is_empty() {
-        true => None,
-        false => Some(forwarding::forward_request(context, &left)?),
+    let others = if left.resources.is_empty() {
+        None
+    } else {
+        Some(forwarding::forward_request(context, &left)?)
     };
     context.respond_after(async move {
         let mut response = match others {

@@ -92,12 +92,13 @@ async fn transactional(
         .transaction_partition(transactional_id);
     let transactions = broker.coordinators().transactions();
     let unused_producer_id =
-        match transactions.read(partition, |shard| shard.wants_producer_id(transactional_id)) {
-            true => match new_id(broker, taker).await {
+        if transactions.read(partition, |shard| shard.wants_producer_id(transactional_id)) {
+            match new_id(broker, taker).await {
                 Ok(producer_id) => Some(producer_id),
                 Err(error_code) => return Ok(refusal(error_code)),
-            },
-            false => None,
+            }
+        } else {
+            None
         };
     let init = InitTransactionalProducer {
         transactional_id,

@@ -119,9 +119,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
-            let partition = match duplicates.contains(&(&*topic.name, asked.partition_index)) {
-                true => Err(ErrorCode::INVALID_REQUEST),
-                false => context.partition(Operation::Describe, &topic.name, asked.partition_index),
+            let partition = if duplicates.contains(&(&*topic.name, asked.partition_index)) {
+                Err(ErrorCode::INVALID_REQUEST)
+            } else {
+                context.partition(Operation::Describe, &topic.name, asked.partition_index)
             };
             let found = partition.and_then(|partition| {
                 let found = find(&partition, asked, &asker)?;
@@ -257,9 +258,10 @@ fn find(
     asked: &ListOffsetsPartition,
     asker: &Asker,
 ) -> Result<Found, ErrorCode> {
-    match asker.needs_leader {
-        true => partition.check_leader(asked.current_leader_epoch)?,
-        false => partition.check_replica(asked.current_leader_epoch)?,
+    if asker.needs_leader {
+        partition.check_leader(asked.current_leader_epoch)?
+    } else {
+        partition.check_replica(asked.current_leader_epoch)?
     }
     let log = partition.log();
     let end_is_known = asker.view.is_none() || partition.knows_committed_end();

@@ -278,9 +278,10 @@ impl View<'_> {
             let topic = Resource::Topic(name);
             // Rights on subjects, connectors and masks are ACLs on names with a `/`, which no topic has. A server
             // that asks for its caller's rights on them attempts nothing, and logs its own refusals.
-            match self.operations && name.starts_with('/') {
-                true => security.may_see(self.peer, Operation::Describe, topic),
-                false => security.may(self.peer, ApiKey::Metadata, Operation::Describe, topic),
+            if self.operations && name.starts_with('/') {
+                security.may_see(self.peer, Operation::Describe, topic)
+            } else {
+                security.may(self.peer, ApiKey::Metadata, Operation::Describe, topic)
             }
         };
         let refused = ErrorCode::TOPIC_AUTHORIZATION_FAILED;

@@ -87,9 +87,10 @@ pub(super) fn may_read(
     by_id: bool,
     topic: &OffsetCommitRequestTopic<'_>,
 ) -> Result<(), ErrorCode> {
-    let name = match by_id {
-        true => image.topics.by_id(topic.topic_id).map(|topic| &*topic.name),
-        false => Some(&*topic.name),
+    let name = if by_id {
+        image.topics.by_id(topic.topic_id).map(|topic| &*topic.name)
+    } else {
+        Some(&*topic.name)
     };
     name.map_or(Ok(()), |name| {
         context.check(Operation::Read, Resource::Topic(name))

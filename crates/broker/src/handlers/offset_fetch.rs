@@ -295,12 +295,13 @@ fn put_together(
     }
     let group = groups.into_iter().next().unwrap_or_default();
     let error_code = group.error_code;
-    let topics = match version < GROUP_ERROR_SINCE && error_code.is_error() {
-        true => asked
+    let topics = if version < GROUP_ERROR_SINCE && error_code.is_error() {
+        asked
             .iter()
             .map(|asked| old_failed_topic(asked, error_code))
-            .collect(),
-        false => group.topics.into_iter().map(old_topic).collect(),
+            .collect()
+    } else {
+        group.topics.into_iter().map(old_topic).collect()
     };
     OffsetFetchResponse {
         topics,

@@ -23,12 +23,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     );
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|asked| {
-            let partition = match is_broker {
-                true => context
+            let partition = if is_broker {
+                context
                     .broker
                     .replicas()
-                    .partition_by_name(&topic.topic, asked.partition),
-                false => context.partition(Operation::Describe, &topic.topic, asked.partition),
+                    .partition_by_name(&topic.topic, asked.partition)
+            } else {
+                context.partition(Operation::Describe, &topic.topic, asked.partition)
             };
             let end = partition.and_then(|known| find(&known, asked));
             end.unwrap_or_else(|error_code| EpochEndOffset {

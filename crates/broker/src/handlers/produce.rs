@@ -112,9 +112,10 @@ pub(super) fn may_write(
     context: &RequestContext<'_>,
     data: &TopicProduceData<'_>,
 ) -> Result<(), ErrorCode> {
-    match context.version >= TOPIC_IDS_SINCE {
-        true => context.check_topic_id(Operation::Write, data.topic_id),
-        false => context.check(Operation::Write, Resource::Topic(&data.name)),
+    if context.version >= TOPIC_IDS_SINCE {
+        context.check_topic_id(Operation::Write, data.topic_id)
+    } else {
+        context.check(Operation::Write, Resource::Topic(&data.name))
     }
 }
 
@@ -426,9 +427,10 @@ impl<'p> Produce<'p> {
     fn find(&self, data: &TopicProduceData<'_>) -> Result<Option<&'p HostedTopic>, ErrorCode> {
         self.acks?;
         may_write(self.context, data)?;
-        let topic = match self.is_by_id() {
-            true => self.hosted.by_id(data.topic_id),
-            false => self.hosted.by_name(&data.name),
+        let topic = if self.is_by_id() {
+            self.hosted.by_id(data.topic_id)
+        } else {
+            self.hosted.by_name(&data.name)
         };
         if topic.is_some_and(|topic| internal_topics::is_internal(topic.name()))
             && self.context.client_id != ADMIN_CLIENT_ID
@@ -560,15 +562,17 @@ impl<'p> Produce<'p> {
     /// Says why a partition is not here, and who leads it.
     fn not_here(&self, topic: &TopicProduceData<'_>, index: i32) -> Refusal {
         let broker = self.context.broker;
-        let found = match self.is_by_id() {
-            true => broker.replicas().partition_by_id(topic.topic_id, index),
-            false => broker.replicas().partition_by_name(&topic.name, index),
+        let found = if self.is_by_id() {
+            broker.replicas().partition_by_id(topic.topic_id, index)
+        } else {
+            broker.replicas().partition_by_name(&topic.name, index)
         };
         let error_code = found.err().unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         let image = broker.image();
-        let known = match self.is_by_id() {
-            true => image.topics.by_id(topic.topic_id),
-            false => image.topics.by_name(&topic.name),
+        let known = if self.is_by_id() {
+            image.topics.by_id(topic.topic_id)
+        } else {
+            image.topics.by_name(&topic.name)
         };
         let state = known
             .and_then(|topic| topic.partition(index))
@@ -592,9 +596,10 @@ impl<'p> Produce<'p> {
     ) -> Result<Appended, Refusal> {
         let acks = self.acks?;
         let is_transactional = batch.header().attributes.is_transactional();
-        let rules = match is_transactional {
-            true => self.verified.rules(self.context, place)?,
-            false => TransactionRules::default(),
+        let rules = if is_transactional {
+            self.verified.rules(self.context, place)?
+        } else {
+            TransactionRules::default()
         };
         let records = batch.header().count;
         let bytes = batch.size();
@@ -645,14 +650,13 @@ impl<'p> Produce<'p> {
                 .clone()
                 .unwrap_or_else(|| refusal.error_code.to_string());
             let client_id = &self.context.client_id;
-            self.first_error = Some(match self.is_by_id() {
-                true => {
-                    format!(
-                        "client {client_id:?}, topic {}, partition {index}: {reason}",
-                        topic.topic_id
-                    )
-                }
-                false => format!("client {client_id:?}, {}-{index}: {reason}", topic.name),
+            self.first_error = Some(if self.is_by_id() {
+                format!(
+                    "client {client_id:?}, topic {}, partition {index}: {reason}",
+                    topic.topic_id
+                )
+            } else {
+                format!("client {client_id:?}, {}-{index}: {reason}", topic.name)
             });
         }
         let knows_leader = self.context.version >= CURRENT_LEADER_SINCE;

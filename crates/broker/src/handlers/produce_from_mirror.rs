@@ -183,9 +183,10 @@ fn read<'r>(
         room.inflated = room.inflated.saturating_add(batches.len());
         room.batches += count_batches(batches);
     }
-    match write.mirror_epoch == published_epoch {
-        true => Ok((partition, write)),
-        false => Err(ErrorCode::FENCED_LEADER_EPOCH),
+    if write.mirror_epoch == published_epoch {
+        Ok((partition, write))
+    } else {
+        Err(ErrorCode::FENCED_LEADER_EPOCH)
     }
 }
 

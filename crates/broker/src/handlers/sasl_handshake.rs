@@ -38,12 +38,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     };
     let nonce = format!("{:032x}", context.broker.random_u128());
     let is_raw = context.version < REQUESTS_SINCE;
-    match context
+    if context
         .peer
         .session
         .choose(mechanism, logins.server(mechanism, nonce), is_raw)
     {
-        true => context.respond(&answer(ErrorCode::NONE)),
-        false => context.respond(&answer(ErrorCode::ILLEGAL_SASL_STATE)),
+        context.respond(&answer(ErrorCode::NONE))
+    } else {
+        context.respond(&answer(ErrorCode::ILLEGAL_SASL_STATE))
     }
 }

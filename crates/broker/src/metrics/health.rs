@@ -27,13 +27,14 @@ pub(crate) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
     let image = metrics.node().image();
     let registration = image.cluster.broker(metrics.node().node_id());
     let is_stopping = *metrics.node().stopping().borrow();
-    let place = match metrics.node().roles().broker {
-        true => place_problem(
+    let place = if metrics.node().roles().broker {
+        place_problem(
             registration.map(|registration| &**registration),
             metrics.node().epoch(),
             is_stopping,
-        ),
-        false => is_stopping.then_some("the node is stopping"),
+        )
+    } else {
+        is_stopping.then_some("the node is stopping")
     };
     let loading = loading_problem(metrics.coordinators.groups().loading_count());
     let cut_off = metrics

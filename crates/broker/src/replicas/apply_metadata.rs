@@ -149,9 +149,10 @@ impl MetadataPublisher {
         self.dependents.image_is_published(&image, &delta);
         // A coordinator starts loading only now, because it reads the published image.
         for LeadershipChange { partition, is_led } in coordinating {
-            match is_led {
-                true => self.dependents.led(&partition),
-                false => self.dependents.lost(partition.topic(), partition.index()),
+            if is_led {
+                self.dependents.led(&partition)
+            } else {
+                self.dependents.lost(partition.topic(), partition.index())
             }
         }
         self.remove_files(deleted).await;
@@ -651,27 +652,22 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
     }
     let failed = dirs.failed(&partition).and_then(|failed| failed.topic_id);
     let known = here.as_ref().map_or(failed, |replica| replica.topic_id);
-    match is_of_topic(known, topic_id, wanted.is_alone) {
-        false => {
-            let whose = match known {
-                Some(Uuid::ZERO) => {
-                    "lost its topic's id with the power, and may be another topic's"
-                }
-                _ => "belongs to another topic of that name",
-            };
-            tracing::warn!("the folder of {partition} {whose}: it is set aside as stray");
-            dirs.set_aside(&partition, known, now_ms)?;
-        }
-        true => {
-            if let Some(replica) = here {
-                if known != Some(topic_id)
-                    && let Err(error) = dirs.assign_topic_id(&partition, topic_id)
-                {
-                    tracing::error!("cannot write the topic id: {error}");
-                }
-                return Ok(replica);
+    if is_of_topic(known, topic_id, wanted.is_alone) {
+        if let Some(replica) = here {
+            if known != Some(topic_id)
+                && let Err(error) = dirs.assign_topic_id(&partition, topic_id)
+            {
+                tracing::error!("cannot write the topic id: {error}");
             }
+            return Ok(replica);
         }
+    } else {
+        let whose = match known {
+            Some(Uuid::ZERO) => "lost its topic's id with the power, and may be another topic's",
+            _ => "belongs to another topic of that name",
+        };
+        tracing::warn!("the folder of {partition} {whose}: it is set aside as stray");
+        dirs.set_aside(&partition, known, now_ms)?;
     }
     let directory = Some(wanted.directory).filter(|id| !is_left_to_us(dirs, *id));
     dirs.create(

@@ -163,9 +163,10 @@ pub(crate) fn cordon(replicas: &Replicas) {
             .iter()
             .map(|directory| directory.path().to_owned())
     };
-    let paths = match config.cordoned_log_dirs.iter().any(|path| path == ALL) {
-        true => all().collect(),
-        false => config.cordoned_log_dirs.iter().map(PathBuf::from).collect(),
+    let paths = if config.cordoned_log_dirs.iter().any(|path| path == ALL) {
+        all().collect()
+    } else {
+        config.cordoned_log_dirs.iter().map(PathBuf::from).collect()
     };
     if replicas.log_dirs().set_cordoned(paths) {
         replicas.node().heartbeat_soon();

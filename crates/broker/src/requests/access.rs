@@ -230,13 +230,14 @@ pub(crate) fn check_config(
 /// Markers are written by brokers, and by administrators who abort a hanging transaction.
 fn may_write_markers(context: &RequestContext<'_>, _: Reader<'_>) -> Result<Verdict, RequestError> {
     Ok(
-        match context
+        if context
             .broker
             .security()
             .may_see(context.peer, Operation::Alter, Resource::Cluster)
         {
-            true => Ok(()),
-            false => context.check(Operation::ClusterAction, Resource::Cluster),
+            Ok(())
+        } else {
+            context.check(Operation::ClusterAction, Resource::Cluster)
         },
     )
 }

@@ -44,9 +44,10 @@ impl Security {
 
     /// Returns the client's address for the envelope of a request.
     pub(crate) fn forwarded_address(&self, peer: &Peer, api: ApiKey) -> IpAddr {
-        match self.authorizer().is_some() && is_of_balancing(api) && self.is_balancer(peer) {
-            true => Ipv4Addr::UNSPECIFIED.into(),
-            false => peer.address.ip(),
+        if self.authorizer().is_some() && is_of_balancing(api) && self.is_balancer(peer) {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            peer.address.ip()
         }
     }
 

@@ -231,9 +231,10 @@ impl Mutations {
         let windows = quotas.mutation_windows;
         let mut taken = Ok(0);
         quotas.buckets.lock().charge(*key, now_ms, |bucket| {
-            taken = match self.is_strict {
-                true => bucket.try_take(amount, *limit, windows, now_ms).map(|()| 0),
-                false => Ok(bucket.take(amount, *limit, windows, now_ms)),
+            taken = if self.is_strict {
+                bucket.try_take(amount, *limit, windows, now_ms).map(|()| 0)
+            } else {
+                Ok(bucket.take(amount, *limit, windows, now_ms))
             };
             bucket.wait_ms(*limit)
         });

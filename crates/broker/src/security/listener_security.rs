@@ -152,9 +152,10 @@ impl ListenerSecurity {
         let tls = (listener.listens && protocol.has_tls())
             .then(|| ListenerTls::new(listener.settings(layers, None)));
         let tls = tls.transpose()?;
-        let logins = match listener.listens && protocol.has_sasl() {
-            true => Logins::new(layers, listener, before.map(|before| &before.logins))?,
-            false => Logins::default(),
+        let logins = if listener.listens && protocol.has_sasl() {
+            Logins::new(layers, listener, before.map(|before| &before.logins))?
+        } else {
+            Logins::default()
         };
         let own_principal = match &tls {
             _ if protocol.has_sasl() => logins.own_principal(&own),

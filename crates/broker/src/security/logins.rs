@@ -279,12 +279,15 @@ fn signed_policy(
         audiences: audience.unwrap_or(config.sasl_oauthbearer_expected_audience.clone()),
         requires_bearer_type: settings.is_true(strimzi::CHECKS_TYPE),
     };
-    let require = |is_set: bool, name, waiver| match is_set || settings.is_true(waiver) {
-        true => Ok(()),
-        false => Err(SettingError::new(
-            name,
-            "set it, so that tokens made for other services are refused",
-        )),
+    let require = |is_set: bool, name, waiver| {
+        if is_set || settings.is_true(waiver) {
+            Ok(())
+        } else {
+            Err(SettingError::new(
+                name,
+                "set it, so that tokens made for other services are refused",
+            ))
+        }
     };
     require(
         policy.issuer.is_some(),

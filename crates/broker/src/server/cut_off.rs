@@ -153,12 +153,11 @@ fn set(broker: &Broker, is_cut_off: bool) {
     if broker.is_cut_off() == is_cut_off {
         return;
     }
-    let text = match is_cut_off {
-        true => {
-            "this broker has lost its cluster and sends its clients away: no controller answers, and the \
+    let text = if is_cut_off {
+        "this broker has lost its cluster and sends its clients away: no controller answers, and the \
              other brokers do not answer or have it as fenced"
-        }
-        false => "this broker has found its cluster again and serves clients",
+    } else {
+        "this broker has found its cluster again and serves clients"
     };
     broker.tell(Event::new(EventKind::Condition, broker.node_id(), text).warning_if(is_cut_off));
     broker.coordinators().machines().set_cut_off(is_cut_off);

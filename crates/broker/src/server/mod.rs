@@ -425,9 +425,10 @@ async fn join(
         Ok(())
     };
     let as_broker = async {
-        match broker.roles().broker {
-            true => registration.register(broker, settle(broker)).await,
-            false => Ok(()),
+        if broker.roles().broker {
+            registration.register(broker, settle(broker)).await
+        } else {
+            Ok(())
         }
     };
     let mut joined = std::pin::pin!(async { tokio::try_join!(as_controller, as_broker).map(drop) });

@@ -304,12 +304,13 @@ fn explain_silence(broker: &Broker, silence: Duration, late_by: Duration) {
     if silence <= session {
         return;
     }
-    let reason = match late_by > session / 2 {
-        true => format!(
+    let reason = if late_by > session / 2 {
+        format!(
             "its process was paused, or its control thread was held up, for {} ms",
             late_by.as_millis()
-        ),
-        false => "no active controller answered in time".to_owned(),
+        )
+    } else {
+        "no active controller answered in time".to_owned()
     };
     let text = format!(
         "this broker may have been fenced: no heartbeat was answered for {} ms (broker.session.timeout.ms), \

@@ -220,12 +220,11 @@ impl Tier {
             Ok(found) => found,
             Err(offset) => return Ok((Outcome::NothingBelow(offset), Vec::new())),
         };
-        let aborted = match key.is_read_committed && batches.has_transactions {
-            true => {
-                self.aborted(partition, key.offset..batches.end_offset)
-                    .await?
-            }
-            false => Vec::new(),
+        let aborted = if key.is_read_committed && batches.has_transactions {
+            self.aborted(partition, key.offset..batches.end_offset)
+                .await?
+        } else {
+            Vec::new()
         };
         drop(slot);
         let length: usize = batches.pieces.iter().map(Bytes::len).sum();

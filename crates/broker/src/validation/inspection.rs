@@ -108,15 +108,14 @@ impl<'i> Inspection<'i> {
         let validation = self.validation;
         let place = (self.partition.topic_id(), self.partition.index());
         let is_put_off = matches!(verdict, Verdict::PutOff(_));
-        match validation
+        if validation
             .gaps
             .is_behind(place, header, is_put_off, || validation.now_ms())
             && !is_put_off
         {
-            true => {
-                Verdict::PutOff("an earlier batch still waits for the schema registry".to_owned())
-            }
-            false => verdict,
+            Verdict::PutOff("an earlier batch still waits for the schema registry".to_owned())
+        } else {
+            verdict
         }
     }
 

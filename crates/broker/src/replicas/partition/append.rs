@@ -405,9 +405,10 @@ impl Partition {
     /// Returns the error for a wait that the loss of leadership has ended. The controller may react
     /// to a failed disk before the waiters are woken, and they should still learn the cause.
     fn why_lead_was_lost(&self) -> ErrorCode {
-        match self.log.load().is_failed() {
-            true => ErrorCode::KAFKA_STORAGE_ERROR,
-            false => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        if self.log.load().is_failed() {
+            ErrorCode::KAFKA_STORAGE_ERROR
+        } else {
+            ErrorCode::NOT_LEADER_OR_FOLLOWER
         }
     }
 }

@@ -376,9 +376,10 @@ impl Partition {
                 if self.unreadable_at.swap(offset, Ordering::Relaxed) != offset {
                     tracing::error!("{}-{} cannot be read: {error}", self.topic, self.index);
                 }
-                match error.is_damage() {
-                    true => ErrorCode::CORRUPT_MESSAGE,
-                    false => ErrorCode::KAFKA_STORAGE_ERROR,
+                if error.is_damage() {
+                    ErrorCode::CORRUPT_MESSAGE
+                } else {
+                    ErrorCode::KAFKA_STORAGE_ERROR
                 }
             }
         }

@@ -303,13 +303,16 @@ impl Partition {
         cut: Result<(), StorageError>,
     ) -> Result<(), FollowError> {
         self.check_log();
-        cut.inspect_err(|error| match error.postpones_truncation() {
-            true => tracing::error!(
-                "{}-{}: the truncation is tried again: {error}",
-                self.topic,
-                self.index
-            ),
-            false => self.log_dirs.give_up(log, error),
+        cut.inspect_err(|error| {
+            if error.postpones_truncation() {
+                tracing::error!(
+                    "{}-{}: the truncation is tried again: {error}",
+                    self.topic,
+                    self.index
+                )
+            } else {
+                self.log_dirs.give_up(log, error)
+            }
         })?;
         Ok(self.log_dirs.checkpoint_cut(log)?)
     }

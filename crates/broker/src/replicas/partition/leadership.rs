@@ -374,17 +374,19 @@ impl Partition {
 
     /// `NOT_ENOUGH_REPLICAS` where fewer replicas are in sync than `min.insync.replicas` wants.
     pub(super) fn check_isr(&self, leadership: &Leadership) -> Result<(), ErrorCode> {
-        match leadership.isr_len < self.min_isr(leadership) {
-            true => Err(ErrorCode::NOT_ENOUGH_REPLICAS),
-            false => Ok(()),
+        if leadership.isr_len < self.min_isr(leadership) {
+            Err(ErrorCode::NOT_ENOUGH_REPLICAS)
+        } else {
+            Ok(())
         }
     }
 
     /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` where that has become so since the append.
     pub(super) fn check_isr_after_append(&self, leadership: &Leadership) -> Result<(), ErrorCode> {
-        match leadership.maximal_isr_len < self.min_isr(leadership) {
-            true => Err(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND),
-            false => Ok(()),
+        if leadership.maximal_isr_len < self.min_isr(leadership) {
+            Err(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND)
+        } else {
+            Ok(())
         }
     }
 

@@ -46,11 +46,12 @@ impl Partition {
             return Ok(());
         };
         match state.role {
-            role if role.is_mirrored() => Err(match state.is_being_restored() {
-                true => AppendError::BeingRestored,
-                false => AppendError::ReadOnlyCopy {
+            role if role.is_mirrored() => Err(if state.is_being_restored() {
+                AppendError::BeingRestored
+            } else {
+                AppendError::ReadOnlyCopy {
                     source_alias: state.peer_alias.clone(),
-                },
+                }
             }),
             MirrorRole::Fenced if !is_marker => Err(AppendError::FailedOver {
                 target_alias: state.peer_alias.clone(),

@@ -47,9 +47,10 @@ impl Partition {
 
     /// Returns what an answer to a follower says of it.
     pub(super) fn replicated_offset_to_tell(&self) -> i64 {
-        match self.settings.load().log.compact {
-            true => self.replicated_offset_as_leader().unwrap_or(0),
-            false => UNTOLD,
+        if self.settings.load().log.compact {
+            self.replicated_offset_as_leader().unwrap_or(0)
+        } else {
+            UNTOLD
         }
     }
 

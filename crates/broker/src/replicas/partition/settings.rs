@@ -108,9 +108,10 @@ fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
 /// A record of the last segment cannot be compacted, so a segment ends before its first record has waited for
 /// too long.
 fn segment_ms(topic: &TopicConfig) -> i64 {
-    match topic.cleanup_policy.compact {
-        true => topic.segment_ms.min(topic.max_compaction_lag_ms),
-        false => topic.segment_ms,
+    if topic.cleanup_policy.compact {
+        topic.segment_ms.min(topic.max_compaction_lag_ms)
+    } else {
+        topic.segment_ms
     }
 }
 

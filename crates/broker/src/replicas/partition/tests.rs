@@ -512,12 +512,13 @@ fn a_follower_that_compaction_has_overtaken_copies_again_once() {
         };
         partition.note_replicated_offset(told);
         let asked = partition.position().unwrap();
-        match partition.may_have_missed_tombstones(fetched) {
-            true => partition.copy_again(asked, 0).map(|()| false).unwrap(),
-            false => partition
+        if partition.may_have_missed_tombstones(fetched) {
+            partition.copy_again(asked, 0).map(|()| false).unwrap()
+        } else {
+            partition
                 .take_fetched(asked, fetched)
                 .map(|_| true)
-                .unwrap(),
+                .unwrap()
         }
     };
     let untold = replicated::UNTOLD;

@@ -62,9 +62,10 @@ impl Piece {
             self.batches.position,
         )?;
         // A leader that has lost the partition meanwhile may have truncated it, and appended other records.
-        match self.partition.still_relays_in(self.head.leader_epoch) {
-            true => Ok(()),
-            false => Err(io::Error::other("a partition has changed its leader")),
+        if self.partition.still_relays_in(self.head.leader_epoch) {
+            Ok(())
+        } else {
+            Err(io::Error::other("a partition has changed its leader"))
         }
     }
 }

@@ -56,12 +56,13 @@ pub(super) enum Change {
 impl Slot {
     /// Returns the worker that should run the fetcher now. That of relayed partitions never moves.
     pub(super) fn place(&self, replicas: &Replicas) -> Place {
-        match self.is_relayed {
-            true => Place::Worker(self.number),
-            false => replicas
+        if self.is_relayed {
+            Place::Worker(self.number)
+        } else {
+            replicas
                 .node()
                 .environment()
-                .worker_for(self.number, Instant::now()),
+                .worker_for(self.number, Instant::now())
         }
     }
 

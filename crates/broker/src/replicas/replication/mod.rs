@@ -54,11 +54,13 @@ async fn check_lag(replicas: Arc<Replicas>) {
         let lag_time_max_ms = lag_time_max_ms(&replicas);
         // No follower can fetch from a leader that hangs, so each gets a moment afterwards. The check itself may hang
         // at a partition's lock, so it asks only once it has that.
-        let allowed_ms =
-            || match condition.has_stalled_since(clock.monotonic_ms() - LAG_AFTER_STALL_MS) {
-                true => i64::MAX,
-                false => lag_time_max_ms,
-            };
+        let allowed_ms = || {
+            if condition.has_stalled_since(clock.monotonic_ms() - LAG_AFTER_STALL_MS) {
+                i64::MAX
+            } else {
+                lag_time_max_ms
+            }
+        };
         for partition in hosted.partitions() {
             if let Some(proposal) = partition.check_lag(allowed_ms) {
                 replicas.isr_changes().propose(partition.clone(), proposal);
@@ -75,10 +77,11 @@ async fn check_lag(replicas: Arc<Replicas>) {
 fn lag_time_max_ms(replicas: &Replicas) -> i64 {
     let config = replicas.node().config();
     let unreached_ms = replicas.node().condition().unreached_ms();
-    match config.klamm_step_down_enable && unreached_ms >= config.replica_lag_time_max_ms {
-        true => config
+    if config.klamm_step_down_enable && unreached_ms >= config.replica_lag_time_max_ms {
+        config
             .replica_lag_time_max_ms
-            .min(config.klamm_cut_off_timeout_ms.into()),
-        false => config.replica_lag_time_max_ms,
+            .min(config.klamm_cut_off_timeout_ms.into())
+    } else {
+        config.replica_lag_time_max_ms
     }
 }

@@ -110,9 +110,10 @@ impl<'b> Reporter<'b> {
 
     /// Returns the verdicts that are reported.
     fn verdicts(&self) -> Verdicts {
-        match self.broker.config().klamm_step_down_enable {
-            true => self.broker.condition().verdicts().borrow().clone(),
-            false => Verdicts::default(),
+        if self.broker.config().klamm_step_down_enable {
+            self.broker.condition().verdicts().borrow().clone()
+        } else {
+            Verdicts::default()
         }
     }
 
@@ -144,9 +145,10 @@ impl<'b> Reporter<'b> {
     async fn hand_over(&mut self) -> Option<ReportHealthResponse> {
         self.hold = Some(self.broker.condition().hand_over().hold());
         self.held_until_offset = None;
-        let lagging = match self.verdicts().is_worker_stuck {
-            true => Some(rescue::serve_followers(self.broker).await),
-            false => self.lagging_followers().await,
+        let lagging = if self.verdicts().is_worker_stuck {
+            Some(rescue::serve_followers(self.broker).await)
+        } else {
+            self.lagging_followers().await
         };
         if lagging.as_ref().is_none_or(|lagging| !lagging.is_empty()) {
             self.next_hand_over = Instant::now() + Duration::from_millis(HAND_OVER_AGAIN_MS);
@@ -182,11 +184,10 @@ impl<'b> Reporter<'b> {
         let was_closed = broker.condition().is_closed();
         if closes && !was_closed || has_moved && is_node_sick {
             sleep_ms(HAND_OVER_SPREAD_MS).await;
-            let text = match answer.is_fenced {
-                true => "the controller has fenced this broker, which sends its clients away",
-                false => {
-                    "the controller has moved leaders from this broker, which sends its clients on"
-                }
+            let text = if answer.is_fenced {
+                "the controller has fenced this broker, which sends its clients away"
+            } else {
+                "the controller has moved leaders from this broker, which sends its clients on"
             };
             tell(broker, true, text);
             broker.condition().set_closed(closes);
