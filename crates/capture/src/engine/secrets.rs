@@ -204,15 +204,16 @@ impl Common {
 }
 
 fn exposure(name: &str, former: &str) -> Error {
-    let (cause, remedy) = match name == former {
-        true => (
+    let (cause, remedy) = if name == former {
+        (
             "the log still has changes from before it was renamed or dropped".to_owned(),
             "hide it again",
-        ),
-        false => (
+        )
+    } else {
+        (
             format!("it may be the column that they hid as {former}"),
             "add its name to that mask, truncation or column list, and keep the old name",
-        ),
+        )
     };
     Error::halt(format!(
         "the settings would publish {name}, but {cause}. To go on without a gap, {remedy} until the task has caught \

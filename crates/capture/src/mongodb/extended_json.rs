@@ -83,11 +83,12 @@ fn decode_fields(fields: &RawDocument, depth: usize) -> Result<Document, Error> 
 }
 
 pub(super) fn check_depth(depth: usize) -> Result<(), Error> {
-    match depth > MONGODB_DEPTH_MAX {
-        true => Err(Error::data(format!(
+    if depth > MONGODB_DEPTH_MAX {
+        Err(Error::data(format!(
             "it is nested deeper than {MONGODB_DEPTH_MAX} levels"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

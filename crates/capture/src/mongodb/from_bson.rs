@@ -65,9 +65,10 @@ fn structure(
     let schema = kinds
         .into_iter()
         .try_fold(empty.clone(), |schema, (name, kind)| {
-            match names.insert(name) {
-                true => Ok(schema.field(name, kind)),
-                false => Err(twice(name)),
+            if names.insert(name) {
+                Ok(schema.field(name, kind))
+            } else {
+                Err(twice(name))
             }
         })?;
     Ok(Struct::from_values(&schema, values))

@@ -39,13 +39,16 @@ impl Login {
     ) -> Result<(), Error> {
         self.exchange(connection, hello)
             .await
-            .map_err(|Failure { error, .. }| match error.is_retriable() {
-                true => error,
-                false => Error::new(format!(
-                    "cannot log in as {} of the database {}",
-                    self.user, self.database
-                ))
-                .caused_by(error),
+            .map_err(|Failure { error, .. }| {
+                if error.is_retriable() {
+                    error
+                } else {
+                    Error::new(format!(
+                        "cannot log in as {} of the database {}",
+                        self.user, self.database
+                    ))
+                    .caused_by(error)
+                }
             })
     }
 
@@ -84,9 +87,10 @@ impl Login {
         let id = reply.get_i32("conversationId")?;
         let last = rawdoc! { "saslContinue": 1, "conversationId": id, "payload": payload(&proof) };
         let reply = connection.run(&self.database, last).await?;
-        match reply.get_binary("payload")?.bytes == expected.as_bytes() && reply.get_bool("done")? {
-            true => Ok(()),
-            false => Err(Error::new("the server does not know the password").into()),
+        if reply.get_binary("payload")?.bytes == expected.as_bytes() && reply.get_bool("done")? {
+            Ok(())
+        } else {
+            Err(Error::new("the server does not know the password").into())
         }
     }
 
@@ -114,12 +118,13 @@ pub(super) fn prove(
     first: &str,
     challenge: &str,
 ) -> Option<(String, String)> {
-    let (derivation, algorithm) = match is_sha_1 {
-        true => (
+    let (derivation, algorithm) = if is_sha_1 {
+        (
             pbkdf2::PBKDF2_HMAC_SHA1,
             hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-        ),
-        false => (pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256),
+        )
+    } else {
+        (pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256)
     };
     let part = |name| {
         challenge

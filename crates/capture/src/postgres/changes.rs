@@ -251,9 +251,10 @@ impl<'c> Changes<'c> {
                 .common
                 .has_transaction_metadata
                 .then_some(&mut self.counts);
-            let outcome = match followed.is_stopped {
-                true => table.deletion(op, old, new, origin, counts, &mut self.records),
-                false => table.change(op, old, new, origin, counts, &mut self.records),
+            let outcome = if followed.is_stopped {
+                table.deletion(op, old, new, origin, counts, &mut self.records)
+            } else {
+                table.change(op, old, new, origin, counts, &mut self.records)
             };
             failure = outcome
                 .err()

@@ -104,12 +104,13 @@ impl Check<'_> {
                 let lacks_senders = error
                     .chain()
                     .any(|cause| cause.class() == TOO_MANY_SESSIONS);
-                let remedy = match lacks_senders {
-                    true => format!(
+                let remedy = if lacks_senders {
+                    format!(
                         "ALTER SYSTEM SET max_wal_senders = {}; {RESTART}",
                         row.text(3)
-                    ),
-                    false => format!("ALTER ROLE {} REPLICATION;", self.role),
+                    )
+                } else {
+                    format!("ALTER ROLE {} REPLICATION;", self.role)
                 };
                 self.problems.push(
                     Problem::error(format!("the role cannot replicate: {error}")).remedy(remedy),

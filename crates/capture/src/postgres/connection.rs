@@ -128,9 +128,10 @@ impl Connection {
             frontend::ssl_request(&mut output);
             stream.write_all_buf(&mut output).await?;
             if stream.read_u8().await? == b'S' {
-                let secured = match tls.checks_certificate {
-                    true => address.secure(stream).await,
-                    false => address.secure_unverified(stream).await,
+                let secured = if tls.checks_certificate {
+                    address.secure(stream).await
+                } else {
+                    address.secure_unverified(stream).await
                 };
                 let socket = secured
                     .context("TLS failed; check database.sslrootcert and database.sslmode")?;

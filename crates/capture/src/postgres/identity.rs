@@ -157,11 +157,10 @@ impl Identity {
     }
 
     pub(super) fn check_publication(&self, publication: &Publication) -> Result<(), String> {
-        match publication.id == Some(self.publication_id) {
-            true => Ok(()),
-            false => {
-                Err("the publication was dropped or replaced, so changes may be missing".to_owned())
-            }
+        if publication.id == Some(self.publication_id) {
+            Ok(())
+        } else {
+            Err("the publication was dropped or replaced, so changes may be missing".to_owned())
         }
     }
 

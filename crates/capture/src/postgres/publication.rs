@@ -220,9 +220,12 @@ async fn review(
     includes_published: bool,
 ) -> Result<(Vec<Name>, Vec<String>), Error> {
     // A known table that is not published was replaced, and stays out until the user asks for it.
-    let is_wanted = |name: &Name, table: Chosen| match table.is_published {
-        true => includes_published,
-        false => publication.is_managed && !identity.tables.contains_key(name),
+    let is_wanted = |name: &Name, table: Chosen| {
+        if table.is_published {
+            includes_published
+        } else {
+            publication.is_managed && !identity.tables.contains_key(name)
+        }
     };
     let mut missing = Vec::new();
     let mut messages = Vec::new();

@@ -313,11 +313,10 @@ impl Coverage {
                 self.warnings.clear(&subject);
                 continue;
             };
-            let advice = match is_lasting {
-                true => "Bring the copies up to date, and then",
-                false => {
-                    "Request a snapshot of the table, which also deletes the rows that it has lost; or"
-                }
+            let advice = if is_lasting {
+                "Bring the copies up to date, and then"
+            } else {
+                "Request a snapshot of the table, which also deletes the rows that it has lost; or"
             };
             self.warnings.set(
                 &subject,

@@ -177,9 +177,10 @@ impl Sink {
                 let first = &run[0].1;
                 let statements: RawArrayBuf =
                     run.iter().map(|(_, write)| &write.statement).collect();
-                let command = match first.is_delete {
-                    true => rawdoc! { "delete": collection, "deletes": statements },
-                    false => rawdoc! { "update": collection, "updates": statements },
+                let command = if first.is_delete {
+                    rawdoc! { "delete": collection, "deletes": statements }
+                } else {
+                    rawdoc! { "update": collection, "updates": statements }
                 };
                 transaction.run(command).await?;
             }

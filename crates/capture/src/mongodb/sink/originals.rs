@@ -230,11 +230,12 @@ impl Writer for VendorSink {
 impl VendorSink {
     fn statement(&self, record: &SinkRecord) -> Result<Write, Error> {
         if record.value.value.is_null() {
-            return match self.deletes {
-                true => Write::delete(self.id(record, None)?),
-                false => Err(Error::data(
+            return if self.deletes {
+                Write::delete(self.id(record, None)?)
+            } else {
+                Err(Error::data(
                     "it is a tombstone; set delete.on.null.values=true",
-                )),
+                ))
             };
         }
         let mut fields = document(Typed::from(&record.value), "value")?;

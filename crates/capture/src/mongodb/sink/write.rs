@@ -31,11 +31,10 @@ impl Write {
         check_timestamps(&fields)?;
         let mut whole = doc! { "_id": id.clone() };
         whole.extend(fields);
-        let update = match is_partial {
-            true => {
-                bson::bson!([{ "$replaceWith": { "$mergeObjects": ["$$ROOT", { "$literal": whole }] } }])
-            }
-            false => whole.into(),
+        let update = if is_partial {
+            bson::bson!([{ "$replaceWith": { "$mergeObjects": ["$$ROOT", { "$literal": whole }] } }])
+        } else {
+            whole.into()
         };
         Self::new(
             false,

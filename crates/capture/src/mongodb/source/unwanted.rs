@@ -69,13 +69,13 @@ impl Unwanted {
                 .iter()
                 .filter_map(|name| name.split_once('.'));
             let has_signals = signal_databases.any(|(name, _)| name == database);
-            let is_new = match has_signals || source.collections.includes_database(database)? {
-                true => self
-                    .collections
+            let is_new = if has_signals || source.collections.includes_database(database)? {
+                self.collections
                     .entry(database.to_owned())
                     .or_default()
-                    .insert(collection.to_owned()),
-                false => self.databases.insert(database.to_owned()),
+                    .insert(collection.to_owned())
+            } else {
+                self.databases.insert(database.to_owned())
             };
             self.names += usize::from(is_new);
         }
