@@ -43,9 +43,10 @@ impl Cluster {
         request: &R,
         code: impl Fn(&R::Response<'static>) -> ErrorCode,
     ) -> Result<R::Response<'static>, RequestError> {
-        match self.config().asks_controllers() {
-            true => self.call_controller(request, code).await,
-            false => self.call_any(request).await,
+        if self.config().asks_controllers() {
+            self.call_controller(request, code).await
+        } else {
+            self.call_any(request).await
         }
     }
 

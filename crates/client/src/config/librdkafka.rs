@@ -102,9 +102,12 @@ pub(super) const PRODUCER: &[Setting<ProducerConfig>] = &[
 
 pub(super) const CONSUMER: &[Setting<ConsumerConfig>] = &[Setting {
     name: "enable.auto.offset.store",
-    set: |_, v| match parse::boolean(v)? {
-        true => Ok(()),
-        false => Err("call Consumer::with_manual_offset_store instead".to_owned()),
+    set: |_, v| {
+        if parse::boolean(v)? {
+            Ok(())
+        } else {
+            Err("call Consumer::with_manual_offset_store instead".to_owned())
+        }
     },
 }];
 

@@ -381,11 +381,11 @@ impl Driver {
                 .positions
                 .is_in_topic(&fetchable.partition, topic_id)
             {
-                match self.former_topic_ids.contains(&topic_id) {
-                    true => self.wants_refresh = true,
-                    false => self
-                        .former_topic_ids
-                        .extend(begin_new_topic(&self.shared, &fetchable)),
+                if self.former_topic_ids.contains(&topic_id) {
+                    self.wants_refresh = true
+                } else {
+                    self.former_topic_ids
+                        .extend(begin_new_topic(&self.shared, &fetchable))
                 }
                 continue;
             }
@@ -516,14 +516,13 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let auto_create = self.shared.creates_topics();
         self.events.spawn(async move {
-            Event::Refreshed(match is_periodic {
-                true => shared.cluster.fetch_topics(&topics).await,
-                false => {
-                    shared
-                        .cluster
-                        .refresh(Topics::Named(&topics), auto_create)
-                        .await
-                }
+            Event::Refreshed(if is_periodic {
+                shared.cluster.fetch_topics(&topics).await
+            } else {
+                shared
+                    .cluster
+                    .refresh(Topics::Named(&topics), auto_create)
+                    .await
             })
         });
         None

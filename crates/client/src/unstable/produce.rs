@@ -108,13 +108,12 @@ pub async fn send_mirror_writes(
         }
     }
     let is_old_spelling = !offers(leader, ApiKey::MirrorWrite);
-    let request = match is_old_spelling {
-        true => {
-            leader
-                .send_with(&mirror_write::request(request), external, Vec::new())
-                .await?
-        }
-        false => leader.send_with(&request, external, Vec::new()).await?,
+    let request = if is_old_spelling {
+        leader
+            .send_with(&mirror_write::request(request), external, Vec::new())
+            .await?
+    } else {
+        leader.send_with(&request, external, Vec::new()).await?
     };
     Ok(SentWrites {
         request,
@@ -127,9 +126,10 @@ impl SentWrites {
     /// Returns each write's outcome in their order: the offsets from the log start to the committed log end.
     pub async fn outcomes(self) -> Result<Vec<Result<Range<i64>, ErrorCode>>, RequestError> {
         let frame = self.request.response().await?;
-        let response = match self.is_old_spelling {
-            true => mirror_write::read_response(frame.decode::<ProduceRequest<'_>>()?),
-            false => frame.decode::<MirrorWriteRequest<'_>>()?,
+        let response = if self.is_old_spelling {
+            mirror_write::read_response(frame.decode::<ProduceRequest<'_>>()?)
+        } else {
+            frame.decode::<MirrorWriteRequest<'_>>()?
         };
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut outcomes: Vec<_> = results

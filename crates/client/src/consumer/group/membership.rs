@@ -450,13 +450,14 @@ impl Membership {
             self.pending
                 .push(Action::CountPartitions(topics_of(&members)));
         }
-        self.phase = match self.leads && !answer.skip_assignment {
-            true => Phase::Assigning {
+        self.phase = if self.leads && !answer.skip_assignment {
+            Phase::Assigning {
                 assignor,
                 members,
                 is_told: false,
-            },
-            false => self.syncing(assignor, Vec::new()),
+            }
+        } else {
+            self.syncing(assignor, Vec::new())
         };
     }
 

@@ -27,9 +27,10 @@ pub(super) async fn run(link: Arc<Link>) {
     let mut backoff = link.cluster.retry_backoff();
     while link.membership.lock().leaving.is_none() {
         if link.membership.lock().must_leave {
-            match heartbeats.leave().await {
-                true => link.membership.lock().must_leave = false,
-                false => tokio::time::sleep(backoff.next()).await,
+            if heartbeats.leave().await {
+                link.membership.lock().must_leave = false
+            } else {
+                tokio::time::sleep(backoff.next()).await
             }
             continue;
         }
