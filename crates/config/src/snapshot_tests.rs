@@ -190,9 +190,10 @@ fn means(shown: &str, word: &str) -> bool {
     let word = class
         .and_then(|class| class.strip_suffix("Strategy"))
         .unwrap_or(word);
-    match shown.starts_with("CleanupPolicy") {
-        true => shown.contains(&format!("{word}: true")) && shown.contains("false"),
-        false => letters(shown.trim_start_matches("Some")) == letters(word),
+    if shown.starts_with("CleanupPolicy") {
+        shown.contains(&format!("{word}: true")) && shown.contains("false")
+    } else {
+        letters(shown.trim_start_matches("Some")) == letters(word)
     }
 }
 
