@@ -167,13 +167,13 @@ impl Worker {
             } in connectors
             {
                 let submitted = validation::submit(settings.clone());
-                let outcome = match is_trial {
-                    true => self.herder.accept(&submitted).await.map(drop),
-                    false => self
-                        .herder
+                let outcome = if is_trial {
+                    self.herder.accept(&submitted).await.map(drop)
+                } else {
+                    self.herder
                         .put_connector(name, &submitted, *initial_state, false)
                         .await
-                        .map(drop),
+                        .map(drop)
                 };
                 outcome.map_err(|refusal| {
                     Error::new(format!("Cannot create connector {name}")).caused_by(refusal)

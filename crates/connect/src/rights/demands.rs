@@ -161,22 +161,24 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
 
 /// A client might drop the odd characters of a name, and then use a topic that was not checked.
 fn topic(operation: AclOperation, name: &str) -> Need {
-    match has_topic_letters(name) {
-        true => Need::Topic(operation, name.to_owned()),
-        false => Need::Administrator("it names something that cannot be a topic"),
+    if has_topic_letters(name) {
+        Need::Topic(operation, name.to_owned())
+    } else {
+        Need::Administrator("it names something that cannot be a topic")
     }
 }
 
 /// The right is ALTER, as for a mask, because many users have READ on the topic `*`, which covers every name.
 fn secret(variable: &str) -> Need {
     // Such a path could begin with a prefix that an ACL allows, or avoid one that an ACL denies.
-    match variable
+    if variable
         .split(['/', ':'])
         .any(|part| matches!(part, "." | ".."))
         || variable.contains("//")
     {
-        true => Need::Administrator("its path has ., .. or //"),
-        false => Need::Topic(Alter, format!("/secrets/{variable}")),
+        Need::Administrator("its path has ., .. or //")
+    } else {
+        Need::Topic(Alter, format!("/secrets/{variable}"))
     }
 }
 

@@ -133,22 +133,24 @@ impl Rights {
         operation: AclOperation,
         connector: &str,
     ) -> Result<(), Refusal> {
-        match self.allows(operation, connector).await? {
-            true => Ok(()),
-            false => Err(Refusal::new(403, denied(operation, &resource(connector)))),
+        if self.allows(operation, connector).await? {
+            Ok(())
+        } else {
+            Err(Refusal::new(403, denied(operation, &resource(connector))))
         }
     }
 
     pub(crate) async fn require_on_cluster(&self, operation: AclOperation) -> Result<(), Refusal> {
-        match self.allows_on_cluster(operation).await? {
-            true => Ok(()),
-            false => Err(Refusal::new(
+        if self.allows_on_cluster(operation).await? {
+            Ok(())
+        } else {
+            Err(Refusal::new(
                 403,
                 format!(
                     "User is denied operation {} on the cluster",
                     operation.name()
                 ),
-            )),
+            ))
         }
     }
 
@@ -165,9 +167,10 @@ impl Rights {
             .iter()
             .take(NAMED_LACKS_MAX)
             .map(|lack| format!("{}: {}", lack.setting, lack.message));
-        match lacks.is_empty() {
-            true => Ok(()),
-            false => Err(Refusal::new(403, named.collect::<Vec<_>>().join("\n"))),
+        if lacks.is_empty() {
+            Ok(())
+        } else {
+            Err(Refusal::new(403, named.collect::<Vec<_>>().join("\n")))
         }
     }
 

@@ -192,9 +192,10 @@ impl Source<'_> {
             self.run.report(State::Running, None).await;
             while self.run.order() == Some(TargetState::Started) {
                 let skipped = self.run.counters.get(Counter::Skipped);
-                match self.sweeper.announce() {
-                    true => Box::pin(self.sweep()).await?,
-                    false => self.step().await?,
+                if self.sweeper.announce() {
+                    Box::pin(self.sweep()).await?
+                } else {
+                    self.step().await?
                 }
                 // The next poll may never return, and only then would the status get its warning.
                 if self.run.counters.get(Counter::Skipped) != skipped {

@@ -127,9 +127,10 @@ async fn prepare(
     topic: &NewTopic,
     creates: bool,
 ) -> Result<usize, CompactedLogError> {
-    let partitions = match creates {
-        true => admin.ensure_compacted_topic(topic).await?,
-        false => admin.find_compacted_topic(&topic.name).await?,
+    let partitions = if creates {
+        admin.ensure_compacted_topic(topic).await?
+    } else {
+        admin.find_compacted_topic(&topic.name).await?
     };
     match admin.check_compacted(&topic.name).await {
         // A worker that may not describe the topic's settings has to trust them.
