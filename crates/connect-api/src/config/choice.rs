@@ -5,9 +5,12 @@ use crate::Error;
 
 /// Defines a choice among words in lower case. The first is the default.
 pub fn choice(name: &str, words: &'static [&'static str], doc: &str) -> Setting {
-    let check = move |value: &str| match words.iter().any(|word| word.eq_ignore_ascii_case(value)) {
-        true => Ok(()),
-        false => Err(format!("String must be one of: {}", words.join(", "))),
+    let check = move |value: &str| {
+        if words.iter().any(|word| word.eq_ignore_ascii_case(value)) {
+            Ok(())
+        } else {
+            Err(format!("String must be one of: {}", words.join(", ")))
+        }
     };
     Setting::string(name)
         .default(words[0])

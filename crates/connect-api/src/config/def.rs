@@ -249,12 +249,13 @@ impl Setting {
     /// The same, limited to these values.
     #[must_use]
     pub fn one_of(self, values: &'static [&'static str]) -> Self {
-        self.check_any(
-            move |value| match value.is_some_and(|value| values.contains(&value)) {
-                true => Ok(()),
-                false => Err(format!("String must be one of: {}", values.join(", "))),
-            },
-        )
+        self.check_any(move |value| {
+            if value.is_some_and(|value| values.contains(&value)) {
+                Ok(())
+            } else {
+                Err(format!("String must be one of: {}", values.join(", ")))
+            }
+        })
     }
 
     /// The same, limited to numbers from `min` on.

@@ -14,9 +14,12 @@ pub trait FromSetting: Sized {
 /// The text in the form that its kind has: without blanks around it, and booleans in lower case.
 pub(super) fn normal(kind: Kind, text: &str) -> Result<String, String> {
     let trimmed = text.trim_ascii();
-    let number = |is_right: bool, kind: &str| match is_right {
-        true => Ok(trimmed.strip_prefix('+').unwrap_or(trimmed).to_owned()),
-        false => Err(format!("Not a number of type {kind}")),
+    let number = |is_right: bool, kind: &str| {
+        if is_right {
+            Ok(trimmed.strip_prefix('+').unwrap_or(trimmed).to_owned())
+        } else {
+            Err(format!("Not a number of type {kind}"))
+        }
     };
     match kind {
         Kind::Boolean => match trimmed.to_ascii_lowercase().as_str() {

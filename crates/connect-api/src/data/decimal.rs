@@ -167,13 +167,14 @@ fn parse(text: &str) -> Option<Decimal> {
     if !(1..=DIGITS_MAX).contains(&count) || !digits().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let unscaled: BigInt = match count <= u64::MAX.ilog10().into() {
-        true => digits()
+    let unscaled: BigInt = if count <= u64::MAX.ilog10().into() {
+        digits()
             .fold(0, |number: u64, digit| {
                 number * 10 + u64::from(digit - b'0')
             })
-            .into(),
-        false => [whole, fraction].concat().parse().ok()?,
+            .into()
+    } else {
+        [whole, fraction].concat().parse().ok()?
     };
     let scale = i32::try_from(fraction.len() as i64 - i64::from(exponent)).ok()?;
     Some(Decimal {

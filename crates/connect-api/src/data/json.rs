@@ -73,9 +73,12 @@ fn is_long(token: &[u8]) -> bool {
     }
     serde_json::from_slice::<&RawValue>(token)
         .map(RawValue::get)
-        .is_ok_and(|text| match text.contains(['.', 'e', 'E']) {
-            true => Digits::parse(text).is_none_or(|digits| !digits.fits_f64()),
-            false => text.parse::<i64>().is_err(),
+        .is_ok_and(|text| {
+            if text.contains(['.', 'e', 'E']) {
+                Digits::parse(text).is_none_or(|digits| !digits.fits_f64())
+            } else {
+                text.parse::<i64>().is_err()
+            }
         })
 }
 

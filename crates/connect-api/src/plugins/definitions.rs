@@ -252,12 +252,15 @@ fn aliases(name: &str) -> Setting {
 }
 
 fn word(name: &str, words: &'static [&'static str]) -> Setting {
-    Setting::string(name).check(|text| match words.contains(&&*text.to_uppercase()) {
-        true => Ok(()),
-        false => Err(format!(
-            "String must be one of (case insensitive): {}",
-            words.join(", ")
-        )),
+    Setting::string(name).check(|text| {
+        if words.contains(&&*text.to_uppercase()) {
+            Ok(())
+        } else {
+            Err(format!(
+                "String must be one of (case insensitive): {}",
+                words.join(", ")
+            ))
+        }
     })
 }
 

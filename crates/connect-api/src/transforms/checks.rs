@@ -10,12 +10,13 @@ pub(crate) fn null_replacement() -> Setting {
 
 pub(crate) fn one_of_any_case(setting: Setting, values: &'static [&'static str]) -> Setting {
     setting.check_any(move |value| {
-        match values.contains(&value.unwrap_or_default().to_uppercase().as_str()) {
-            true => Ok(()),
-            false => Err(format!(
+        if values.contains(&value.unwrap_or_default().to_uppercase().as_str()) {
+            Ok(())
+        } else {
+            Err(format!(
                 "String must be one of (case insensitive): {}",
                 values.join(", ")
-            )),
+            ))
         }
     })
 }
