@@ -51,9 +51,10 @@ impl Plain {
             value: key,
         });
         let value = self.value(value);
-        match self.has_named_entries {
-            true => Map::from([("key", key), ("value", value)]).into(),
-            false => vec![key, value].into(),
+        if self.has_named_entries {
+            Map::from([("key", key), ("value", value)]).into()
+        } else {
+            vec![key, value].into()
         }
     }
 }

@@ -279,9 +279,10 @@ fn update(key: &str, row: Typed<'_>, commands: &mut Pipeline) {
         .into_iter()
         .filter(|(_, field)| !field.is_unchanged())
     {
-        match field.value.is_null() {
-            true => commands.cmd("HDEL").arg(key).arg(name),
-            false => commands.cmd("HSET").arg(key).arg(name).arg(bytes(field)),
+        if field.value.is_null() {
+            commands.cmd("HDEL").arg(key).arg(name)
+        } else {
+            commands.cmd("HSET").arg(key).arg(name).arg(bytes(field))
         };
     }
 }

@@ -32,9 +32,12 @@ pub(crate) struct Poller {
 impl Reader for Poller {
     fn config() -> ConfigDef {
         let pointer = |name| {
-            Setting::string(name).check(|text| match text.is_empty() || text.starts_with('/') {
-                true => Ok(()),
-                false => Err("a JSON pointer begins with a slash".to_owned()),
+            Setting::string(name).check(|text| {
+                if text.is_empty() || text.starts_with('/') {
+                    Ok(())
+                } else {
+                    Err("a JSON pointer begins with a slash".to_owned())
+                }
             })
         };
         Endpoint::config("URL to poll; ${offset} stands for the cursor.")
@@ -109,13 +112,14 @@ impl Reader for Poller {
             .for_each(|cursor| cursor.load(&stored));
         loop {
             let (items, offset) = self.fetch().await?;
-            match self
+            if self
                 .cursor
                 .as_ref()
                 .is_some_and(|cursor| cursor.may_be_stuck)
             {
-                true => context.warnings().set("cursor", MAY_BE_STUCK),
-                false => context.warnings().clear("cursor"),
+                context.warnings().set("cursor", MAY_BE_STUCK)
+            } else {
+                context.warnings().clear("cursor")
             }
             let record = |item| {
                 SourceRecord::new(

@@ -35,11 +35,10 @@ impl Identity {
                 }
             }
             Dialect::MySql => {
-                match first_row(database, "SELECT VERSION()").await?[0].contains("MariaDB") {
-                    true => {
-                        "SELECT @@global.server_id, DATABASE(), CONCAT_WS(',', @@gtid_binlog_state, @@gtid_slave_pos)"
-                    }
-                    false => "SELECT @@global.server_uuid, DATABASE(), @@global.gtid_executed",
+                if first_row(database, "SELECT VERSION()").await?[0].contains("MariaDB") {
+                    "SELECT @@global.server_id, DATABASE(), CONCAT_WS(',', @@gtid_binlog_state, @@gtid_slave_pos)"
+                } else {
+                    "SELECT @@global.server_uuid, DATABASE(), @@global.gtid_executed"
                 }
             }
             Dialect::Sqlite => "SELECT '', file FROM pragma_database_list WHERE name = 'main'",

@@ -86,15 +86,16 @@ fn word(name: &str, words: &'static [&'static str]) -> Setting {
     Setting::string(name)
         .optional()
         .recommended(words.iter().copied())
-        .check(
-            |text| match words.iter().any(|word| word.eq_ignore_ascii_case(text)) {
-                true => Ok(()),
-                false => Err(format!(
+        .check(|text| {
+            if words.iter().any(|word| word.eq_ignore_ascii_case(text)) {
+                Ok(())
+            } else {
+                Err(format!(
                     "String must be one of (case insensitive): {}",
                     words.join(", ")
-                )),
-            },
-        )
+                ))
+            }
+        })
 }
 
 /// Reads a [`word`].

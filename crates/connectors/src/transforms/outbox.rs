@@ -336,11 +336,12 @@ fn column(row: &Struct, name: &str) -> Result<SchemaAndValue, Error> {
 fn int32(row: &Struct, name: &str) -> Result<Option<i32>, Error> {
     let value = column(row, name)?.value;
     let number = value.as_i64().and_then(|number| i32::try_from(number).ok());
-    match number.is_some() || value.is_null() {
-        true => Ok(number),
-        false => Err(Error::data(format!(
+    if number.is_some() || value.is_null() {
+        Ok(number)
+    } else {
+        Err(Error::data(format!(
             "the column {name} of the outbox holds no integer of 32 bits"
-        ))),
+        )))
     }
 }
 

@@ -75,12 +75,13 @@ impl Conflicts {
         // The records that would explain these go to another task.
         self.open
             .retain(|(partition, _), _| own.contains(partition));
-        match self.open.is_empty() {
-            true => context.warnings().clear("repeats"),
-            false => context.warnings().set(
+        if self.open.is_empty() {
+            context.warnings().clear("repeats")
+        } else {
+            context.warnings().set(
                 "repeats",
                 "records whose documents have higher versions were not written; the task checks that they are repeats",
-            ),
+            )
         }
         Ok(())
     }

@@ -47,9 +47,12 @@ impl Nodes {
         if status < 500 {
             self.next = asked;
         }
-        let blame = |error: Error| match error.is_data() && status != 413 {
-            true => Error::new(error.message()).retry_after(error.wait()),
-            false => error,
+        let blame = |error: Error| {
+            if error.is_data() && status != 413 {
+                Error::new(error.message()).retry_after(error.wait())
+            } else {
+                error
+            }
         };
         Ok((status, answer.map_err(blame)))
     }
