@@ -171,9 +171,10 @@ async fn post(visit: &Visit) -> Response {
 async fn change(visit: &Visit) -> Result<String> {
     let (action, call) = pages::change(visit).ok_or_else(no_such_page)?;
     let change = audit::Change::begin(visit, action);
-    let outcome = match visit.console.config.is_read_only {
-        true => Err(Problem::forbidden("This console is read-only.")),
-        false => call.await,
+    let outcome = if visit.console.config.is_read_only {
+        Err(Problem::forbidden("This console is read-only."))
+    } else {
+        call.await
     };
     change.end(outcome.as_ref().err());
     if outcome.is_ok() {

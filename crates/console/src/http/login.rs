@@ -115,21 +115,20 @@ pub(super) async fn finish(
         return Ok(form(console, &Fields::default(), "/", Some(&problem)));
     };
     let (secret, next) = value.split_at(value.find('/').unwrap_or(value.len()));
-    let grant = match fields.has("code") {
-        true => {
-            provider
-                .redeem(
-                    &Attempt { state, secret },
-                    fields.get("code"),
-                    fields.get("iss"),
-                )
-                .await
-        }
+    let grant = if fields.has("code") {
+        provider
+            .redeem(
+                &Attempt { state, secret },
+                fields.get("code"),
+                fields.get("iss"),
+            )
+            .await
+    } else {
         // The cookie has proved the state, so these words are the provider's.
-        false => Err(openid::of_provider(
+        Err(openid::of_provider(
             fields.get("error"),
             fields.get("error_description"),
-        )),
+        ))
     };
     let user = grant
         .as_ref()
@@ -255,13 +254,14 @@ fn attempt_cookie(
 
 fn attributes(console: &Console, request: &Parts) -> &'static str {
     // Behind a proxy without a public address, only the browser knows that it speaks HTTPS.
-    match console.config.is_secure
+    if console.config.is_secure
         || header(request, "origin")
             .to_lowercase()
             .starts_with("https:")
     {
-        true => "HttpOnly; SameSite=Lax; Secure",
-        false => "HttpOnly; SameSite=Lax",
+        "HttpOnly; SameSite=Lax; Secure"
+    } else {
+        "HttpOnly; SameSite=Lax"
     }
 }
 

@@ -126,11 +126,12 @@ impl Rule {
         {
             add(self, item)?;
         }
-        match part == "only" && self.only.is_none() {
-            true => Err(format!(
+        if part == "only" && self.only.is_none() {
+            Err(format!(
                 "{name}.only is empty; to show nothing, write {name}.fields=*"
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

@@ -34,9 +34,10 @@ impl Endpoints {
             .as_str()
             .ok_or_else(|| wrong("names no issuer"))?;
         if named.trim_end_matches('/') != issuer {
-            let remedy = match named.contains("{tenantid}") {
-                true => "the address with your tenant's id, not one for all tenants",
-                false => "the issuer that the provider's tokens have",
+            let remedy = if named.contains("{tenantid}") {
+                "the address with your tenant's id, not one for all tenants"
+            } else {
+                "the issuer that the provider's tokens have"
             };
             return Err(wrong(&format!(
                 "names the issuer {:?}, not {issuer:?}. Set klamm.console.oidc.issuer.url to {remedy}",

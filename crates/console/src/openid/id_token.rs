@@ -22,17 +22,19 @@ impl Parties<'_> {
         let signed = SignedPolicy::default().check(token, keys, now_ms());
         let signed =
             signed.map_err(|error| refused(format!("The ID token is not valid: {error}.")))?;
-        match self.claims(token)?["nonce"] == nonce {
-            true => Ok(signed.principal),
-            false => Err(refused("The ID token belongs to another login.")),
+        if self.claims(token)?["nonce"] == nonce {
+            Ok(signed.principal)
+        } else {
+            Err(refused("The ID token belongs to another login."))
         }
     }
 
     /// Checks the token of a refresh. It came straight from the token endpoint, which stands for its signature.
     pub(super) fn check_renewed(&self, token: &str, subject: &str) -> Result<()> {
-        match self.claims(token)?["sub"] == subject {
-            true => Ok(()),
-            false => Err(refused("The new ID token names another user.")),
+        if self.claims(token)?["sub"] == subject {
+            Ok(())
+        } else {
+            Err(refused("The new ID token names another user."))
         }
     }
 
@@ -51,9 +53,10 @@ impl Parties<'_> {
             Value::Null => audiences.iter().all(is_own),
             party => is_own(party),
         };
-        match has_asked && audiences.iter().any(is_own) {
-            true => Ok(claims),
-            false => Err(refused("The ID token is for another client.")),
+        if has_asked && audiences.iter().any(is_own) {
+            Ok(claims)
+        } else {
+            Err(refused("The ID token is for another client."))
         }
     }
 }

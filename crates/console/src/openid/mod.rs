@@ -358,12 +358,13 @@ fn quote(description: &str) -> String {
         .split(|c: char| c.is_whitespace() || c.is_control())
         .filter(|word| !word.is_empty())
         .collect();
-    match words.is_empty() {
-        true => String::new(),
-        false => format!(
+    if words.is_empty() {
+        String::new()
+    } else {
+        format!(
             " It says: “{}”",
             cut(&words.join(" "), PROVIDER_TEXT_BYTES_MAX)
-        ),
+        )
     }
 }
 

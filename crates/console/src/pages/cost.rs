@@ -115,9 +115,12 @@ fn summary(bill: &Bill) -> Markup {
 
 fn topics(visit: &Visit, bill: &Bill) -> Markup {
     Listing::new(visit, &bill.topics)
-        .column(Long("Topic"), |cost| match cost.is_sum() {
-            true => html! { (cost.topic) },
-            false => link("topics", &cost.topic),
+        .column(Long("Topic"), |cost| {
+            if cost.is_sum() {
+                html! { (cost.topic) }
+            } else {
+                link("topics", &cost.topic)
+            }
         })
         .by("topic", |cost| &cost.topic)
         .column(Number("Producers"), |cost| cost.produced.shown())

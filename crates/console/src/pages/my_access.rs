@@ -152,12 +152,15 @@ async fn groups(visit: &Visit) -> Result<Option<Markup>> {
 async fn masks(visit: &Visit) -> Result<Option<Markup>> {
     let all = Mask(visit.console.config.masks.0.clone()).resources();
     let hidden = Sight::of(visit).await?.hidden().resources();
-    let row = |resource: &String| match hidden.contains(resource) {
-        true => cells![
-            resource,
-            html! { "Masked. Seeing them takes ALTER on this topic name." }
-        ],
-        false => cells![resource, badge(Tone::Good, "Visible")],
+    let row = |resource: &String| {
+        if hidden.contains(resource) {
+            cells![
+                resource,
+                html! { "Masked. Seeing them takes ALTER on this topic name." }
+            ]
+        } else {
+            cells![resource, badge(Tone::Good, "Visible")]
+        }
     };
     Ok((!all.is_empty()).then(|| table([Long("Mask"), Long("Its fields")], all.iter().map(row))))
 }

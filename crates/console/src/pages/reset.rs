@@ -32,11 +32,12 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let committed = GroupOffsets::new(admin, id, &group.protocol_type)
         .list()
         .await?;
-    let preview = match fields.has("to") {
-        true => plan(visit, &committed)
+    let preview = if fields.has("to") {
+        plan(visit, &committed)
             .await
-            .map(|plan| preview(visit, &plan)),
-        false => Ok(html! { p.muted { "Nothing changes until you confirm the preview." } }),
+            .map(|plan| preview(visit, &plan))
+    } else {
+        Ok(html! { p.muted { "Nothing changes until you confirm the preview." } })
     };
     let topics: BTreeSet<_> = committed.keys().map(|name| &*name.topic).collect();
     let topics = [("", "All of the group")]

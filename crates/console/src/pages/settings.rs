@@ -67,9 +67,10 @@ pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Mark
 
 pub(super) async fn change(visit: &Visit, topic: &str) -> Result<String> {
     let name = visit.fields.required("name")?.to_owned();
-    let change = match visit.fields.has("unset") {
-        true => ConfigChange::Delete,
-        false => ConfigChange::Set(without_unit(&name, visit.fields.get("value").trim())),
+    let change = if visit.fields.has("unset") {
+        ConfigChange::Delete
+    } else {
+        ConfigChange::Set(without_unit(&name, visit.fields.get("value").trim()))
     };
     visit.record("setting", format!("{name}: {change:?}"));
     let changes = [(

@@ -71,11 +71,12 @@ async fn targets(visit: &Visit, inbox: &Inbox) -> BTreeSet<Option<String>> {
     let totals = schedules::totals(&visit.cluster.admin, inbox)
         .await
         .unwrap_or_default();
-    match totals.is_empty() {
-        true => [None].into(),
-        false => totals
+    if totals.is_empty() {
+        [None].into()
+    } else {
+        totals
             .into_values()
             .map(|of_partition| Some(of_partition.target))
-            .collect(),
+            .collect()
     }
 }

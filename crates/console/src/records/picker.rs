@@ -120,10 +120,11 @@ pub(crate) async fn uncommitted(
 
 /// Refuses the field `uncommitted` where the records could not be marked.
 pub(super) fn require_committed(visit: &Visit) -> Result<()> {
-    match visit.fields.has("uncommitted") {
-        true => Err(Problem::invalid(
+    if visit.fields.has("uncommitted") {
+        Err(Problem::invalid(
             "Exports and the live tail have only committed records. Untick “Also aborted and open”.",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }

@@ -102,11 +102,12 @@ async fn subjects(registry: &Client, id: SchemaId) -> Result<BTreeSet<String>, E
         .iter()
         .map(|version| text(&version["subject"]).to_owned())
         .collect();
-    match subjects.len() > SUBJECTS_OF_SCHEMA_MAX {
-        true => Err(Error::Schema(format!(
+    if subjects.len() > SUBJECTS_OF_SCHEMA_MAX {
+        Err(Error::Schema(format!(
             "more than {SUBJECTS_OF_SCHEMA_MAX} subjects have it"
-        ))),
-        false => Ok(subjects),
+        )))
+    } else {
+        Ok(subjects)
     }
 }
 

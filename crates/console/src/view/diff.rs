@@ -74,9 +74,10 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
     for (i, line) in before.iter().enumerate().rev().filter(|_| is_small) {
         for (j, other) in after.iter().enumerate().rev() {
             let at = i * width + j;
-            common[at] = match is_same(&(line, other)) {
-                true => common[at + width + 1] + 1,
-                false => common[at + width].max(common[at + 1]),
+            common[at] = if is_same(&(line, other)) {
+                common[at + width + 1] + 1
+            } else {
+                common[at + width].max(common[at + 1])
             };
         }
     }

@@ -182,18 +182,19 @@ impl Visit {
 
     /// Refuses a visitor who lacks this right on the cluster.
     pub(crate) async fn require(&self, needed: AclOperation) -> Result<()> {
-        match self
+        if self
             .cluster
             .admin
             .authorized_cluster_operations()
             .await?
             .contains(&needed)
         {
-            true => Ok(()),
-            false => Err(Problem::forbidden(format!(
+            Ok(())
+        } else {
+            Err(Problem::forbidden(format!(
                 "You need {} on the cluster for this.",
                 needed.name()
-            ))),
+            )))
         }
     }
 

@@ -210,9 +210,10 @@ impl<'a> Connector<'a> {
         let topics = named_topics(&self.config, "topics");
         let is_known =
             self.is_sink() && !topics.is_empty() && !text(&self.config["topics"]).contains("${");
-        let is_masked = match is_known {
-            true => topics.iter().any(|topic| !sight.of_topic(topic).is_empty()),
-            false => !sight.hidden().is_empty(),
+        let is_masked = if is_known {
+            topics.iter().any(|topic| !sight.of_topic(topic).is_empty())
+        } else {
+            !sight.hidden().is_empty()
         };
         if has_data && !is_masked {
             sight.record_seeing(is_known.then_some(&topics[..]));
@@ -282,11 +283,12 @@ impl<'a> Connector<'a> {
     }
 
     fn errors(&self, is_masked: bool) -> Markup {
-        let shown = |message: &Value| match is_masked {
-            true => {
+        let shown = |message: &Value| {
+            if is_masked {
                 format!("{MASKED} The message can quote records whose fields are masked for you.")
+            } else {
+                cut(&self.secrets.redact(text(message)), SHOWN_BYTES_MAX).into_owned()
             }
-            false => cut(&self.secrets.redact(text(message)), SHOWN_BYTES_MAX).into_owned(),
         };
         html! {
             @for part in self.parts().filter(|it| it["trace"].is_string()).take(ERRORS_SHOWN_MAX) {

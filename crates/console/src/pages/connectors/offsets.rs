@@ -52,18 +52,19 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
         }
     };
     let question = "Forget all offsets? When it resumes, the connector starts from scratch and may repeat all its data.";
-    Ok(match is_stopped {
-        true => html! {
+    Ok(if is_stopped {
+        html! {
             div.actions.changes {
                 (control("resume", "Resume"))
                 (form::confirm("reset", "Reset all offsets", question, form::hidden("reset", "on")))
             }
             (table)
-        },
-        false => html! {
+        }
+    } else {
+        html! {
             div.actions.changes { (control("stop", "Stop to change offsets")) }
             (live("offsets", table))
-        },
+        }
     })
 }
 

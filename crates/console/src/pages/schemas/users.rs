@@ -58,10 +58,7 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
     Ok(html! {
         (section("Topics", if topics.is_empty() { empty("No topic found", no_topic) } else { table(columns, rows) }))
         @if topics.len() > PAGE_ROWS { p.notice.warning { "Only the first " (PAGE_ROWS) " topics are shown." } }
-        (section("Schemas that refer to it", match referrers.is_empty() {
-            true => empty("No schema refers to it", ""),
-            false => table([Long("Schema"), Number("Uses version")], referring),
-        }))
+        (section("Schemas that refer to it", if referrers.is_empty() { empty("No schema refers to it", "") } else { table([Long("Schema"), Number("Uses version")], referring) }))
         @if !is_complete {
             p.notice.warning { "Only the latest " (PAGE_ROWS) " versions and referring schemas were looked at." }
         }
