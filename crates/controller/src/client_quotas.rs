@@ -40,9 +40,10 @@ impl Controller {
         let mut results: BTreeMap<QuotaEntity, Result<(), Refusal>> = BTreeMap::new();
         for entry in &request.entries {
             let entity = entity(entry);
-            let changes = match results.contains_key(&entity) {
-                true => Err(invalid("an entity cannot be altered twice in one request")),
-                false => self.quota_records(&entity, &entry.ops),
+            let changes = if results.contains_key(&entity) {
+                Err(invalid("an entity cannot be altered twice in one request"))
+            } else {
+                self.quota_records(&entity, &entry.ops)
             };
             let result = changes.map(|changes| records.extend(changes));
             results.insert(entity, result);

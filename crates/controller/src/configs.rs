@@ -61,9 +61,10 @@ impl Controller {
             let settings: Vec<_> = settings
                 .map(|config| (config.name.as_ref(), config.value.as_deref()))
                 .collect();
-            let result = match ambiguous.contains(&(wanted.resource_type, &*wanted.resource_name)) {
-                true => Err(twice(&resource)),
-                false => self.replace_configs(&resource, &settings, forwarded),
+            let result = if ambiguous.contains(&(wanted.resource_type, &*wanted.resource_name)) {
+                Err(twice(&resource))
+            } else {
+                self.replace_configs(&resource, &settings, forwarded)
             };
             let (error_code, error_message) = error_fields(&result);
             records.extend(result.unwrap_or_default());
@@ -94,9 +95,10 @@ impl Controller {
         );
         for wanted in &request.resources {
             let resource = resource(wanted.resource_type, &wanted.resource_name);
-            let result = match ambiguous.contains(&(wanted.resource_type, &*wanted.resource_name)) {
-                true => Err(twice(&resource)),
-                false => self.change_configs(&resource, &wanted.configs, forwarded),
+            let result = if ambiguous.contains(&(wanted.resource_type, &*wanted.resource_name)) {
+                Err(twice(&resource))
+            } else {
+                self.change_configs(&resource, &wanted.configs, forwarded)
             };
             let (error_code, error_message) = error_fields(&result);
             records.extend(result.unwrap_or_default());

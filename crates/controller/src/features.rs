@@ -165,11 +165,12 @@ impl Controller {
             ));
         }
         if is_kraft_version {
-            return match level < current {
-                true => invalid(format!(
+            return if level < current {
+                invalid(format!(
                     "the quorum is at level {current}, which cannot be lowered"
-                )),
-                false => (quorum.check)(level).or_else(invalid),
+                ))
+            } else {
+                (quorum.check)(level).or_else(invalid)
             };
         }
         if name == MetadataVersion::FEATURE_NAME {

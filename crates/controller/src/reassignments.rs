@@ -40,14 +40,14 @@ impl Controller {
         let mut named = BTreeSet::new();
         for topic in &request.topics {
             let results = topic.partitions.iter().map(|target| {
-                let result = match named.insert((&topic.name, target.partition_index)) {
-                    true => self
-                        .topic(&topic.name)
-                        .and_then(|known| self.reassign(known, target, may_change_factor)),
-                    false => Err(Refusal::new(
+                let result = if named.insert((&topic.name, target.partition_index)) {
+                    self.topic(&topic.name)
+                        .and_then(|known| self.reassign(known, target, may_change_factor))
+                } else {
+                    Err(Refusal::new(
                         ErrorCode::INVALID_REQUEST,
                         "The partition is named twice.",
-                    )),
+                    ))
                 };
                 let (error_code, error_message) = error_fields(&result);
                 records.extend(result.ok().flatten().map(MetadataRecord::PartitionChange));

@@ -117,9 +117,12 @@ impl Controller {
         // A mere doubt about another broker recalls nobody, or each busy moment there would.
         let is_of_use =
             |partition: &Partition, other| self.replica_health(partition, other) < Health::Ailing;
-        let is_recalled = || match is_fenced {
-            true => self.is_needed(broker_id, is_of_use),
-            false => report.worst() < Health::Failed,
+        let is_recalled = || {
+            if is_fenced {
+                self.is_needed(broker_id, is_of_use)
+            } else {
+                report.worst() < Health::Failed
+            }
         };
         if self.reports.is_absent(broker_id) && is_recalled() {
             self.reports.absence = None;
