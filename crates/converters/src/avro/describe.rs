@@ -102,9 +102,10 @@ impl Describer<'_> {
     /// Returns the head of a definition, or only the name if the type is defined already.
     fn define(&mut self, keyword: &str, full_name: &str, schema: &Schema) -> Result<Json, String> {
         if let Some(earlier) = self.defined.get(full_name) {
-            return match has_same_shape(earlier, schema) {
-                true => Ok(full_name.into()),
-                false => Err(format!("two different types have the name {full_name}")),
+            return if has_same_shape(earlier, schema) {
+                Ok(full_name.into())
+            } else {
+                Err(format!("two different types have the name {full_name}"))
             };
         }
         self.defined.insert(full_name.to_owned(), schema.clone());

@@ -74,10 +74,10 @@ impl Interpreted {
 
     /// Returns structs even for a recursive type, although their schemas do not describe them fully.
     pub(super) fn read_typed(&self, bytes: &[u8]) -> Result<SchemaAndValue, String> {
-        let value = match self.avro.is_bare_bytes() {
-            true => values::from_bytes(&self.schema, bytes)?,
-            false => Decoder::new(&self.avro, &self.recursive, bytes)
-                .whole(self.avro.root, &self.schema)?,
+        let value = if self.avro.is_bare_bytes() {
+            values::from_bytes(&self.schema, bytes)?
+        } else {
+            Decoder::new(&self.avro, &self.recursive, bytes).whole(self.avro.root, &self.schema)?
         };
         Ok(SchemaAndValue::new(self.schema.clone(), value))
     }

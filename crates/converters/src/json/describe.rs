@@ -144,10 +144,11 @@ fn default(format: &JsonFormat, schema: &Schema) -> Result<Option<Json>, String>
     encoder.any(Some(schema), value, None)?;
     // The tree would round a long decimal, so such a default is left out. Records have its value anyway.
     let text = klamm_connect_api::data::json::with_long_numbers_quoted(encoder.out.as_bytes());
-    match text.len() == encoder.out.len() {
-        true => serde_json::from_slice(&text)
+    if text.len() == encoder.out.len() {
+        serde_json::from_slice(&text)
             .map(Some)
-            .map_err(|error| error.to_string()),
-        false => Ok(None),
+            .map_err(|error| error.to_string())
+    } else {
+        Ok(None)
     }
 }

@@ -203,9 +203,10 @@ impl Describer<'_> {
         }
         if let Some(usual) = scalar(schema.kind()) {
             let own = schema.parameters().get(TYPE).map_or(usual, String::as_str);
-            return match self.format.uses_wrappers && schema.is_optional() {
-                true => Ok(self.imported(wrapper(own), "google/protobuf/wrappers.proto")),
-                false => self.format.naming.simple(own),
+            return if self.format.uses_wrappers && schema.is_optional() {
+                Ok(self.imported(wrapper(own), "google/protobuf/wrappers.proto"))
+            } else {
+                self.format.naming.simple(own)
             };
         }
         let name = match schema.kind() {

@@ -109,9 +109,10 @@ impl Interpreter<'_> {
     fn members(&self, message: &MessageDescriptor) -> Vec<Member> {
         let mut members = Vec::new();
         for oneof in message.oneofs().filter(|oneof| !oneof.is_synthetic()) {
-            match self.format.flattens_unions {
-                true => members.extend(oneof.fields().map(|field| Member::Field(field, true))),
-                false => members.push(Member::Oneof(oneof)),
+            if self.format.flattens_unions {
+                members.extend(oneof.fields().map(|field| Member::Field(field, true)))
+            } else {
+                members.push(Member::Oneof(oneof))
             }
         }
         let declared = message

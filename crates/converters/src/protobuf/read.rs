@@ -193,9 +193,10 @@ impl Decoder<'_> {
                 .descriptor()
                 .get_field_by_name(name)
                 .ok_or("an entry is no pair")?;
-            match field.supports_presence() && !entry.has_field(&field) {
-                true => Ok(Value::Null),
-                false => self.field(inner(schema)?, entry, &field),
+            if field.supports_presence() && !entry.has_field(&field) {
+                Ok(Value::Null)
+            } else {
+                self.field(inner(schema)?, entry, &field)
             }
         };
         Ok((
