@@ -112,12 +112,13 @@ impl Draft<'_> {
             };
         };
         // One epoch behind is a member whose last answer was lost.
-        match [JOINING_EPOCH, member.epoch, member.previous_epoch].contains(&epoch) {
-            true => Ok(Arc::clone(member)),
-            false => Err(ShareRefusal::FencedEpoch {
+        if [JOINING_EPOCH, member.epoch, member.previous_epoch].contains(&epoch) {
+            Ok(Arc::clone(member))
+        } else {
+            Err(ShareRefusal::FencedEpoch {
                 known: member.epoch,
                 given: epoch,
-            }),
+            })
         }
     }
 

@@ -128,9 +128,10 @@ impl TransactionShard {
                 .get(&id)
                 .filter(|entry| entry.is_decided());
             let Some(entry) = entry else { continue };
-            match entry.current.partitions.is_empty() {
-                true => completed.push(id, Some(entry.current.completed(now.wall_ms))),
-                false => self.unsent.push_back(id),
+            if entry.current.partitions.is_empty() {
+                completed.push(id, Some(entry.current.completed(now.wall_ms)))
+            } else {
+                self.unsent.push_back(id)
             }
         }
         let answers = self.hand_out_markers().into_iter().collect();

@@ -41,14 +41,18 @@ impl TransactionShard {
             now_ms: context.now.wall_ms,
         };
         let raises_epoch = client_version >= EPOCH_BUMP_SINCE;
-        let decided = match raises_epoch {
-            true => self.decide_end(context.now, producer, ending, unused_producer_id),
-            false => self.decide_old_end(context.now, producer, &ending),
+        let decided = if raises_epoch {
+            self.decide_end(context.now, producer, ending, unused_producer_id)
+        } else {
+            self.decide_old_end(context.now, producer, &ending)
         };
         // Below transaction version 2 the epoch does not change, and the response carries none.
-        let told = |current: &Transaction| match raises_epoch {
-            true => (current.producer_id, current.producer_epoch),
-            false => (NO_PRODUCER_ID, NO_PRODUCER_EPOCH),
+        let told = |current: &Transaction| {
+            if raises_epoch {
+                (current.producer_id, current.producer_epoch)
+            } else {
+                (NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
+            }
         };
         let answer = |response| {
             TransactionStep::answer(context.request, TransactionResponse::Producer(response))
@@ -106,9 +110,10 @@ impl TransactionShard {
             TransactionState::CompleteCommit | TransactionState::CompleteAbort
                 if is_repeated && !needs_id =>
             {
-                match current.state.is_commit() == ending.is_commit {
-                    true => Ok(Decision::Repeated),
-                    false => Err(ErrorCode::INVALID_TXN_STATE),
+                if current.state.is_commit() == ending.is_commit {
+                    Ok(Decision::Repeated)
+                } else {
+                    Err(ErrorCode::INVALID_TXN_STATE)
                 }
             }
             // Only an open transaction can commit. An abort without one still raises the epoch,
@@ -117,9 +122,10 @@ impl TransactionShard {
                 Err(ErrorCode::INVALID_TXN_STATE)
             }
             _ => {
-                let next_producer_id = match current.is_epoch_exhausted() {
-                    true => unused_producer_id.ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?,
-                    false => NO_PRODUCER_ID,
+                let next_producer_id = if current.is_epoch_exhausted() {
+                    unused_producer_id.ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?
+                } else {
+                    NO_PRODUCER_ID
                 };
                 Ok(Decision::End(current.prepared(&Ending {
                     next_producer_id,

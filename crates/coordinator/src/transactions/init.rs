@@ -111,9 +111,10 @@ impl TransactionShard {
         if request.enable_two_phase_commit {
             return Ok(i32::MAX);
         }
-        match (1..=settings.transaction_max_timeout_ms).contains(&request.timeout_ms) {
-            true => Ok(request.timeout_ms),
-            false => Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT),
+        if (1..=settings.transaction_max_timeout_ms).contains(&request.timeout_ms) {
+            Ok(request.timeout_ms)
+        } else {
+            Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT)
         }
     }
 }

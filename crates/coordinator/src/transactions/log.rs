@@ -95,9 +95,10 @@ impl TransactionShard {
         // Markers are sent only now that the decision is committed. Otherwise the next coordinator
         // could decide differently.
         if next.state.is_prepared() {
-            match next.partitions.is_empty() {
-                true => drop(self.agenda.insert((now.monotonic_ms, Arc::clone(&id)))),
-                false => self.unsent.push_back(Arc::clone(&id)),
+            if next.partitions.is_empty() {
+                drop(self.agenda.insert((now.monotonic_ms, Arc::clone(&id))))
+            } else {
+                self.unsent.push_back(Arc::clone(&id))
             }
         }
         if let Some(check_ms) = self.early_check_ms(&next, now) {

@@ -101,15 +101,14 @@ impl TransactionShard {
                     current.partitions.remove(topic);
                 }
             }
-            match current.partitions.is_empty() {
-                true => completed.push((
+            if current.partitions.is_empty() {
+                completed.push((
                     outcome.transactional_id,
                     Some(current.completed(context.now.wall_ms)),
-                )),
-                false => {
-                    let retry_ms = context.now.monotonic_ms + TRANSACTION_RETRY_MS;
-                    self.agenda.insert((retry_ms, outcome.transactional_id));
-                }
+                ))
+            } else {
+                let retry_ms = context.now.monotonic_ms + TRANSACTION_RETRY_MS;
+                self.agenda.insert((retry_ms, outcome.transactional_id));
             }
         }
         let response = TransactionResponse::Done(ErrorCode::NONE);

@@ -79,13 +79,16 @@ impl TransactionShard {
         if current.state.is_prepared() {
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
         }
-        let verify = |(topic, index): (&str, i32)| match current
-            .partitions
-            .get(topic)
-            .is_some_and(|indexes| indexes.contains(&index))
-        {
-            true => ErrorCode::NONE,
-            false => ErrorCode::TRANSACTION_ABORTABLE,
+        let verify = |(topic, index): (&str, i32)| {
+            if current
+                .partitions
+                .get(topic)
+                .is_some_and(|indexes| indexes.contains(&index))
+            {
+                ErrorCode::NONE
+            } else {
+                ErrorCode::TRANSACTION_ABORTABLE
+            }
         };
         Ok(partitions.into_iter().map(verify).collect())
     }
@@ -98,8 +101,9 @@ fn check_producer(
     if current.producer_id != producer.producer_id {
         return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
     }
-    match current.producer_epoch == producer.producer_epoch {
-        true => Ok(()),
-        false => Err(ErrorCode::PRODUCER_FENCED),
+    if current.producer_epoch == producer.producer_epoch {
+        Ok(())
+    } else {
+        Err(ErrorCode::PRODUCER_FENCED)
     }
 }
