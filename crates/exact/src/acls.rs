@@ -124,9 +124,10 @@ impl Mirror {
 fn narrowed(acl: &Acl, kind: AclResourceType, name: &str) -> Option<Acl> {
     let pattern = &*acl.resource_name;
     let denies = acl.permission == Permission::Deny;
-    let applies = match acl.pattern_type == PatternType::Literal {
-        true => pattern == name || denies && pattern == "*",
-        false => denies && name.starts_with(pattern),
+    let applies = if acl.pattern_type == PatternType::Literal {
+        pattern == name || denies && pattern == "*"
+    } else {
+        denies && name.starts_with(pattern)
     };
     (acl.resource_type == kind && applies).then(|| literal(acl, kind, name))
 }

@@ -387,13 +387,14 @@ impl<'m> Lane<'m> {
                     continue;
                 }
             }
-            match is_follower {
-                true => mirror
+            if is_follower {
+                mirror
                     .progress
-                    .saw_followers_end(route, data.high_watermark),
-                false => mirror
+                    .saw_followers_end(route, data.high_watermark)
+            } else {
+                mirror
                     .progress
-                    .saw_source_end(route, data.high_watermark, now_ms),
+                    .saw_source_end(route, data.high_watermark, now_ms)
             }
         }
         Ok(round)

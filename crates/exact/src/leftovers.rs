@@ -116,9 +116,10 @@ impl Leftovers {
             .get(&key)
             .is_none_or(|offset| *offset < latest.offset)
         {
-            match latest.is_left_over {
-                true => self.alive.insert(key, latest.offset),
-                false => self.alive.remove(&key),
+            if latest.is_left_over {
+                self.alive.insert(key, latest.offset)
+            } else {
+                self.alive.remove(&key)
             };
         }
     }

@@ -76,9 +76,10 @@ impl Mirror {
             let is_routine = matches!(step, Step::Create(_) | Step::Copy(_));
             let outcome = self.take_step(&surveys, step, removals).await;
             if let Ok(Some(change)) = &outcome {
-                match is_routine {
-                    true => tracing::info!("{}: topic {name}: {change}", self.flow),
-                    false => tracing::warn!("{}: topic {name}: {change}", self.flow),
+                if is_routine {
+                    tracing::info!("{}: topic {name}: {change}", self.flow)
+                } else {
+                    tracing::warn!("{}: topic {name}: {change}", self.flow)
                 }
                 self.stale.notify_one();
             }
