@@ -191,12 +191,13 @@ impl<'t> Parser<'t> {
     }
 
     fn path(&mut self) -> Result<Path> {
-        let mut path = match self.takes("@") {
-            true => Path {
+        let mut path = if self.takes("@") {
+            Path {
                 part: self.part()?,
                 steps: Vec::new(),
-            },
-            false => Path::of_member(&self.name()?),
+            }
+        } else {
+            Path::of_member(&self.name()?)
         };
         while matches!(path.part, Part::Key | Part::Value) {
             if self.takes(".") {
