@@ -36,12 +36,13 @@ impl Allowance {
 
     /// Returns the reason for a refusal, if the allowance was exceeded.
     pub fn check(&self) -> Result<(), String> {
-        match self.bytes <= self.bytes_max {
-            true => Ok(()),
-            false => Err(format!(
+        if self.bytes <= self.bytes_max {
+            Ok(())
+        } else {
+            Err(format!(
                 "it is too large: decoded, it would take more than {} bytes",
                 self.bytes_max
-            )),
+            ))
         }
     }
 }

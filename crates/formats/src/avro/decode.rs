@@ -40,15 +40,16 @@ impl Avro {
             decoder.any(self.root)
         };
         decoder.allowance.check()?;
-        value
-            .filter(|_| decoder.rest.is_empty())
-            .ok_or_else(|| match decoder.budget.is_spent() {
-                true => "the value is too large or nested too deeply".to_owned(),
-                false => format!(
+        value.filter(|_| decoder.rest.is_empty()).ok_or_else(|| {
+            if decoder.budget.is_spent() {
+                "the value is too large or nested too deeply".to_owned()
+            } else {
+                format!(
                     "it departs from its schema at byte {}",
                     input.len() - decoder.rest.len()
-                ),
-            })
+                )
+            }
+        })
     }
 }
 

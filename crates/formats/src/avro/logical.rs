@@ -255,11 +255,12 @@ pub(super) fn uuid_bytes(text: &str) -> Option<[u8; 16]> {
 }
 
 fn check_precision(digits: &str, precision: i64) -> Result<(), String> {
-    match digits.trim_start_matches('0').len() as i64 > precision {
-        true => Err(format!(
+    if digits.trim_start_matches('0').len() as i64 > precision {
+        Err(format!(
             "the decimal has more than the {precision} digits of its type"
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
