@@ -29,11 +29,12 @@ pub(super) struct Version {
 impl Folder {
     pub(super) fn new(path: &Path) -> Result<Self, Error> {
         let plain = |part| part != std::path::Component::ParentDir;
-        match path.is_absolute() && path.components().all(plain) {
-            true => Ok(Self(path.components().collect())),
-            false => Err(Error::config(
+        if path.is_absolute() && path.components().all(plain) {
+            Ok(Self(path.components().collect()))
+        } else {
+            Err(Error::config(
                 "iceberg.catalog.warehouse must be an absolute path without ..",
-            )),
+            ))
         }
     }
 

@@ -147,12 +147,13 @@ impl Resume {
         }
         let partition = record.origin();
         let topic = &record.original_topic;
-        let otherwise = match offset == check.witness.offset {
-            true => String::new(),
-            false => format!(
+        let otherwise = if offset == check.witness.offset {
+            String::new()
+        } else {
+            format!(
                 ". If a converter or a transform dropped this record before, set it to {}",
                 check.next
-            ),
+            )
         };
         Err(Error::halt(format!(
             "{partition} has another record at offset {offset} than the table has: its log was cut and has grown \

@@ -94,11 +94,12 @@ impl Rows {
             .wanted()
         };
         let Some(Columns { shape, .. }) = self.columns.as_deref() else {
-            return match change.is_delete() {
-                true => Ok(Added::Row),
-                false => Ok(Added::Needs(
+            return if change.is_delete() {
+                Ok(Added::Row)
+            } else {
+                Ok(Added::Needs(
                     needs(&Shape::empty(&settings.declared))?.unwrap_or_default(),
-                )),
+                ))
             };
         };
         let schemas = change.schemas();

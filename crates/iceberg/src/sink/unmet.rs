@@ -109,18 +109,19 @@ impl Columns<'_> {
                 }
                 (has, wants) => std::mem::discriminant(has) == std::mem::discriminant(wants),
             };
-            match is_met {
-                true => self.compare(
+            if is_met {
+                self.compare(
                     column.id,
                     column.of.parts(),
                     wanted.of.parts(),
                     &format!("{name}."),
                     unmet,
-                ),
-                false => unmet.push(format!(
+                )
+            } else {
+                unmet.push(format!(
                     "its column {name} has the type {}, not {}",
                     column.of, wanted.of
-                )),
+                ))
             }
         }
     }

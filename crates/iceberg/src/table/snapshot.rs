@@ -73,16 +73,17 @@ impl Draft {
     ) -> Result<(), Error> {
         self.replaced.insert(manifest.path.clone());
         for entry in table.live_entries(manifest)? {
-            let entry = match removed.contains(&*entry.file.path) {
-                true => Entry {
+            let entry = if removed.contains(&*entry.file.path) {
+                Entry {
                     status: Status::Deleted,
                     snapshot_id: self.id,
                     ..entry
-                },
-                false => Entry {
+                }
+            } else {
+                Entry {
                     status: Status::Existing,
                     ..entry
-                },
+                }
             };
             self.push(table, entry)?;
         }

@@ -232,16 +232,13 @@ fn write_groups<'g>(
         let mut writer = FileWriter::new(&layout)?;
         for Source { file, deleted, .. } in group.iter().filter(has_rows) {
             let mut is_written = true;
-            let copied =
-                read::scan(
-                    &table.files,
-                    file,
-                    None,
-                    &mut |position, memory, row| match deleted.contains(position) {
-                        true => Ok(()),
-                        false => writer.add(memory, row).inspect_err(|_| is_written = false),
-                    },
-                );
+            let copied = read::scan(&table.files, file, None, &mut |position, memory, row| {
+                if deleted.contains(position) {
+                    Ok(())
+                } else {
+                    writer.add(memory, row).inspect_err(|_| is_written = false)
+                }
+            });
             if is_written && copied.as_ref().is_err_and(|error| !error.is_retriable()) {
                 unreadable.insert(file.path.clone());
             }
@@ -272,9 +269,10 @@ fn late_deletes(group: &[Source], view: &View) -> Option<Positions> {
             .deleted;
         let mut left_out = 0;
         for position in now.iter() {
-            match deleted.contains(position) {
-                true => left_out += 1,
-                false => late.insert(next + position - left_out),
+            if deleted.contains(position) {
+                left_out += 1
+            } else {
+                late.insert(next + position - left_out)
             }
         }
         next += file.rows - deleted.count();
