@@ -178,12 +178,13 @@ fn feature_level(text: &str) -> Result<(String, i16), String> {
 
 fn line_of(cluster_id: &str, directory: &FormattedDirectory) -> String {
     let path = directory.path.display();
-    match directory.was_formatted {
-        true => format!("{path} is formatted already, and was left as it is"),
-        false => format!(
+    if directory.was_formatted {
+        format!("{path} is formatted already, and was left as it is")
+    } else {
+        format!(
             "formatted {path} as directory {} of cluster {cluster_id}, metadata version {}",
             directory.directory_id, directory.metadata_version
-        ),
+        )
     }
 }
 

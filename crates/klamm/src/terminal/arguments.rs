@@ -7,9 +7,10 @@ pub(crate) fn principal(text: &str) -> Result<Principal, String> {
     let principal = text.parse().unwrap_or_else(|_| Principal::user(text));
     let is_misspelt =
         principal.kind.eq_ignore_ascii_case(Principal::USER) && *principal.kind != *Principal::USER;
-    match principal.name.is_empty() || is_misspelt {
-        true => Err("expected a principal, as User:alice".to_owned()),
-        false => Ok(principal),
+    if principal.name.is_empty() || is_misspelt {
+        Err("expected a principal, as User:alice".to_owned())
+    } else {
+        Ok(principal)
     }
 }
 

@@ -29,9 +29,10 @@ pub(crate) fn printable_json(json: &str) -> Cow<'_, str> {
     }
     let mut out = String::with_capacity(json.len());
     for c in json.chars() {
-        match is_late_control(c) {
-            true => push(&mut out, format_args!("\\u{:04x}", u32::from(c))),
-            false => out.push(c),
+        if is_late_control(c) {
+            push(&mut out, format_args!("\\u{:04x}", u32::from(c)))
+        } else {
+            out.push(c)
         }
     }
     Cow::Owned(out)

@@ -53,9 +53,10 @@ pub(crate) fn confirm(yes: bool, consequence: impl FnOnce() -> String) -> Result
             "cannot ask: {error}; --yes goes on without a question"
         ))
     })?;
-    match is_yes(&answer) {
-        true => Ok(()),
-        false => Err(Failure::new("the answer was not yes, so this was not done")),
+    if is_yes(&answer) {
+        Ok(())
+    } else {
+        Err(Failure::new("the answer was not yes, so this was not done"))
     }
 }
 

@@ -94,12 +94,13 @@ impl Check {
         } else {
             output.bytes(table.render().as_bytes())?
         }
-        match is_all_allowed || self.operation.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::new(format!(
+        if is_all_allowed || self.operation.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::new(format!(
                 "{} is denied, unless it is one of super.users",
                 self.principal
-            ))),
+            )))
         }
     }
 

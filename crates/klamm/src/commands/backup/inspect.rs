@@ -188,9 +188,10 @@ impl List {
 impl Accept {
     async fn run(&self) -> Result<Vec<String>, Failure> {
         let mut lines = klamm_backup::accept_gaps(self.store.open_existing(&self.from)?).await?;
-        let verdict = match lines.is_empty() {
-            true => "The backup has no open gap.",
-            false => "Accepted. The status changes with the backup's next round.",
+        let verdict = if lines.is_empty() {
+            "The backup has no open gap."
+        } else {
+            "Accepted. The status changes with the backup's next round."
         };
         lines.push(verdict.to_owned());
         Ok(lines)
@@ -204,16 +205,17 @@ impl Retire {
         let folder =
             Place::folder_of(&self.place).and_then(|folder| Place::open_folder(folder).ok());
         let place = folder.map_or_else(|| self.place.clone(), |folder| folder.to_string());
-        match backups::retire(&admin, &place)
+        if backups::retire(&admin, &place)
             .await
             .map_err(|error| Failure::new(error.to_string()))?
         {
-            true => Ok(vec![format!(
+            Ok(vec![format!(
                 "Removed the report of the backup to {place}."
-            )]),
-            false => Err(Failure::new(format!(
+            )])
+        } else {
+            Err(Failure::new(format!(
                 "no backup to {place} has reported; `klamm backup status` lists all"
-            ))),
+            )))
         }
     }
 }

@@ -144,9 +144,10 @@ impl Backup {
         let mut backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
         let losses = backup.narrowing()?.join("\n");
         if !losses.is_empty() {
-            match self.consent.asks() {
-                true => self.consent.confirm(|| losses)?,
-                false => note(&losses),
+            if self.consent.asks() {
+                self.consent.confirm(|| losses)?
+            } else {
+                note(&losses)
             }
         }
         if self.once {

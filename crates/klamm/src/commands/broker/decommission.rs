@@ -257,9 +257,10 @@ fn with_advice(objection: &Objection, id: i32) -> String {
         1 => "add another voter",
         _ => "let all voters catch up",
     };
-    let removal = match quorum.is_dynamic {
-        true => format!("{first} and run klamm quorum remove-voter {id}, or "),
-        false => String::new(),
+    let removal = if quorum.is_dynamic {
+        format!("{first} and run klamm quorum remove-voter {id}, or ")
+    } else {
+        String::new()
     };
     format!(
         "{reason}, so the cluster would have no controller without it. Leave it running: {removal}restart it with \

@@ -36,15 +36,16 @@ pub(crate) struct LogDirs {
 impl LogDirs {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let ids = match self.ids.is_empty() {
-            true => admin
+        let ids = if self.ids.is_empty() {
+            admin
                 .describe_cluster(false)
                 .await?
                 .brokers
                 .iter()
                 .map(|node| node.broker.id)
-                .collect(),
-            false => self.ids.clone(),
+                .collect()
+        } else {
+            self.ids.clone()
         };
         let mut directories = Vec::new();
         for id in ids {
@@ -57,9 +58,10 @@ impl LogDirs {
             );
         }
         let mut output = Output::stdout();
-        match self.json {
-            true => output.json(&directories.iter().map(as_json).collect::<Value>())?,
-            false => output.bytes(table_of(&directories).render().as_bytes())?,
+        if self.json {
+            output.json(&directories.iter().map(as_json).collect::<Value>())?
+        } else {
+            output.bytes(table_of(&directories).render().as_bytes())?
         }
         output.flush()
     }

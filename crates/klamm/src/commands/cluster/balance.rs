@@ -143,9 +143,10 @@ impl Balance {
             return Err(klamm_operations::Error::NoSuchBroker(*id).into());
         }
         let mut output = Output::stdout();
-        match self.json {
-            true => output.json(&as_json(&plan))?,
-            false => output.line(self.as_text(&plan))?,
+        if self.json {
+            output.json(&as_json(&plan))?
+        } else {
+            output.line(self.as_text(&plan))?
         }
         output.flush().map(|()| plan)
     }
@@ -172,9 +173,10 @@ impl Balance {
             .iter()
             .map(|note| format!("Note: {note}.\n"))
             .collect();
-        parts.push(match plan.steps.is_empty() {
-            true => format!("{notes}There is nothing to move."),
-            false => format!("{notes}The plan is to {}.", plan.summary()),
+        parts.push(if plan.steps.is_empty() {
+            format!("{notes}There is nothing to move.")
+        } else {
+            format!("{notes}The plan is to {}.", plan.summary())
         });
         parts.join("\n")
     }

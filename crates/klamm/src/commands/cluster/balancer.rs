@@ -41,11 +41,12 @@ impl Balancer {
                 "no broker reports a balancer; that needs Klamm 0.2.0 or later, and DESCRIBE_CONFIGS on the cluster",
             ));
         }
-        match self.json {
-            true => output.json(&json!(status))?,
-            false => lines(&status)
+        if self.json {
+            output.json(&json!(status))?
+        } else {
+            lines(&status)
                 .iter()
-                .try_for_each(|line| output.line(printable(line)))?,
+                .try_for_each(|line| output.line(printable(line)))?
         }
         output.flush()?;
         let has_work = status.is_enabled || !status.draining.is_empty();
@@ -63,23 +64,26 @@ impl Balancer {
 }
 
 fn lines(status: &Status) -> Vec<String> {
-    let ids = |ids: &BTreeSet<i32>| match ids.is_empty() {
-        true => "none".to_owned(),
-        false => ids
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(", "),
+    let ids = |ids: &BTreeSet<i32>| {
+        if ids.is_empty() {
+            "none".to_owned()
+        } else {
+            ids.iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(", ")
+        }
     };
     let work = &status.work;
-    let doing = match work.plan.is_empty() {
-        true => "nothing".to_owned(),
-        false => format!(
+    let doing = if work.plan.is_empty() {
+        "nothing".to_owned()
+    } else {
+        format!(
             "{}; {} and {} are left",
             work.plan,
             counted(work.steps_left, "step"),
             shown_bytes(work.bytes_left)
-        ),
+        )
     };
     let mut lines = vec![
         format!(

@@ -71,17 +71,19 @@ impl Cost {
                 .map_err(Failure::new)?;
         }
         let mut output = Output::stdout();
-        match self.json {
-            true => output.json(&json!(bill))?,
-            false => output.line(shown(&bill))?,
+        if self.json {
+            output.json(&json!(bill))?
+        } else {
+            output.line(shown(&bill))?
         }
         output.flush()?;
-        match bill.gaps.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::new(format!(
+        if bill.gaps.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::new(format!(
                 "the bill lacks some traffic: {}",
                 bill.gaps.join("; ")
-            ))),
+            )))
         }
     }
 }

@@ -40,9 +40,10 @@ impl Describe {
         let admin = self.connection.admin()?;
         let picture = Picture::take(&admin).await?;
         let features = admin.describe_features().await?;
-        let software = match self.json || self.versions {
-            true => software::of_nodes(&self.connection, &admin, &picture.nodes()).await,
-            false => BTreeMap::new(),
+        let software = if self.json || self.versions {
+            software::of_nodes(&self.connection, &admin, &picture.nodes()).await
+        } else {
+            BTreeMap::new()
         };
         let mut output = Output::stdout();
         if self.json {

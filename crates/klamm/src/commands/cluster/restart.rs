@@ -96,11 +96,12 @@ impl Restart {
              min.insync.replicas",
             counted(tight.len() as u64, "partition")
         );
-        match self.execute && !self.allow_interruption {
-            true => Err(Failure::new(format!(
+        if self.execute && !self.allow_interruption {
+            Err(Failure::new(format!(
                 "{warning}; add replicas, or --allow-interruption"
-            ))),
-            false => say(&warning),
+            )))
+        } else {
+            say(&warning)
         }
     }
 

@@ -67,9 +67,10 @@ impl Describe {
     }
 
     fn is_wanted(&self, resource: &ConfigResource, entry: &ConfigEntry) -> bool {
-        match self.names.is_empty() {
-            true => self.all || is_own(resource, entry),
-            false => self.names.contains(&entry.name),
+        if self.names.is_empty() {
+            self.all || is_own(resource, entry)
+        } else {
+            self.names.contains(&entry.name)
         }
     }
 

@@ -114,12 +114,13 @@ impl Settings {
     }
 
     fn with(self, name: &str) -> Result<Self, Failure> {
-        match self.values.contains_key(name) {
-            true => Ok(self),
-            false => Err(Failure::new(format!(
+        if self.values.contains_key(name) {
+            Ok(self)
+        } else {
+            Err(Failure::new(format!(
                 "{} needs the setting {name}",
                 self.path.display()
-            ))),
+            )))
         }
     }
 }

@@ -126,9 +126,10 @@ impl Format {
     }
 
     fn push_bytes(&self, out: &mut Vec<u8>, bytes: &[u8]) {
-        match self.is_printable {
-            true => push_printable(out, bytes),
-            false => out.extend_from_slice(bytes),
+        if self.is_printable {
+            push_printable(out, bytes)
+        } else {
+            out.extend_from_slice(bytes)
         }
     }
 }

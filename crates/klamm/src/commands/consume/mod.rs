@@ -290,11 +290,12 @@ impl RangeArgs {
         partitions: &[TopicPartition],
         isolation_level: IsolationLevel,
     ) -> Result<Option<Progress>, Failure> {
-        match self.until_end {
-            true => Ok(Some(Progress::towards(
+        if self.until_end {
+            Ok(Some(Progress::towards(
                 assignment::ends(admin, partitions, isolation_level).await?,
-            ))),
-            false => Ok(None),
+            )))
+        } else {
+            Ok(None)
         }
     }
 }

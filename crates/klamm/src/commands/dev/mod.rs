@@ -214,11 +214,10 @@ impl Dev {
             rest = self.start_rest(&broker, &registry_url).await?;
             let console = self.start_console(&broker, &registry_url, worker.url())?;
             let (catalog_address, catalog) = self.start_catalog().await?.unzip();
-            let sample = match self.sample {
-                true => {
-                    Some(sample::Sample::load(&broker, &registry_url, &worker, &self.data).await?)
-                }
-                false => None,
+            let sample = if self.sample {
+                Some(sample::Sample::load(&broker, &registry_url, &worker, &self.data).await?)
+            } else {
+                None
             };
             let rest = rest
                 .as_ref()

@@ -28,9 +28,10 @@ pub(super) fn parse(text: &str, group: &str) -> Result<BTreeMap<TopicPartition, 
         })?;
         offsets.insert(entry.0, entry.1);
     }
-    match offsets.is_empty() {
-        true => Err(format!("it has no offsets for group {group}")),
-        false => Ok(offsets),
+    if offsets.is_empty() {
+        Err(format!("it has no offsets for group {group}"))
+    } else {
+        Ok(offsets)
     }
 }
 

@@ -192,9 +192,10 @@ fn checked_records(bytes: &[u8]) -> Result<Records<'_>, String> {
 }
 
 fn describe_record(record: &Record<'_>, is_control: bool, contents: Contents) -> String {
-    let body = match is_control {
-        true => describe_control(record.key, record.value),
-        false => contents.describe(record.key, record.value),
+    let body = if is_control {
+        describe_control(record.key, record.value)
+    } else {
+        contents.describe(record.key, record.value)
     };
     let headers: Vec<String> = record
         .headers

@@ -49,10 +49,7 @@ impl Migrate {
         let copying = both.begin_copying(&outlook).await.map_err(failure)?;
         tokio::select! {
             biased;
-            _ = signals::server_asked_to_stop() => match self.once {
-                true => Err(Failure::new("stopped before the copies had caught up; the same command continues")),
-                false => output.line("Stopped; the same command continues."),
-            },
+            _ = signals::server_asked_to_stop() => if self.once { Err(Failure::new("stopped before the copies had caught up; the same command continues")) } else { output.line("Stopped; the same command continues.") },
             outcome = self.copy(&copying, output) => outcome,
         }
     }

@@ -94,9 +94,10 @@ impl Finish {
 fn consequence(outlook: &Outlook) -> String {
     let topics = counted(outlook.old.moved_topics().count() as u64, "topic");
     let (users, _) = outlook.old.users_to_create(Some(&outlook.new));
-    let locked = match users.is_empty() {
-        true => String::new(),
-        false => format!(" These users cannot log in there yet:{}", listed(users)),
+    let locked = if users.is_empty() {
+        String::new()
+    } else {
+        format!(" These users cannot log in there yet:{}", listed(users))
     };
     format!(
         "The old cluster stops taking writes to {topics}, and the new one takes them instead.{locked}"

@@ -131,11 +131,10 @@ impl Promote {
                 timeout,
             })
             .await;
-        let advice = match self.force {
-            true => "run the command again to continue",
-            false => {
-                "try again, or add --force to accept the loss that `klamm mirror drill` shows; --cancel lifts any fence"
-            }
+        let advice = if self.force {
+            "run the command again to continue"
+        } else {
+            "try again, or add --force to accept the loss that `klamm mirror drill` shows; --cancel lifts any fence"
         };
         promoted.map_err(|error| {
             Failure::new(format!(
@@ -151,11 +150,12 @@ impl Promote {
         let topics = counted(report.status.topics.len() as u64, "topic");
         let mut text =
             format!("Promoted {topics} in cluster {target}. Restart clients with its address.\n");
-        text += &match report.is_source_fenced {
-            true => format!("Cluster {source} is fenced.\n"),
-            false => format!(
+        text += &if report.is_source_fenced {
+            format!("Cluster {source} is fenced.\n")
+        } else {
+            format!(
                 "Cluster {source} is NOT fenced. Keep `klamm mirror --exact` running: it fences {source} as soon as it can.\n"
-            ),
+            )
         };
         if self.reverse {
             text += &format!(

@@ -74,9 +74,10 @@ impl ElectLeader {
         } else {
             ElectionType::Preferred
         };
-        let partitions = match self.all {
-            true => None,
-            false => Some(self.chosen(admin).await?.into_iter().collect::<Vec<_>>()),
+        let partitions = if self.all {
+            None
+        } else {
+            Some(self.chosen(admin).await?.into_iter().collect::<Vec<_>>())
         };
         if self.unclean {
             self.consent.confirm(|| {

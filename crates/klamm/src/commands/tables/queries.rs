@@ -79,9 +79,10 @@ impl Catalog {
 
     /// Returns the address of the catalog that serves a table in a folder. `None` if that is unknown.
     fn of_folder(&self, folder: Option<&str>) -> Option<String> {
-        match self.is_named() {
-            true => Some(self.url().to_owned()),
-            false => catalog_file::read(Path::new(folder?)),
+        if self.is_named() {
+            Some(self.url().to_owned())
+        } else {
+            catalog_file::read(Path::new(folder?))
         }
     }
 

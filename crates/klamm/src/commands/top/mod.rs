@@ -80,11 +80,10 @@ impl Top {
         }
         for _ in 0..self.count.unwrap_or(1) {
             let activity = meter.next(self.interval).await?;
-            match self.json {
-                true => {
-                    output.bytes(printable_json(&format!("{}\n", json!(activity))).as_bytes())?
-                }
-                false => output.line(view.render(&activity, usize::MAX, usize::MAX))?,
+            if self.json {
+                output.bytes(printable_json(&format!("{}\n", json!(activity))).as_bytes())?
+            } else {
+                output.line(view.render(&activity, usize::MAX, usize::MAX))?
             }
             output.flush()?;
         }

@@ -34,9 +34,10 @@ pub(crate) async fn topics_matching(
 fn expand(names: &[String], existing: &[&str]) -> Result<Vec<String>, Failure> {
     let mut topics: Vec<String> = Vec::new();
     for name in names {
-        let mut found = match is_pattern(name) {
-            true => matching(name, existing)?,
-            false => vec![name.clone()],
+        let mut found = if is_pattern(name) {
+            matching(name, existing)?
+        } else {
+            vec![name.clone()]
         };
         found.retain(|topic| !topics.contains(topic));
         topics.append(&mut found);
@@ -57,11 +58,12 @@ fn matching(pattern: &str, existing: &[&str]) -> Result<Vec<String>, Failure> {
             found.push(name.to_owned());
         }
     }
-    match found.is_empty() {
-        true => Err(Failure::new(format!(
+    if found.is_empty() {
+        Err(Failure::new(format!(
             "no topic matches {pattern}; klamm topic list shows the topics"
-        ))),
-        false => Ok(found),
+        )))
+    } else {
+        Ok(found)
     }
 }
 

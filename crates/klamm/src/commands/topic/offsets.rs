@@ -86,9 +86,10 @@ impl Offsets {
         partitions: &[TopicPartition],
         spec: OffsetSpec,
     ) -> Result<BTreeMap<TopicPartition, Listed>, Failure> {
-        let level = match self.read_committed {
-            true => IsolationLevel::ReadCommitted,
-            false => IsolationLevel::ReadUncommitted,
+        let level = if self.read_committed {
+            IsolationLevel::ReadCommitted
+        } else {
+            IsolationLevel::ReadUncommitted
         };
         let mut specs = BTreeMap::new();
         specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));

@@ -60,9 +60,10 @@ impl Size {
         let mut topics: Vec<(String, Taken)> = sizes(&admin, &wanted).await?.into_iter().collect();
         topics.sort_by(|(a, x), (b, y)| (y.all_copies, a).cmp(&(x.all_copies, b)));
         let mut output = Output::stdout();
-        match self.json {
-            true => output.json(&topics.iter().map(as_json).collect::<Value>())?,
-            false => output.bytes(table_of(&topics).render().as_bytes())?,
+        if self.json {
+            output.json(&topics.iter().map(as_json).collect::<Value>())?
+        } else {
+            output.bytes(table_of(&topics).render().as_bytes())?
         }
         output.flush()
     }

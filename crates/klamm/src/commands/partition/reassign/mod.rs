@@ -124,11 +124,12 @@ impl Reassign {
             return Ok(Directories::new());
         };
         let directories = read_plan(file)?.1;
-        match self.no_wait && !directories.is_empty() {
-            true => Err(Failure::usage(
+        if self.no_wait && !directories.is_empty() {
+            Err(Failure::usage(
                 "--no-wait does not go with a plan that names log_dirs",
-            )),
-            false => Ok(directories),
+            ))
+        } else {
+            Ok(directories)
         }
     }
 
