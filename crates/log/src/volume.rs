@@ -115,9 +115,10 @@ impl Volume {
 
     /// Syncs the volume if many logs are new, so that their first appends need no sync each.
     pub(crate) fn sync_topic_ids(&self, disk: &dyn Disk) -> Result<(), StorageError> {
-        match self.reports_errors && self.unsynced_topic_ids.load(SeqCst) >= disk.many_logs() {
-            true => self.sync(disk),
-            false => Ok(()),
+        if self.reports_errors && self.unsynced_topic_ids.load(SeqCst) >= disk.many_logs() {
+            self.sync(disk)
+        } else {
+            Ok(())
         }
     }
 

@@ -177,12 +177,13 @@ impl Checkpoints {
         log: &Log,
     ) -> bool {
         // An older start is harmless, unless records below the present one may have no remote copy.
-        self.log_starts
-            .read(disk)
-            .is_ok_and(|starts| match log.config().is_tiered {
-                true => starts.get(name) == log.log_start_to_checkpoint(),
-                false => starts.get(name) <= Some(log.log_start_offset()),
-            })
+        self.log_starts.read(disk).is_ok_and(|starts| {
+            if log.config().is_tiered {
+                starts.get(name) == log.log_start_to_checkpoint()
+            } else {
+                starts.get(name) <= Some(log.log_start_offset())
+            }
+        })
     }
 
     /// Removes the entries of logs that are gone. Writes only where there are some.

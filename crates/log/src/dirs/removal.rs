@@ -49,12 +49,12 @@ impl LogDirs {
         let mut checkpoints = directory.checkpoints();
         let path = directory.path();
         let are_many = directory.replica_count().load(Ordering::Relaxed) >= self.disk.many_logs();
-        match are_many && !checkpoints.deleted.is_empty() {
-            true => self
-                .disk
+        if are_many && !checkpoints.deleted.is_empty() {
+            self.disk
                 .sync_dir(path)
-                .map_err(|e| StorageError::new(SYNC, path, e)),
-            false => checkpoints.forget_deleted(&*self.disk),
+                .map_err(|e| StorageError::new(SYNC, path, e))
+        } else {
+            checkpoints.forget_deleted(&*self.disk)
         }
     }
 
@@ -65,9 +65,10 @@ impl LogDirs {
         partition: &TopicPartition,
     ) -> Result<(), StorageError> {
         let mut checkpoints = directory.checkpoints();
-        match checkpoints.deleted.contains(partition) {
-            true => self.on(directory, checkpoints.forget_deleted(&*self.disk)),
-            false => Ok(()),
+        if checkpoints.deleted.contains(partition) {
+            self.on(directory, checkpoints.forget_deleted(&*self.disk))
+        } else {
+            Ok(())
         }
     }
 

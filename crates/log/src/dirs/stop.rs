@@ -298,9 +298,10 @@ impl LogDirs {
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         let checkpoint = &mut directory.checkpoints().high_watermarks;
         let offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
-        match offsets.len() >= self.disk.many_logs() {
-            true => checkpoint.write_if_changed(&*self.disk, offsets),
-            false => checkpoint.write(&*self.disk, offsets),
+        if offsets.len() >= self.disk.many_logs() {
+            checkpoint.write_if_changed(&*self.disk, offsets)
+        } else {
+            checkpoint.write(&*self.disk, offsets)
         }
     }
 

@@ -164,13 +164,14 @@ impl TransactionIndex {
         let mut high = count;
         while high - low > TRANSACTIONS_READ_MAX {
             let middle = low.midpoint(high);
-            match self
+            if self
                 .read(middle, 1)?
                 .first()
                 .is_some_and(|entry| entry.last_offset < offset)
             {
-                true => low = middle + 1,
-                false => high = middle,
+                low = middle + 1
+            } else {
+                high = middle
             }
         }
         for first in (low..count).step_by(TRANSACTIONS_READ_MAX as usize) {

@@ -430,11 +430,11 @@ impl Log {
     /// Starts a new segment at `base_offset`, unless the active one starts there or later, or the log is closed.
     pub(crate) fn begin_segment(&self, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let mut state = self.lock();
-        match self.active().base_offset() < base_offset && !state.is_closed {
-            true => self
-                .roll(&mut state, base_offset, now_ms)
-                .map_err(|error| self.failed(error)),
-            false => Ok(()),
+        if self.active().base_offset() < base_offset && !state.is_closed {
+            self.roll(&mut state, base_offset, now_ms)
+                .map_err(|error| self.failed(error))
+        } else {
+            Ok(())
         }
     }
 

@@ -197,9 +197,10 @@ impl<'a> Batches<'a> {
             else {
                 continue;
             };
-            let marker = match header.attributes.is_control() {
-                true => EndMarker::parse(header, batch.body),
-                false => None,
+            let marker = if header.attributes.is_control() {
+                EndMarker::parse(header, batch.body)
+            } else {
+                None
             };
             state.producers.stage(&mut staged, header, marker, rules)?;
         }
@@ -255,9 +256,10 @@ impl<'a> OneBatch<'a> {
         match batch {
             AnyBatch::V2(batch) => {
                 let header = *batch.header();
-                match !offsets.contains(&header.base_offset) || header.last_offset_delta < 0 {
-                    true => unexpected(header.base_offset),
-                    false => Ok(Self::new(header, batch.body())),
+                if !offsets.contains(&header.base_offset) || header.last_offset_delta < 0 {
+                    unexpected(header.base_offset)
+                } else {
+                    Ok(Self::new(header, batch.body()))
                 }
             }
             AnyBatch::Legacy(batch) if !offsets.contains(&batch.offset) => unexpected(batch.offset),

@@ -243,12 +243,15 @@ impl Log {
         let left = self
             .sync_segments(self.recovery_point(), i64::MAX)
             .and_then(|()| journal.void(&folder));
-        left.map_err(|error| match error.is_full() || error.is_shortage() {
-            true => StorageError {
-                operation: LEAVE_JOURNAL,
-                ..error
-            },
-            false => self.failed(error),
+        left.map_err(|error| {
+            if error.is_full() || error.is_shortage() {
+                StorageError {
+                    operation: LEAVE_JOURNAL,
+                    ..error
+                }
+            } else {
+                self.failed(error)
+            }
         })
     }
 

@@ -405,9 +405,10 @@ impl Log {
                     if entry.first_offset < end_offset {
                         found.push(entry);
                     }
-                    match entry.last_stable_offset >= end_offset {
-                        true => ControlFlow::Break(()),
-                        false => ControlFlow::Continue(()),
+                    if entry.last_stable_offset >= end_offset {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
                     }
                 })?;
             if visited.is_break() {

@@ -298,16 +298,18 @@ fn read_segment(
         },
     };
     // `limit` is where the batches end that the reader may see, and `bound` is where its room ends.
-    let limit = match end_offset >= next_offset {
-        true => size,
-        false => segment
+    let limit = if end_offset >= next_offset {
+        size
+    } else {
+        segment
             .locate(end_offset, size)?
-            .map_or(size, |batch| batch.position),
+            .map_or(size, |batch| batch.position)
     };
     let bound = position.saturating_add(bytes_max as u64);
-    let fitting = match bound >= limit {
-        true => Some((limit, end_offset.min(next_offset))),
-        false => segment.last_end_within(position, bound, size)?,
+    let fitting = if bound >= limit {
+        Some((limit, end_offset.min(next_offset)))
+    } else {
+        segment.last_end_within(position, bound, size)?
     };
     let end = match fitting {
         None if min_one_batch => segment

@@ -77,9 +77,10 @@ impl Recovery<'_> {
 
     /// Removes all producer snapshots if there is no segment, since they describe records that are gone.
     fn remove_orphaned_snapshots(&mut self, segments: &Segments) -> Result<(), StorageError> {
-        match segments.is_empty() {
-            true => self.snapshots.retain(self.home, |_| false),
-            false => Ok(()),
+        if segments.is_empty() {
+            self.snapshots.retain(self.home, |_| false)
+        } else {
+            Ok(())
         }
     }
 
@@ -132,9 +133,10 @@ impl Recovery<'_> {
     /// Returns the index of the first segment that may have unflushed bytes. After a clean stop it
     /// is the last one, whose end has to be found.
     fn first_unflushed(&self, segments: &Segments) -> usize {
-        match self.opening.was_clean {
-            true => segments.len().saturating_sub(1),
-            false => floor(segments, self.opening.recovery_point),
+        if self.opening.was_clean {
+            segments.len().saturating_sub(1)
+        } else {
+            floor(segments, self.opening.recovery_point)
         }
     }
 

@@ -101,9 +101,10 @@ impl Log {
         state.is_changed = true;
         let first = self.segments.load()[0].base_offset();
         let _withdrawal = is_committed.then(|| self.begin_withdrawal());
-        let result = match offset < first {
-            true => self.start_at(&mut state, offset, offset, now_ms),
-            false => self.cut(&mut state, offset, copy, now_ms),
+        let result = if offset < first {
+            self.start_at(&mut state, offset, offset, now_ms)
+        } else {
+            self.cut(&mut state, offset, copy, now_ms)
         };
         result.map(|()| true).map_err(|error| self.failed(error))
     }

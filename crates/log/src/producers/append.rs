@@ -313,9 +313,10 @@ fn check_epoch(
     // A coordinator that does not know whether its marker arrived writes it again.
     let is_repeated_marker = producer_epoch == current_epoch
         && (state.current_transaction_start.is_none() || producer_epoch == i16::MAX);
-    let is_valid = match must_be_newer {
-        true => producer_epoch > current_epoch || is_repeated_marker,
-        false => producer_epoch >= current_epoch,
+    let is_valid = if must_be_newer {
+        producer_epoch > current_epoch || is_repeated_marker
+    } else {
+        producer_epoch >= current_epoch
     };
     if is_valid || rules.origin == AppendOrigin::Replication {
         return Ok(());

@@ -336,9 +336,10 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             let entry = self
                 .read(file, middle * entry_bytes..(middle + 1) * entry_bytes)
                 .await?;
-            match !is_unused(&entry) && is_low(&entry) {
-                true => (low, found) = (middle + 1, Some(entry)),
-                false => high = middle,
+            if !is_unused(&entry) && is_low(&entry) {
+                (low, found) = (middle + 1, Some(entry))
+            } else {
+                high = middle
             }
         }
         Ok((low, found))

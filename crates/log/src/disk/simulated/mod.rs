@@ -220,9 +220,10 @@ impl SimulatedDisk {
 impl Machine {
     /// Fails if there is no descriptor for another file.
     fn check_descriptors(&self) -> io::Result<()> {
-        match self.open_files + self.locks.len() as u64 >= self.options.open_files_max {
-            true => Err(rustix::io::Errno::MFILE.into()),
-            false => Ok(()),
+        if self.open_files + self.locks.len() as u64 >= self.options.open_files_max {
+            Err(rustix::io::Errno::MFILE.into())
+        } else {
+            Ok(())
         }
     }
 

@@ -83,9 +83,10 @@ impl Retention<'_> {
         let starts_waiting =
             horizon_ms.is_none() && (survey.has_tombstones || is_obsolete && is_control);
         if survey.kept == 0 {
-            return Ok(match stays_empty {
-                true => rewritten(BatchBuilder::rewriting(header)),
-                false => Filtered::Nothing,
+            return Ok(if stays_empty {
+                rewritten(BatchBuilder::rewriting(header))
+            } else {
+                Filtered::Nothing
             });
         }
         if !survey.has_dropped && !starts_waiting {

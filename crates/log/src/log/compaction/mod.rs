@@ -288,11 +288,12 @@ fn for_each_batch(
     mut visit: impl FnMut(AnyBatch<'_>) -> Result<bool, CompactionError>,
 ) -> Result<bool, CompactionError> {
     let size = segment.size();
-    let begin = match offset > segment.base_offset() {
-        true => segment
+    let begin = if offset > segment.base_offset() {
+        segment
             .locate(offset, size)?
-            .map_or(size, |batch| batch.position),
-        false => 0,
+            .map_or(size, |batch| batch.position)
+    } else {
+        0
     };
     if begin >= size {
         return Ok(false);

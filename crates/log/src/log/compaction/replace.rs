@@ -53,9 +53,10 @@ impl Log {
                 .all(|(present, expected)| present.id() == expected.id())
         });
         let is_same = is_there && self.cuts.load(Ordering::Acquire) == cuts;
-        match is_same && !state.is_closed && !self.is_failed() {
-            true => Ok(segments),
-            false => Err(CompactionError::Interrupted),
+        if is_same && !state.is_closed && !self.is_failed() {
+            Ok(segments)
+        } else {
+            Err(CompactionError::Interrupted)
         }
     }
 

@@ -35,9 +35,12 @@ impl Log {
         // What an interrupted round left.
         cleaned.remove_files()?;
         let written = self.rewrite(group, retention, transactions, &cleaned);
-        let result = written.and_then(|is_changed| match is_changed || group.len() > 1 {
-            true => self.replace(group, &cleaned, retention),
-            false => Ok(cleaned.remove_files()?),
+        let result = written.and_then(|is_changed| {
+            if is_changed || group.len() > 1 {
+                self.replace(group, &cleaned, retention)
+            } else {
+                Ok(cleaned.remove_files()?)
+            }
         });
         if result.is_err() {
             // Should that fail as well, the next round or start removes them.
@@ -141,9 +144,10 @@ impl<'s> Target<'s> {
             size: bytes.len() as u64,
             max_timestamp,
         });
-        match self.pending.len() >= COMPACTION_WRITE_BYTES {
-            true => self.write(),
-            false => Ok(()),
+        if self.pending.len() >= COMPACTION_WRITE_BYTES {
+            self.write()
+        } else {
+            Ok(())
         }
     }
 
