@@ -167,12 +167,11 @@ fn grant_form(settings: &SecuritySettings, module: &LoginModule) -> Result<Form,
         let value = settings.get(name).or(module.option(option));
         let value = value
             .ok_or_else(|| SettingError::new(name, "the client credentials grant needs it"))?;
-        Ok::<String, SettingError>(
-            match settings.is_true("sasl.oauthbearer.header.urlencode") {
-                true => form_urlencoded::byte_serialize(value.as_bytes()).collect(),
-                false => value.to_owned(),
-            },
-        )
+        Ok::<String, SettingError>(if settings.is_true("sasl.oauthbearer.header.urlencode") {
+            form_urlencoded::byte_serialize(value.as_bytes()).collect()
+        } else {
+            value.to_owned()
+        })
     };
     let id = credential("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
     let secret = credential(
