@@ -98,12 +98,13 @@ impl Node {
                     status.unwrap_or_else(|error| FlowStatus::unknown(mirror.flow(), &error));
                 let is_in_use =
                     mirror.is_enabled() || !status.topics.is_empty() || mirror.has_copied();
-                self.publish(match is_in_use {
-                    true => status,
-                    false => FlowStatus {
+                self.publish(if is_in_use {
+                    status
+                } else {
+                    FlowStatus {
                         flow: status.flow,
                         ..FlowStatus::default()
-                    },
+                    }
                 });
                 sleep(STATUS_INTERVAL).await;
             }

@@ -123,13 +123,12 @@ impl Topics {
             .configs
             .get("remote.storage.enable")
             .is_some_and(|value| value == "true");
-        let advice = |refusal: &Refusal| match is_tiered
-            && refusal.code == ErrorCode::INVALID_CONFIG
-        {
-            true => {
+        let advice = |refusal: &Refusal| {
+            if is_tiered && refusal.code == ErrorCode::INVALID_CONFIG {
                 "; if that cluster has no tiered storage, add remote.* to config.properties.exclude"
+            } else {
+                ""
             }
-            false => "",
         };
         let refusal = self
             .target
