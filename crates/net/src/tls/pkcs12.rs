@@ -210,9 +210,10 @@ impl Bags {
         };
         let decrypt =
             |password: Option<&str>| decrypt_key(&bag.value, password.unwrap_or_default());
-        let key = match bag.is_encrypted {
-            true => decrypt(opening.key_password).or_else(|_| decrypt(opening.store_password))?,
-            false => bag.value.clone(),
+        let key = if bag.is_encrypted {
+            decrypt(opening.key_password).or_else(|_| decrypt(opening.store_password))?
+        } else {
+            bag.value.clone()
         };
         let own = self
             .certificates

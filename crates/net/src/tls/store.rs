@@ -155,9 +155,10 @@ impl Identity {
             .iter()
             .enumerate()
             .find_map(|(at, own)| Some((at, own.as_ref().ok().filter(|own| is_own(own))?)));
-        let (at, own) = own.ok_or(match parsed.iter().all(Result::is_ok) {
-            true => StoreError::Unusable("it holds no certificate that belongs to the private key"),
-            false => StoreError::Malformed("X.509"),
+        let (at, own) = own.ok_or(if parsed.iter().all(Result::is_ok) {
+            StoreError::Unusable("it holds no certificate that belongs to the private key")
+        } else {
+            StoreError::Malformed("X.509")
         })?;
         certificates[..=at].rotate_right(1);
         let resolver = Arc::new(CertifiedKey::new(certificates.clone(), key).into());
@@ -177,9 +178,12 @@ pub(super) fn trusted(settings: &SecuritySettings) -> Result<Store, SettingError
         store_password,
         key_password: None,
     };
-    let certificates = |store: Store| match store.certificates.is_empty() {
-        true => Err(StoreError::Unusable("it holds no certificate")),
-        false => Ok(store),
+    let certificates = |store: Store| {
+        if store.certificates.is_empty() {
+            Err(StoreError::Unusable("it holds no certificate"))
+        } else {
+            Ok(store)
+        }
     };
     match (settings.get(TRUST_STORE), settings.get(TRUSTED)) {
         (None, None) => Ok(Store {
@@ -257,11 +261,12 @@ pub(super) fn chain(
         Ok(store) => store,
         Err(_) => parse(&bytes, opening)?,
     };
-    match store.certificates.is_empty() {
-        true => Err(StoreError::Unusable(
+    if store.certificates.is_empty() {
+        Err(StoreError::Unusable(
             "it holds neither a key with its certificates, nor certificates in PEM",
-        )),
-        false => Ok(store.certificates),
+        ))
+    } else {
+        Ok(store.certificates)
     }
 }
 

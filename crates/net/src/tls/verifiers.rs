@@ -23,9 +23,10 @@ fn check_signature(
     signed: &DigitallySignedStruct,
     is_tls_13: bool,
 ) -> Verdict {
-    let by_webpki = match is_tls_13 {
-        true => verify_tls13_signature(message, der, signed, &SIGNATURES),
-        false => verify_tls12_signature(message, der, signed, &SIGNATURES),
+    let by_webpki = if is_tls_13 {
+        verify_tls13_signature(message, der, signed, &SIGNATURES)
+    } else {
+        verify_tls12_signature(message, der, signed, &SIGNATURES)
     };
     if matches!(
         by_webpki,
@@ -35,12 +36,13 @@ fn check_signature(
     }
     // webpki cannot read the certificate, or lacks its kind of key.
     let certificate = Certificate::parse(der).map_err(|_| CertificateError::BadEncoding)?;
-    match certificate
+    if certificate
         .key
         .signed_handshake(signed.scheme, is_tls_13, message, signed.signature())
     {
-        true => Ok(HandshakeSignatureValid::assertion()),
-        false => Err(CertificateError::BadSignature.into()),
+        Ok(HandshakeSignatureValid::assertion())
+    } else {
+        Err(CertificateError::BadSignature.into())
     }
 }
 

@@ -57,9 +57,10 @@ impl<'c> Policies<'c> {
         let was_required = self.until_required == 0;
         let has_policy = !self.expected.is_empty();
         self.prepare(certificate, is_last).map_err(|_| UNREADABLE)?;
-        match !has_policy && (was_required || (is_last && self.until_required == 0)) {
-            true => Err("it lacks a certificate policy that its authorities require"),
-            false => Ok(()),
+        if !has_policy && (was_required || (is_last && self.until_required == 0)) {
+            Err("it lacks a certificate policy that its authorities require")
+        } else {
+            Ok(())
         }
     }
 

@@ -96,11 +96,12 @@ fn check_same_issue(below: &Certificate, anchor: &Certificate) -> Result<(), &'s
         .zip(own_id)
         .is_some_and(|(named, own)| named != own.value());
     let is_other_serial = asn1::field(&named, 2).is_some_and(|named| named != anchor.serial);
-    match is_other_key || (is_other_serial && anchor.is_version_3) {
-        true => Err(
+    if is_other_key || (is_other_serial && anchor.is_version_3) {
+        Err(
             "it was issued again, and the certificate below it names the earlier one; trust that too",
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 

@@ -134,13 +134,14 @@ impl<'c, 'r> Search<'c, 'r> {
                 "too many authorities have the names of its issuers",
             ));
         }
-        match self.path[at]
+        if self.path[at]
             .signed
             .is_by(key)
             .map_err(|reason| blame(&self.path, at, reason))?
         {
-            true => Ok(()),
-            false => Err(CertificateError::UnknownIssuer),
+            Ok(())
+        } else {
+            Err(CertificateError::UnknownIssuer)
         }
     }
 
