@@ -92,8 +92,9 @@ impl Host for Balancer {
 }
 
 fn log_event(is_warning: bool, text: &str) {
-    match is_warning {
-        true => tracing::warn!(target: "klamm::events", "{text}"),
-        false => tracing::info!(target: "klamm::events", "{text}"),
+    if is_warning {
+        tracing::warn!(target: "klamm::events", "{text}")
+    } else {
+        tracing::info!(target: "klamm::events", "{text}")
     }
 }

@@ -221,17 +221,18 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
         .split(',');
     let is_of_controllers = controllers.any(|name| name.trim() == listener);
     let is_of_brokers = plan.get("inter.broker.listener.name").unwrap_or("INTERNAL") == listener;
-    let (role, user, setting) = match is_of_controllers {
-        true => (
+    let (role, user, setting) = if is_of_controllers {
+        (
             "CONTROLLER",
             "controller_user",
             "sasl.mechanism.controller.protocol",
-        ),
-        false => (
+        )
+    } else {
+        (
             "INTER_BROKER",
             "user",
             "sasl.mechanism.inter.broker.protocol",
-        ),
+        )
     };
     let mut own = None;
     if is_of_controllers || is_of_brokers {

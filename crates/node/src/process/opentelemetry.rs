@@ -170,11 +170,10 @@ async fn first_bytes(mut response: Response) -> Vec<u8> {
 
 /// Other redirects turn the request into a GET, and the success of a login page would pass for the export's.
 fn keep_method(attempt: redirect::Attempt<'_>) -> redirect::Action {
-    match matches!(attempt.status().as_u16(), 307 | 308)
-        && attempt.previous().len() <= REDIRECTS_MAX
-    {
-        true => attempt.follow(),
-        false => attempt.stop(),
+    if matches!(attempt.status().as_u16(), 307 | 308) && attempt.previous().len() <= REDIRECTS_MAX {
+        attempt.follow()
+    } else {
+        attempt.stop()
     }
 }
 

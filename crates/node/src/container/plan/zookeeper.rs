@@ -147,9 +147,10 @@ impl Plan {
     }
 
     fn lines_for_several(&self, origin: &str, sign: &str) -> String {
-        let removed = match self.disables_kraft() && origin != ENABLE_KRAFT {
-            true => format!("{origin} and {ENABLE_KRAFT}"),
-            false => origin.to_owned(),
+        let removed = if self.disables_kraft() && origin != ENABLE_KRAFT {
+            format!("{origin} and {ENABLE_KRAFT}")
+        } else {
+            origin.to_owned()
         };
         let mut remarks = String::new();
         if self
@@ -211,12 +212,13 @@ impl Plan {
         settings.extend(self.settings_of_quorum());
         let given = |name: &str| Some((name.to_owned(), self.get(name)?.to_owned()));
         settings.extend(OF_CONTROLLERS.into_iter().filter_map(given));
-        match self.needs_controller_login() {
-            true => settings.push((
+        if self.needs_controller_login() {
+            settings.push((
                 "super.users".to_owned(),
                 self.super_users_with(CONTROLLER_USER),
-            )),
-            false => settings.extend(given("super.users")),
+            ))
+        } else {
+            settings.extend(given("super.users"))
         }
         settings
     }
