@@ -289,9 +289,10 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(
     admin.describe_topics([""; 0]).await?;
     let answers = brokers.into_iter().map(|node| async move {
         let id = node.broker.id;
-        match node.is_fenced {
-            true => (id, Answer::Failed("it is fenced".to_owned())),
-            false => (id, ask(admin, Some(id), id, name).await),
+        if node.is_fenced {
+            (id, Answer::Failed("it is fenced".to_owned()))
+        } else {
+            (id, ask(admin, Some(id), id, name).await)
         }
     });
     Ok(join_all(answers).await.into_iter().collect())

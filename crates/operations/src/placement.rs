@@ -81,9 +81,10 @@ pub fn place(
                 brokers: after.len(),
             });
         }
-        let after = match after.first() == before.first() {
-            true => after,
-            false => led_by_the_least(after, &leads),
+        let after = if after.first() == before.first() {
+            after
+        } else {
+            led_by_the_least(after, &leads)
         };
         if let Some(leader) = after.first() {
             *leads.entry(*leader).or_default() += 1;

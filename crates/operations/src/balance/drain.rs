@@ -184,9 +184,10 @@ impl<'d> Drain<'d> {
     #[inline(never)]
     pub fn check_wanted(&self) -> Operation<'_, ()> {
         Box::pin(async move {
-            match self.is_stored {
-                true => self.check_listed(&settings::of_cluster(self.admin).await?),
-                false => Ok(()),
+            if self.is_stored {
+                self.check_listed(&settings::of_cluster(self.admin).await?)
+            } else {
+                Ok(())
             }
         })
     }

@@ -29,11 +29,12 @@ pub fn begin(admin: &Admin, broker: i32) -> Operation<'_, ()> {
         {
             return Err(Error::NoSuchBroker(broker));
         }
-        match modes::add(admin, MAINTENANCE, broker, None).await? {
-            true => Ok(()),
-            false => Err(Error::Obstacles(vec![
+        if modes::add(admin, MAINTENANCE, broker, None).await? {
+            Ok(())
+        } else {
+            Err(Error::Obstacles(vec![
                 "maintenance mode needs Klamm 0.2.0 on all nodes".to_owned(),
-            ])),
+            ]))
         }
     })
 }

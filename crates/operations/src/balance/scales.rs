@@ -165,9 +165,10 @@ impl<'m> Scales<'m> {
     }
 
     fn least(&self) -> f64 {
-        match self.measure.is_count() {
-            true => 1.0,
-            false => (self.average[self.measure as usize] * AVERAGE_SHARE_MIN).max(1.0),
+        if self.measure.is_count() {
+            1.0
+        } else {
+            (self.average[self.measure as usize] * AVERAGE_SHARE_MIN).max(1.0)
         }
     }
 
@@ -180,9 +181,10 @@ impl<'m> Scales<'m> {
         weight_max: f64,
     ) -> Vec<(usize, Weights)> {
         let items = &self.pans[from].items;
-        let items = match self.measure.is_count() {
-            true => &items[..],
-            false => &items[..items.partition_point(|&(weight, _)| weight as f64 <= weight_max)],
+        let items = if self.measure.is_count() {
+            &items[..]
+        } else {
+            &items[..items.partition_point(|&(weight, _)| weight as f64 <= weight_max)]
         };
         let from = self.pans[from].place;
         let to = self.pans[to].place;

@@ -294,15 +294,14 @@ async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
         .supported
         .get("metadata.version")
         .map(|range| range.max);
-    let holders = match newest.is_some_and(|level| level >= CLUSTER_RATES_SINCE) {
-        true => vec![ConfigResource::broker(None)],
-        false => {
-            let brokers = admin.describe_cluster(false).await?.brokers;
-            brokers
-                .iter()
-                .map(|node| ConfigResource::broker(Some(node.broker.id)))
-                .collect()
-        }
+    let holders = if newest.is_some_and(|level| level >= CLUSTER_RATES_SINCE) {
+        vec![ConfigResource::broker(None)]
+    } else {
+        let brokers = admin.describe_cluster(false).await?.brokers;
+        brokers
+            .iter()
+            .map(|node| ConfigResource::broker(Some(node.broker.id)))
+            .collect()
     };
     let described = all(admin.describe_configs(&holders, false).await?, name_of)?;
     let present = |(holder, entries): (_, Vec<klamm_client::ConfigEntry>)| {

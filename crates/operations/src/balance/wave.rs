@@ -302,9 +302,10 @@ impl<'w> Wave<'w> {
                 {
                     let bytes = u64::try_from(replica.size_bytes).unwrap_or(0);
                     let copy = listed.entry((broker, replica.partition)).or_default();
-                    match replica.is_future {
-                        true => copy.future_bytes = Some(bytes),
-                        false => (copy.directory, copy.bytes) = (directory.path.clone(), bytes),
+                    if replica.is_future {
+                        copy.future_bytes = Some(bytes)
+                    } else {
+                        (copy.directory, copy.bytes) = (directory.path.clone(), bytes)
                     }
                 }
             }

@@ -381,9 +381,10 @@ impl Measurement {
     }
 
     fn relay_text(&self, change: &str) -> String {
-        let needs = match self.brokers.iter().all(|broker| broker.has_store) {
-            true => "",
-            false => "; the brokers need the store of tiered storage first",
+        let needs = if self.brokers.iter().all(|broker| broker.has_store) {
+            ""
+        } else {
+            "; the brokers need the store of tiered storage first"
         };
         format!("{change}, which delays acknowledgements by up to a second{needs}")
     }
@@ -438,15 +439,14 @@ impl Measurement {
         // Consumers in a rack without a replica have to read across in any case.
         let unavoidable = topic.bytes.consumed.sum() * (1.0 - self.coverage.get(&topic.topic)?);
         let saving = prices.of_bytes(consumed.total() - unavoidable);
-        let selector = match self
+        let selector = if self
             .brokers
             .iter()
             .all(|broker| broker.selects_replicas_by_rack)
         {
-            true => "",
-            false => {
-                ", and replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector on the brokers"
-            }
+            ""
+        } else {
+            ", and replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector on the brokers"
         };
         let estimate = if consumed.is_estimate() {
             " (an estimate)"

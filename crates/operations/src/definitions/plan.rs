@@ -106,12 +106,15 @@ impl Plan {
         want: &BTreeMap<String, Settings>,
     ) {
         let is_broker = kind == ResourceType::Broker;
-        let resource = |name: &String| match is_broker && name == ALL_BROKERS {
-            true => ConfigResource::broker(None),
-            false => ConfigResource {
-                kind,
-                name: name.clone(),
-            },
+        let resource = |name: &String| {
+            if is_broker && name == ALL_BROKERS {
+                ConfigResource::broker(None)
+            } else {
+                ConfigResource {
+                    kind,
+                    name: name.clone(),
+                }
+            }
         };
         let none = Settings::new();
         for (name, wanted) in want {

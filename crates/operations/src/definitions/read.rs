@@ -125,12 +125,13 @@ async fn brokers(
 ) -> Result<BTreeMap<String, Settings>, Error> {
     let mut resources = vec![ConfigResource::broker(None)];
     for node in admin.describe_cluster(true).await?.brokers {
-        match node.is_fenced {
-            true => unread.push(format!(
+        if node.is_fenced {
+            unread.push(format!(
                 "broker {} is fenced, so its own settings are left out",
                 node.broker.id
-            )),
-            false => resources.push(ConfigResource::broker(Some(node.broker.id))),
+            ))
+        } else {
+            resources.push(ConfigResource::broker(Some(node.broker.id)))
         }
     }
     let mut brokers = settings(admin, resources, unread).await?;

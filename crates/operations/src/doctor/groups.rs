@@ -125,20 +125,21 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
         .filter(|it| it.behind_ms > Some(lag_ms_max))
         .count();
     let finding = Finding::new(Warning, "group-behind", what);
-    Some(match late * 2 < lag.positions.len() {
-        true => finding
+    Some(if late * 2 < lag.positions.len() {
+        finding
             .because(
                 "Most of its partitions keep up, so a member is stuck, or a key has most of the records.",
             )
             .run(describe)
-            .step(format!("read the log of the member that has {}, and restart it", worst.partition)),
-        false => finding
+            .step(format!("read the log of the member that has {}, and restart it", worst.partition))
+    } else {
+        finding
             .because("Its members read more slowly than records arrive, or do not commit.")
             .run(describe)
             .step(format!(
                 "add consumers, up to one for each of its {} partitions, or make them faster",
                 lag.positions.len()
-            )),
+            ))
     })
 }
 

@@ -215,18 +215,21 @@ impl Inventory {
             ))
         });
         let (settings, mend): (Vec<_>, Vec<_>) = differing
-            .map(|(name, value)| match is_carried(name) {
-                true => (
-                    name,
-                    format!(
-                        "klamm config set --cluster {name}={} --bootstrap-server TARGET",
-                        word(value)
-                    ),
-                ),
-                false => (
-                    name,
-                    format!("# set {name}={value} in the files of the target's nodes"),
-                ),
+            .map(|(name, value)| {
+                if is_carried(name) {
+                    (
+                        name,
+                        format!(
+                            "klamm config set --cluster {name}={} --bootstrap-server TARGET",
+                            word(value)
+                        ),
+                    )
+                } else {
+                    (
+                        name,
+                        format!("# set {name}={value} in the files of the target's nodes"),
+                    )
+                }
             })
             .unzip();
         let what = format!(

@@ -372,9 +372,10 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
             ..Schema::new(schema_type, text)
         },
     };
-    match version.version.is_none() && (version.id.is_some() || version.is_deleted) {
-        true => Err(node.error("id and deleted need the number of the version")),
-        false => Ok(version),
+    if version.version.is_none() && (version.id.is_some() || version.is_deleted) {
+        Err(node.error("id and deleted need the number of the version"))
+    } else {
+        Ok(version)
     }
 }
 

@@ -222,9 +222,10 @@ impl Writer {
     }
 
     fn line(&mut self, depth: usize, line: &str) {
-        let start = match std::mem::take(&mut self.begins_item) {
-            true => INDENT.repeat(depth - 1) + "- ",
-            false => INDENT.repeat(depth),
+        let start = if std::mem::take(&mut self.begins_item) {
+            INDENT.repeat(depth - 1) + "- "
+        } else {
+            INDENT.repeat(depth)
         };
         self.text.extend([&start, line, "\n"]);
     }
