@@ -182,13 +182,14 @@ impl VersionRange {
         message: &'static str,
         version: i16,
     ) -> Result<(), EncodeError> {
-        match self.contains(version) {
-            true => Ok(()),
-            false => Err(EncodeError::UnknownVersion {
+        if self.contains(version) {
+            Ok(())
+        } else {
+            Err(EncodeError::UnknownVersion {
                 message,
                 version,
                 supported: self,
-            }),
+            })
         }
     }
 }
