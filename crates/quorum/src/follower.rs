@@ -71,9 +71,10 @@ impl Quorum {
         if epoch < self.epoch {
             return ErrorCode::FENCED_LEADER_EPOCH;
         }
-        match self.learn(now_ms, epoch, Some(leader_id), outputs) {
-            true => ErrorCode::NONE,
-            false => ErrorCode::INVALID_REQUEST,
+        if self.learn(now_ms, epoch, Some(leader_id), outputs) {
+            ErrorCode::NONE
+        } else {
+            ErrorCode::INVALID_REQUEST
         }
     }
 

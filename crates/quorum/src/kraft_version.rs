@@ -102,9 +102,10 @@ impl Quorum {
                 leader.described.get(&id)
             };
             let voter = voter.ok_or(KRaftVersionError::Unheard(id))?;
-            match voter.supports(level) {
-                true => Ok(voter.clone()),
-                false => Err(KRaftVersionError::Unsupported(id)),
+            if voter.supports(level) {
+                Ok(voter.clone())
+            } else {
+                Err(KRaftVersionError::Unsupported(id))
             }
         });
         Ok(VoterSet::new(described.collect::<Result<Vec<_>, _>>()?))

@@ -128,9 +128,10 @@ impl Quorum {
     }
 
     pub(crate) fn check_level(&self, voter: &VoterNode) -> Result<(), VoterChangeError> {
-        match voter.supports(self.kraft_version) {
-            true => Ok(()),
-            false => Err(VoterChangeError::KRaftVersion(voter.key.id)),
+        if voter.supports(self.kraft_version) {
+            Ok(())
+        } else {
+            Err(VoterChangeError::KRaftVersion(voter.key.id))
         }
     }
 

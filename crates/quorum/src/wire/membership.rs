@@ -163,15 +163,17 @@ impl VoterChangeError {
 }
 
 fn named_voter(id: i32, directory_id: Uuid) -> Result<ReplicaKey, ErrorCode> {
-    match id >= 0 && !directory_id.is_zero() {
-        true => Ok(ReplicaKey::new(id, directory_id)),
-        false => Err(ErrorCode::INVALID_REQUEST),
+    if id >= 0 && !directory_id.is_zero() {
+        Ok(ReplicaKey::new(id, directory_id))
+    } else {
+        Err(ErrorCode::INVALID_REQUEST)
     }
 }
 
 fn check_endpoints(endpoints: &[VoterEndpoint], listener: &str) -> Result<(), ErrorCode> {
-    match endpoints.iter().any(|endpoint| endpoint.name == listener) {
-        true => Ok(()),
-        false => Err(ErrorCode::INVALID_REQUEST),
+    if endpoints.iter().any(|endpoint| endpoint.name == listener) {
+        Ok(())
+    } else {
+        Err(ErrorCode::INVALID_REQUEST)
     }
 }
