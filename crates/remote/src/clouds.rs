@@ -200,15 +200,16 @@ pub(crate) fn gcs(
 
 pub(crate) fn bucket(config: &RemoteConfig) -> Result<&str, OpenError> {
     let name = required(&config.bucket, "klamm.remote.bucket")?;
-    match name
+    if name
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
     {
-        true => Ok(name),
-        false => Err(failed(
+        Ok(name)
+    } else {
+        Err(failed(
             "klamm.remote.bucket",
             "give only the name; a path goes into klamm.remote.prefix",
-        )),
+        ))
     }
 }
 
@@ -218,14 +219,13 @@ fn endpoint(config: &RemoteConfig) -> Result<Option<&str>, OpenError> {
     };
     let is_plain =
         |url: reqwest::Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
-    match reqwest::Url::parse(text).is_ok_and(is_plain)
-        && text.chars().all(|c| c.is_ascii_graphic())
-    {
-        true => Ok(Some(text.trim_end_matches('/'))),
-        false => Err(failed(
+    if reqwest::Url::parse(text).is_ok_and(is_plain) && text.chars().all(|c| c.is_ascii_graphic()) {
+        Ok(Some(text.trim_end_matches('/')))
+    } else {
+        Err(failed(
             "klamm.remote.endpoint",
             "give an http:// or https:// URL without a password",
-        )),
+        ))
     }
 }
 
@@ -241,11 +241,12 @@ fn check_credentials(config: &RemoteConfig, are_given: bool) -> Result<(), OpenE
 
 /// The client panics at its first request if a value does not fit into a header. The error never quotes it.
 fn check_header(name: &str, value: Option<String>) -> Result<(), OpenError> {
-    match value.is_none_or(|it| it.chars().all(|c| matches!(c, ' '..='~'))) {
-        true => Ok(()),
-        false => Err(OpenError(format!(
+    if value.is_none_or(|it| it.chars().all(|c| matches!(c, ' '..='~'))) {
+        Ok(())
+    } else {
+        Err(OpenError(format!(
             "{name} has a control character or a character outside ASCII"
-        ))),
+        )))
     }
 }
 
