@@ -208,9 +208,10 @@ impl FetchSessions {
         new_id: u32,
         now_ms: i64,
     ) -> Result<FetchPlan, ErrorCode> {
-        match request.is_incremental() {
-            false => Ok(self.begin_full(request, new_id, now_ms)),
-            true => self.begin_incremental(request, now_ms),
+        if request.is_incremental() {
+            self.begin_incremental(request, now_ms)
+        } else {
+            Ok(self.begin_full(request, new_id, now_ms))
         }
     }
 

@@ -146,13 +146,14 @@ impl SharePartition {
         }
         let id = self.next_write;
         self.next_write += 1;
-        let ranges: Vec<_> = match is_provisional {
-            true => changes
+        let ranges: Vec<_> = if is_provisional {
+            changes
                 .batches
                 .iter()
                 .map(|batch| (batch.first_offset, batch.last_offset))
-                .collect(),
-            false => Vec::new(),
+                .collect()
+        } else {
+            Vec::new()
         };
         self.writes.insert(
             id,
