@@ -137,12 +137,13 @@ impl Call {
 
     /// Fails unless the first parameter is the id of this proxy's cluster.
     pub(crate) async fn check_cluster(&self) -> Result<()> {
-        match self.cluster_id().await? == self.parameters[0] {
-            true => Ok(()),
-            false => Err(Problem::new(
+        if self.cluster_id().await? == self.parameters[0] {
+            Ok(())
+        } else {
+            Err(Problem::new(
                 404,
                 format!("Cluster {} cannot be found.", self.parameters[0]),
-            )),
+            ))
         }
     }
 }

@@ -171,12 +171,13 @@ impl Events {
             .map(entry)
             .collect::<Option<_>>()
             .ok_or_else(unknown)?;
-        match topic_id == self.topic_id {
-            true => Ok(offsets),
-            false => Err(Problem::new(
+        if topic_id == self.topic_id {
+            Ok(offsets)
+        } else {
+            Err(Problem::new(
                 410,
                 "The event's id is from another topic, or from an earlier one of this name",
-            )),
+            ))
         }
     }
 

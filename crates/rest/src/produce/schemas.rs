@@ -63,14 +63,13 @@ impl Wanted {
             }
             Named::Version(number) => {
                 let subject = self.subject(registry, None).await?;
-                match registry.versions(&subject).await?.contains(number) {
-                    true => registry.version(&subject, *number).await?,
-                    false => {
-                        return Err(Problem::new(
-                            400,
-                            format!("Subject {subject} has no version {number}"),
-                        ));
-                    }
+                if registry.versions(&subject).await?.contains(number) {
+                    registry.version(&subject, *number).await?
+                } else {
+                    return Err(Problem::new(
+                        400,
+                        format!("Subject {subject} has no version {number}"),
+                    ));
                 }
             }
             Named::Id(id) => {
@@ -108,12 +107,13 @@ impl Wanted {
             .admin
             .authorized_operations_on_names(topic)
             .await?;
-        match rights.concat().contains(&AclOperation::Write) {
-            true => Ok(()),
-            false => Err(Problem::new(
+        if rights.concat().contains(&AclOperation::Write) {
+            Ok(())
+        } else {
+            Err(Problem::new(
                 FORBIDDEN,
                 format!("Not authorized to write to topic {}", self.topic),
-            )),
+            ))
         }
     }
 
