@@ -10,9 +10,10 @@ fn joins_with_a_table() {
                 .stream::<String, Row>("left")
                 .select_key(|_, row| owner(row));
             let table = builder.table::<String, Row>("right");
-            let pairs = match is_left {
-                true => rows.left_join_table(&table, |row, found| pair(Some(row), found)),
-                false => rows.join_table(&table, |row, found| pair(Some(row), Some(found))),
+            let pairs = if is_left {
+                rows.left_join_table(&table, |row, found| pair(Some(row), found))
+            } else {
+                rows.join_table(&table, |row, found| pair(Some(row), Some(found)))
             };
             pairs
                 .group_by(|_, pair| pair.clone())
@@ -41,17 +42,18 @@ fn joins_with_a_global_table() {
             builder.stream::<String, Row>("left"),
             builder.global_table::<String, Row>("right"),
         );
-        let pairs = match is_left {
-            true => rows.left_join_global(
+        let pairs = if is_left {
+            rows.left_join_global(
                 &table,
                 |_, row| owner(row),
                 |row, found| pair(Some(row), found),
-            ),
-            false => rows.join_global(
+            )
+        } else {
+            rows.join_global(
                 &table,
                 |_, row| owner(row),
                 |row, found| pair(Some(row), Some(found)),
-            ),
+            )
         };
         pairs.to("out");
         let mut driver =

@@ -19,9 +19,12 @@ fn final_counts_of_windows() {
         } else {
             EmitStrategy::OnWindowClose
         };
-        let finals = |counts: KTable<Windowed<String>, i64>| match is_suppressed {
-            true => counts.suppress_until_window_closes(Buffer::unbounded()),
-            false => counts,
+        let finals = |counts: KTable<Windowed<String>, i64>| {
+            if is_suppressed {
+                counts.suppress_until_window_closes(Buffer::unbounded())
+            } else {
+                counts
+            }
         };
         let in_windows = |builder: &StreamsBuilder, windows: Windows| {
             by_start(&finals(
@@ -183,13 +186,14 @@ fn left_and_outer_joins_of_streams_give_each_lone_record_once() {
                 .stream::<String, Row>("left")
                 .select_key(|_, row| owner(row));
             let right = builder.stream::<String, Row>("right");
-            counted(&match is_outer {
-                true => left.outer_join(&right, pair_unless_late, windows),
-                false => left.left_join(
+            counted(&if is_outer {
+                left.outer_join(&right, pair_unless_late, windows)
+            } else {
+                left.left_join(
                     &right,
                     |left, right| pair_unless_late(Some(left), right),
                     windows,
-                ),
+                )
             })
         };
         compare_with(Arrival::ThenTimePasses, build, |input| {
