@@ -193,9 +193,10 @@ impl Provider {
         let holds = |folder: &str| {
             fs::canonicalize(Path::new(folder)).is_ok_and(|folder| real.starts_with(folder))
         };
-        match allowed.split(',').any(|folder| holds(folder.trim())) {
-            true => Ok(real),
-            false => Err(format!("allowed.paths ({allowed}) does not hold {path}")),
+        if allowed.split(',').any(|folder| holds(folder.trim())) {
+            Ok(real)
+        } else {
+            Err(format!("allowed.paths ({allowed}) does not hold {path}"))
         }
     }
 }

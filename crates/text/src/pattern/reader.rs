@@ -59,9 +59,10 @@ pub(super) fn unquoted(source: &str) -> String {
 
 /// Writes a character so that Java and both engines take it literally, inside and outside of a class.
 pub(super) fn write_char(c: char, out: &mut String) {
-    match c.is_ascii_alphabetic() {
-        true => out.push(c),
-        false => out.push_str(&format!(r"\x{{{:x}}}", u32::from(c))),
+    if c.is_ascii_alphabetic() {
+        out.push(c)
+    } else {
+        out.push_str(&format!(r"\x{{{:x}}}", u32::from(c)))
     }
 }
 
