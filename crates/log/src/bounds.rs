@@ -86,3 +86,12 @@ pub(crate) const JOURNAL_FLUSHES_BETWEEN_ATTEMPTS: u32 = 10_000;
 
 /// Bytes of a journal's file that a replay reads. The last write may exceed the file's size; a larger file is damaged.
 pub(crate) const JOURNAL_READ_BYTES_MAX: u64 = 16 * JOURNAL_FILE_BYTES;
+
+/// The stretches of a segment that are remembered as checked. Each reader of a backlog makes one grow.
+pub(crate) const CHECKED_RANGES_MAX: usize = 32;
+
+/// How often a block is read again before its records count as missing.
+pub(crate) const UNREADABLE_ATTEMPTS: u32 = 3;
+
+/// The bytes that are copied at a time on a disk without hard links.
+pub(crate) const LINK_COPY_BYTES: usize = 1 << 20;

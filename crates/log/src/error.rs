@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use klamm_layout::names::{FileKind, parse_file_name};
 use rustix::io::Errno;
 use thiserror::Error;
 
@@ -34,6 +35,12 @@ pub(crate) const START_FROM_TIER: &str = "start behind the remote segments with"
 /// The operation of errors that a log meets when it leaves the journal, before anything is changed.
 pub(crate) const LEAVE_JOURNAL: &str = "void the journal's entries with";
 
+/// The operation of errors that a truncation meets when it reads, before it changes the log.
+const READ_FOR_TRUNCATION: &str = "prepare a truncation with";
+
+/// The operation of errors that a truncation meets when it keeps committed records, before it changes the log.
+pub(crate) const KEEP_IN_TRASH: &str = "keep segments in";
+
 impl StorageError {
     pub(crate) fn new(operation: &'static str, path: &Path, source: io::Error) -> Self {
         Self {
@@ -50,6 +57,49 @@ impl StorageError {
             path,
             io::Error::new(io::ErrorKind::InvalidData, what.into()),
         )
+    }
+
+    /// Offsets of the log in `dir` that cannot be read until they are repaired.
+    pub(crate) fn awaiting_repair(dir: &Path, what: String) -> Self {
+        Self::new("read", dir, io::Error::new(io::ErrorKind::ResourceBusy, what))
+    }
+
+    /// Whether the offsets are known to be suspect. Their repair is reported, so this error needs no report.
+    pub fn awaits_repair(&self) -> bool {
+        self.operation == "read" && self.source.kind() == io::ErrorKind::ResourceBusy
+    }
+
+    /// Returns the base offset and the kind of the segment's file that could not be read, or has the wrong content.
+    /// That is no evidence against the disk as a whole.
+    pub(crate) fn unreadable_file(&self) -> Option<(i64, FileKind)> {
+        let name = self.path.file_name()?.to_str()?;
+        let (base_offset, kind, suffix) = parse_file_name(name)?;
+        let is_of_read = ["read", READ_FOR_TRUNCATION].contains(&self.operation) && !self.is_shortage();
+        let is_evidence = is_of_read || self.is_damage() || self.is_not_found();
+        (suffix.is_empty() && is_evidence).then_some((base_offset, kind))
+    }
+
+    /// Marks the error of a read after which a truncation has changed nothing.
+    pub(crate) fn before_truncation(self) -> Self {
+        Self {
+            operation: READ_FOR_TRUNCATION,
+            ..self
+        }
+    }
+
+    /// Whether only a broken disk explains it.
+    pub(crate) fn is_of_broken_disk(&self) -> bool {
+        // A name that is taken, or a folder that somebody has put files into.
+        let is_of_name = matches!(
+            self.source.kind(),
+            io::ErrorKind::AlreadyExists | io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::IsADirectory
+        );
+        !(self.is_full()
+            || self.is_shortage()
+            || self.is_damage()
+            || self.is_not_found()
+            || self.awaits_repair()
+            || is_of_name)
     }
 
     /// Whether the volume had no room for a write: a state that passes, unlike a broken disk. A sync that
@@ -70,11 +120,16 @@ impl StorageError {
         is_shortage(&self.source) && !(is_memory && self.operation == SYNC)
     }
 
-    /// Whether a truncation lacked room or a descriptor, and can be tried again. It has changed nothing then, except
-    /// that a start from tiered storage has emptied the log.
+    /// Whether a truncation lacked room or a descriptor, or has met damage, and can be tried again. It has changed
+    /// nothing then, except that a start from tiered storage has emptied the log.
     pub fn postpones_truncation(&self) -> bool {
+        if self.operation == READ_FOR_TRUNCATION || self.awaits_repair() {
+            return true;
+        }
+
         [
             COPY_FOR_TRUNCATION,
+            KEEP_IN_TRASH,
             LEAVE_JOURNAL,
             STORE_EPOCHS,
             START_FROM_TIER,

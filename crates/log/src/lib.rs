@@ -41,6 +41,7 @@ pub use epochs::EpochEnd;
 pub use error::StorageError;
 pub use files::FileHandle;
 pub use files::open_files::OpenFiles;
+pub use files::trash::{KEPT_SUFFIX, REASON_FILE};
 pub use index::{
     AbortedTransaction, OffsetPosition, TimestampOffset, read_offset_index, read_time_index,
     read_transaction_index,
@@ -52,7 +53,7 @@ pub use klamm_layout::names::{
     parse_folder_name,
 };
 pub use log::{
-    AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice,
+    Filled, Flaw, FlawKind, Hole, Inspected, Offer, ScrubPosition, Scrubbed, AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice,
     FlushDue, Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice,
     Truncation,
 };

@@ -38,6 +38,13 @@ impl BatchEntry {
         self.last_offset + 1
     }
 
+    /// Returns the epoch of the leader that wrote it, if it says so.
+    pub fn leader_epoch(&self) -> Option<i32> {
+        self.header
+            .map(|header| header.partition_leader_epoch)
+            .filter(|epoch| *epoch >= 0)
+    }
+
     pub(crate) fn parse(position: u64, bytes: &[u8]) -> Result<Self, String> {
         let magic = *bytes
             .get(BatchHeader::MAGIC_AT)

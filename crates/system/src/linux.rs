@@ -51,6 +51,11 @@ pub fn prefetch(file: &File, position: u64, length: u64) {
     let _ = rustix::fs::fadvise(file, position, NonZeroU64::new(length), Advice::WillNeed);
 }
 
+/// Drops the unchanged pages of a range from the page cache. It is only a hint.
+pub fn evict(file: &File, position: u64, length: u64) {
+    let _ = rustix::fs::fadvise(file, position, NonZeroU64::new(length), Advice::DontNeed);
+}
+
 /// Drops the pages of a file that Linux counts as written, so that later reads show what the device has.
 pub fn forget_cached(file: &File) {
     let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);

@@ -32,6 +32,9 @@ pub fn is_page_cached(_file: &File, _position: u64) -> bool {
 /// Drops the hint.
 pub fn prefetch(_file: &File, _position: u64, _length: u64) {}
 
+/// Drops the hint.
+pub fn evict(_file: &File, _position: u64, _length: u64) {}
+
 /// Keeps the cache as it is.
 pub fn forget_cached(_file: &File) {}
 

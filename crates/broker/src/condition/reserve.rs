@@ -158,6 +158,10 @@ impl Disk for ReserveDisk {
         self.0.disk.remove_dir(dir)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.0.disk.link(from, to)
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.0.disk.sync_dir(dir)
     }

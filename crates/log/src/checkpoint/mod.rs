@@ -7,6 +7,7 @@ mod clean_shutdown;
 mod meta_properties;
 mod offsets;
 mod partition_metadata;
+pub(crate) mod summed;
 
 use std::path::Path;
 
@@ -15,7 +16,7 @@ use klamm_layout::checkpoint::{CheckpointLine, parse, text};
 pub use clean_shutdown::CleanShutdown;
 pub use meta_properties::MetaProperties;
 pub(crate) use offsets::{
-    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OffsetTable, RECOVERY_POINT_CHECKPOINT,
+    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OWN_ENTRY, OffsetTable, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_OFFSET_CHECKPOINT,
 };
 pub use offsets::{OffsetCheckpoint, read_offsets};

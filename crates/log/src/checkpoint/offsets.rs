@@ -20,6 +20,10 @@ pub(crate) const REPLICATION_OFFSET_CHECKPOINT: &str = "replication-offset-check
 /// Up to where each log is compacted.
 pub(crate) const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 
+/// An entry among the high watermarks that is no partition's. Apache Kafka and releases before 0.3.0 drop it when they
+/// write that file. So it shows that the last broker in a directory has kept the logs' inventories.
+pub(crate) const OWN_ENTRY: (&str, i32) = ("klamm.inventories", -1);
+
 /// An offset for each partition.
 pub type OffsetCheckpoint = BTreeMap<TopicPartition, i64>;
 
@@ -28,6 +32,7 @@ pub fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<OffsetCheckpoint, St
     let table = OffsetTable::read(disk, path)?;
     Ok(table
         .entries()
+        .filter(|(topic, index, _)| (*topic, *index) != OWN_ENTRY)
         .map(|(topic, index, offset)| (TopicPartition::new(topic, index), offset))
         .collect())
 }
@@ -73,8 +78,12 @@ impl OffsetTable {
     }
 
     pub(crate) fn get(&self, name: &TopicPartition) -> Option<i64> {
-        let offsets = self.0.get(&name.topic)?;
-        Some(offsets[find(offsets, name.partition).ok()?].1)
+        self.offset((&name.topic, name.partition))
+    }
+
+    pub(crate) fn offset(&self, (topic, index): (&str, i32)) -> Option<i64> {
+        let offsets = self.0.get(topic)?;
+        Some(offsets[find(offsets, index).ok()?].1)
     }
 
     /// Adds or replaces an entry. Entries that come in order need no search.

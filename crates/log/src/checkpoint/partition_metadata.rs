@@ -41,6 +41,17 @@ impl PartitionMetadata {
         write_text(disk, &dir.join(PARTITION_METADATA_FILE), &text, sync)
     }
 
+    /// Whether `found` is `topic_id` with one wrong character. The file has no checksum, and two topics never get
+    /// random ids that are so alike.
+    pub fn is_damaged_id(found: Uuid, topic_id: Uuid) -> bool {
+        let found = found.to_string();
+        let expected = topic_id.to_string();
+        let differences = found.bytes().zip(expected.bytes()).filter(|(one, other)| one != other);
+        // Ids that are mostly zeros were counted, and not drawn.
+        let is_random = topic_id.0.iter().filter(|byte| **byte == 0).count() < 8;
+        is_random && differences.count() == 1
+    }
+
     fn parse(text: &str) -> Result<Self, String> {
         match property(text, "version", ':') {
             Some("0") => {}

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::checkpoint::{
-    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OffsetTable, RECOVERY_POINT_CHECKPOINT,
+    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OWN_ENTRY, OffsetTable, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_OFFSET_CHECKPOINT,
 };
 use crate::config::LogConfig;
@@ -246,7 +246,9 @@ impl Offsets {
             &self.compacted_to,
         ];
         let entries = tables.into_iter().flat_map(|table| table.entries());
-        entries.map(|(topic, index, _)| TopicPartition::new(topic, index))
+        entries
+            .filter(|(topic, index, _)| (*topic, *index) != OWN_ENTRY)
+            .map(|(topic, index, _)| TopicPartition::new(topic, index))
     }
 
     pub(super) fn opening(
@@ -265,6 +267,9 @@ impl Offsets {
             config,
             log_start_offset,
             recovery_point,
+            high_watermark: of(&self.high_watermarks),
+            compacted_to: of(&self.compacted_to),
+            is_own: self.high_watermarks.offset(OWN_ENTRY).is_some(),
             was_clean,
             is_contiguous: false,
             now_ms,

@@ -138,9 +138,7 @@ impl LogDirectory {
     /// A broken disk takes the directory offline for good. A full one, a damaged file or a lack of file
     /// descriptors does not. True when this error did.
     pub(super) fn note_error(&self, error: &StorageError) -> bool {
-        let is_disk =
-            !error.is_full() && !error.is_shortage() && !error.is_damage() && !error.is_not_found();
-        is_disk && self.take_offline(error)
+        error.is_of_broken_disk() && self.take_offline(error)
     }
 
     /// Takes the directory offline for good. True when it was online so far.

@@ -12,6 +12,19 @@ use crate::log::Log;
 #[derive(Default)]
 pub(super) struct FailureListener(OnceLock<Box<dyn Fn() + Send + Sync>>);
 
+impl FailureListener {
+    /// Only the first call counts.
+    pub(super) fn set(&self, tell: impl Fn() + Send + Sync + 'static) {
+        let _ = self.0.set(Box::new(tell));
+    }
+
+    pub(super) fn tell(&self) {
+        if let Some(tell) = self.0.get() {
+            tell();
+        }
+    }
+}
+
 impl fmt::Debug for FailureListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -30,12 +43,16 @@ impl LogDirs {
     /// Has `tell` called whenever a directory goes offline, on the thread that met the error and with locks
     /// held: it must only pass the word on. The first call counts.
     pub fn tell_failures(&self, tell: impl Fn() + Send + Sync + 'static) {
-        let _ = self.failure_listener.0.set(Box::new(tell));
+        self.failure_listener.set(tell);
     }
 
-    /// The directory that an error came from goes offline, unless its disk is only full or a file's content
-    /// at fault.
+    /// Makes a log suspect if one of its segments cannot be read. Otherwise the directory that the error came from
+    /// goes offline, unless its disk is only full or a file's content at fault.
     pub fn note_error(&self, error: &StorageError) {
+        if self.doubt_segment(error) {
+            return;
+        }
+
         let directory = self
             .directories
             .iter()
@@ -82,7 +99,7 @@ impl LogDirs {
 
     pub(super) fn note(&self, directory: &LogDirectory, error: &StorageError) {
         if directory.note_error(error) {
-            self.tell_listener();
+            self.failure_listener.tell();
         }
     }
 
@@ -97,13 +114,7 @@ impl LogDirs {
             .iter()
             .find(|directory| dir.starts_with(directory.path()));
         if directory.is_some_and(|directory| directory.take_offline(error)) {
-            self.tell_listener();
-        }
-    }
-
-    fn tell_listener(&self) {
-        if let Some(tell) = self.failure_listener.0.get() {
-            tell();
+            self.failure_listener.tell();
         }
     }
 }

@@ -12,6 +12,7 @@ use super::namesakes::keep_better;
 use super::{FailedReplica, LogDirectory, LogDirs, Replica, in_parallel};
 use crate::checkpoint::{OffsetTable, PartitionMetadata};
 use crate::config::LogConfig;
+use crate::disk;
 use crate::error::StorageError;
 use crate::journal::{Journal, replay};
 use crate::log::{Log, LogOpening, RecoveryReport};
@@ -194,6 +195,7 @@ impl LogDirs {
                 topic_id: topic_id.map(|metadata| metadata.topic_id),
                 path: folder.path.clone(),
                 log_start_offset: folder.offsets.log_starts.get(&folder.partition),
+                high_watermark: folder.offsets.high_watermarks.get(&folder.partition).unwrap_or(0),
             };
             self.contents
                 .write()
@@ -262,6 +264,8 @@ impl LogDirs {
             .names()
             .filter(|name| name != except && current.get(name).is_none())
             .collect();
+        self.note_vanished(&checkpoints.deleted, &offsets, names);
+
         match checkpoints.forget_deleted(&*self.disk) {
             // They are removed before a new log takes one of the names.
             Err(error) if error.is_full() => {
@@ -273,19 +277,7 @@ impl LogDirs {
     }
 
     fn remove_folder(&self, path: &std::path::Path) -> Result<(), StorageError> {
-        let entries = self
-            .disk
-            .list(path)
-            .map_err(|e| StorageError::new("list", path, e))?;
-        for entry in entries.iter().filter(|entry| !entry.is_dir) {
-            let file = path.join(&entry.name);
-            self.disk
-                .remove(&file)
-                .map_err(|e| StorageError::new("remove", &file, e))?;
-        }
-        self.disk
-            .remove_dir(path)
-            .map_err(|e| StorageError::new("remove", path, e))
+        disk::remove_tree(&*self.disk, path).map_err(|e| StorageError::new("remove", path, e))
     }
 
     fn load_folder(&self, folder: &Folder, loading: &Loading<'_>) -> Outcome {
@@ -301,7 +293,9 @@ impl LogDirs {
         );
         if folder.kind == FolderKind::Future {
             // The checkpoints are about the current replica.
-            (opening.recovery_point, opening.log_start_offset) = (0, 0);
+            opening.recovery_point = 0;
+            opening.log_start_offset = 0;
+            opening.high_watermark = 0;
         }
         let (mut replica, report) = self.open_folder(folder, opening)?;
         if let Some(high_watermark) = folder.offsets.high_watermarks.get(partition) {
@@ -324,8 +318,14 @@ impl LogDirs {
         {
             return Ok((replica, None));
         }
-        let topic_id =
-            PartitionMetadata::read(&*self.disk, &folder.path)?.map(|metadata| metadata.topic_id);
+        let topic_id = match PartitionMetadata::read(&*self.disk, &folder.path) {
+            // The records may be intact. Whether they are trusted without the id depends on the other replicas.
+            Err(error) if error.is_damage() => {
+                tracing::warn!("{error}");
+                Some(Uuid::ZERO)
+            }
+            read => read?.map(|metadata| metadata.topic_id),
+        };
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
         let directory = Arc::clone(&folder.directory);
         Ok((

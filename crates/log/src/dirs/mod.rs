@@ -19,6 +19,7 @@ mod removal;
 mod room;
 mod stop;
 mod summaries;
+mod suspects;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -45,6 +46,7 @@ use crate::volume::Volume;
 use failures::FailureListener;
 use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 use parallel::in_parallel;
+use suspects::Vanished;
 
 /// A partition's log and where it is.
 #[derive(Clone, Debug)]
@@ -77,6 +79,8 @@ pub struct FailedReplica {
     path: PathBuf,
     /// Its entry in the checkpoint. Without that, a later start would bring deleted records back.
     log_start_offset: Option<i64>,
+    /// The end of the committed records that it had.
+    high_watermark: i64,
 }
 
 /// The logs in all directories, by the part that they play.
@@ -89,6 +93,8 @@ struct Contents {
     namesakes: BTreeMap<TopicPartition, Vec<Replica>>,
     /// Partitions whose folder could not be loaded.
     failed: BTreeMap<TopicPartition, FailedReplica>,
+    /// Partitions whose copy is gone or was set aside as unusable, until a new log takes its place.
+    vanished: BTreeMap<TopicPartition, Vanished>,
     /// Logs that are opened separately from the partitions: the metadata log.
     separate: BTreeMap<TopicPartition, Separate>,
     /// The names of such logs, also if they are in other directories than these.
@@ -130,6 +136,8 @@ pub struct LogDirs {
     directories: Vec<Arc<LogDirectory>>,
     /// Told when one of them goes offline.
     failure_listener: FailureListener,
+    /// Told when a log has become suspect.
+    flaw_listener: FailureListener,
     /// The paths of those that take no new replicas (KIP-1066).
     cordoned: RwLock<BTreeSet<PathBuf>>,
     contents: RwLock<Contents>,
@@ -237,6 +245,7 @@ impl LogDirs {
             files,
             directories,
             failure_listener: FailureListener::default(),
+            flaw_listener: FailureListener::default(),
             cordoned: RwLock::default(),
             losses: Mutex::default(),
             contents: RwLock::default(),
@@ -350,6 +359,12 @@ impl LogDirs {
         let name = folder_name(partition, FolderKind::Current, 0);
         let replica = self.make_folder(directory, &name, topic_id, config, 0, now_ms)?;
         contents.replicas.insert(partition.clone(), replica.clone());
+
+        let vanished = contents.vanished.remove(partition);
+        drop(contents);
+        if let Some(vanished) = vanished {
+            self.note_replacement(&replica, &vanished);
+        }
         Ok(replica)
     }
 
@@ -406,6 +421,9 @@ impl LogDirs {
             config,
             log_start_offset: start_offset,
             recovery_point: start_offset,
+            high_watermark: start_offset,
+            compacted_to: 0,
+            is_own: true,
             was_clean: true,
             is_contiguous: true,
             now_ms,
@@ -436,14 +454,18 @@ impl LogDirs {
             .any(|entry| !entry.name.starts_with(PARTITION_METADATA_FILE)))
     }
 
-    /// Gives a replica that has none, or lost it, its topic's id, in its folder as well.
+    /// Gives a replica its topic's id, in its folder as well, if it has none or a damaged one.
     pub fn assign_topic_id(
         &self,
         partition: &TopicPartition,
         topic_id: Uuid,
     ) -> Result<(), StorageError> {
         let replicas = &mut self.contents.write().replicas;
-        let is_known = |replica: &Replica| replica.topic_id.is_some_and(|id| id != Uuid::ZERO);
+        let is_known = |replica: &Replica| {
+            replica
+                .topic_id
+                .is_some_and(|id| id != Uuid::ZERO && !PartitionMetadata::is_damaged_id(id, topic_id))
+        };
         let Some(replica) = replicas
             .get_mut(partition)
             .filter(|replica| !is_known(replica))
@@ -474,6 +496,7 @@ impl LogDirs {
         let opening = offsets.opening(partition, dir, config, directory.was_clean(), now_ms);
         let opening = LogOpening {
             is_contiguous: true,
+            is_own: false,
             ..opening
         };
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;

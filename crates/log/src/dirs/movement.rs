@@ -26,6 +26,9 @@ pub enum MoveError {
     /// No such directory, or it is offline (LOG_DIR_NOT_FOUND, KAFKA_STORAGE_ERROR).
     #[error("there is no usable log directory with this id")]
     NoDirectory,
+    /// The current log awaits a repair. The move can go on after that.
+    #[error("the log awaits a repair")]
+    Suspect,
     /// The new folder could not be made.
     #[error(transparent)]
     Create(#[from] CreateError),
@@ -205,7 +208,8 @@ impl LogDirs {
             .log
             .advance_high_watermark(current.log.high_watermark());
         future.log.advance_log_start(current.log.log_start_offset());
-        future.log.note_gap_of(&current.log);
+        future.log.take_flaws_of(&current.log)?;
+        future.log.raise_purged_offset(current.log.purged_offset())?;
         future.log.flush(i64::MAX)?;
         self.free_name(&future.directory, partition)?;
         let name = folder_name(partition, FolderKind::Current, 0);
@@ -310,20 +314,30 @@ fn copy_once(
     bytes_max: usize,
     now_ms: i64,
 ) -> Result<usize, MoveError> {
+    // A copy has no place for a hole, and must not pass over one that is filled meanwhile.
+    let withdrawals = current.withdrawals();
+    if current.first_suspect_offset().is_some() {
+        return Err(MoveError::Suspect);
+    }
+
     cut_where_they_part(current, future, now_ms)?;
     let offset = future.log_end_offset();
+    let active_base_offset = current.active_base_offset();
     let slice = current.read_unguarded(offset, i64::MAX, bytes_max, true, None)?;
-    let Some(data) = slice.data else { return Ok(0) };
+    let Some(data) = slice.data else {
+        // The last offsets are lost, or compacted away.
+        if active_base_offset > offset && current.withdrawals() == withdrawals {
+            future.begin_segment(active_base_offset, now_ms)?;
+        }
+        return Ok(0);
+    };
     let mut bytes = vec![0; data.length];
     disk::read_exact_at(&*data.file, &mut bytes, data.position)
         .map_err(|e| StorageError::new("read", &current.dir(), e))?;
-    if current.first_missing_offset() == Some(offset) {
-        // A recovery finds what is missing between segments only.
-        let next = bytes
-            .first_chunk()
-            .map_or(offset, |first| i64::from_be_bytes(*first));
-        future.begin_segment(next, now_ms)?;
+    if current.withdrawals() != withdrawals {
+        return Ok(0);
     }
+
     let appended = append(future, &bytes, now_ms)?;
     debug_assert!(appended.last_offset >= offset);
     Ok(bytes.len())
@@ -374,10 +388,7 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
         future.truncate_fully_and_start_at(start, start, now_ms)?;
     }
     // What a loss of power took from the copy is still in the original.
-    if let Some(gap) = future
-        .first_missing_offset()
-        .filter(|gap| current.first_missing_offset() != Some(*gap))
-    {
+    if let Some(gap) = future.first_suspect_offset() {
         future.truncate_to(gap, now_ms)?;
     }
     future.truncate_to(current.log_end_offset(), now_ms)?;

@@ -106,7 +106,7 @@ fn rank(replica: &Replica) -> (Option<i32>, i64, bool, i64) {
     (
         log.latest_epoch(),
         log.log_end_offset(),
-        log.first_missing_offset().is_none(),
+        !log.is_suspect(),
         log.log_start_offset(),
     )
 }

@@ -81,6 +81,7 @@ impl LogDirs {
         let found = {
             let _changing = self.changing.lock();
             let mut contents = self.contents.write();
+            contents.vanished.remove(partition);
             [
                 contents.replicas.remove(partition),
                 contents.futures.remove(partition),
@@ -219,10 +220,15 @@ impl LogDirs {
             .lock()
             .extract_if(.., |(due_ms, _)| *due_ms <= now_ms)
             .collect();
-        let mut due = due
+        let due = due
             .into_iter()
             .filter(|(_, log)| !self.is_offline(&log.dir()));
-        due.try_for_each(|(_, log)| log.remove())?;
+        // A folder that cannot be removed keeps no other one.
+        let errors: Vec<StorageError> = due.filter_map(|(_, log)| log.remove().err()).collect();
+        if let Some(error) = errors.into_iter().next() {
+            return Err(error);
+        }
+
         self.online().try_for_each(|directory| {
             self.on(directory, self.remove_deleted_files(directory, now_ms))
         })

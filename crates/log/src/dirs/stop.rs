@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::checkpoints::Checkpoints;
 use super::{FailedReplica, LogDirectory, LogDirs, Replica, in_parallel};
-use crate::checkpoint::OffsetTable;
+use crate::checkpoint::{OWN_ENTRY, OffsetTable};
 use crate::error::StorageError;
 use crate::log::Log;
 use klamm_layout::names::TopicPartition;
@@ -17,6 +17,8 @@ impl LogDirs {
     /// Writes the recovery points and log starts, so that recovery after a crash need not begin at the
     /// beginning.
     pub fn checkpoint_offsets(&self) -> Result<(), StorageError> {
+        // A recovery notices a missing segment only above the recovery point, and an inventory below it.
+        self.save_evidence();
         for directory in self.online() {
             self.on(directory, self.write_checkpoints(directory))?;
         }
@@ -165,8 +167,9 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Writes the high watermarks.
+    /// Writes the high watermarks, and the inventories of the logs that have new closed segments.
     pub fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
+        self.save_evidence();
         for directory in self.online() {
             self.on(directory, self.write_high_watermarks(directory))?;
         }
@@ -181,6 +184,8 @@ impl LogDirs {
             let _changing = self.changing.lock();
             std::mem::take(&mut self.contents.write().futures)
         };
+        self.save_evidence();
+
         let mut result = Ok(());
         for directory in self.online() {
             let closed = self.close_directory(directory, &futures, broker_epoch, threads);
@@ -225,7 +230,7 @@ impl LogDirs {
         if has_unrecovered
             || logs
                 .iter()
-                .any(|log| log.is_failed() || log.first_missing_offset().is_some())
+                .any(|log| log.is_failed() || log.first_gap().is_some() || log.has_unsaved_flaws())
         {
             return self.remove_summaries(directory);
         }
@@ -297,7 +302,8 @@ impl LogDirs {
 
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         let checkpoint = &mut directory.checkpoints().high_watermarks;
-        let offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
+        let mut offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
+        offsets.insert(OWN_ENTRY.0, OWN_ENTRY.1, 1);
         if offsets.len() >= self.disk.many_logs() {
             checkpoint.write_if_changed(&*self.disk, offsets)
         } else {

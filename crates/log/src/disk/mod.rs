@@ -48,6 +48,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Renames a file or folder, replacing a file that has the new name, in one step.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
+    /// Gives a file a second name. A disk without hard links copies the file.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        copy_file(&*self.open(from, Access::Read)?, &*self.open(to, Access::Create)?)
+            .inspect_err(|_| drop(self.remove(to)))
+    }
+
     /// Makes the folder's names durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
@@ -118,6 +124,9 @@ pub trait File: Send + Sync + fmt::Debug {
 
     /// Has the device begin to read the range into memory, as far as it takes hints, without waiting for it.
     fn prefetch(&self, _position: u64, _length: usize) {}
+
+    /// Drops a range from the page cache, as far as the system takes hints.
+    fn evict(&self, _position: u64, _length: u64) {}
 
     /// Reserves blocks for a range that is about to be appended, if that makes appends cheaper. Length and
     /// content stay as they are; [`set_size`](Self::set_size) frees the blocks behind the end.
@@ -220,6 +229,33 @@ pub fn write_all_at(
         }
     }
     Ok(())
+}
+
+/// Removes a folder with all that it holds.
+pub fn remove_tree(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    for entry in disk.list(dir)? {
+        let path = dir.join(&entry.name);
+        if entry.is_dir {
+            remove_tree(disk, &path)?;
+        } else {
+            disk.remove(&path)?;
+        }
+    }
+    disk.remove_dir(dir)
+}
+
+/// Copies a file's content into an empty file, and syncs that.
+fn copy_file(from: &dyn File, to: &dyn File) -> io::Result<()> {
+    let mut buffer = vec![0; from.size()?.min(crate::bounds::LINK_COPY_BYTES as u64) as usize];
+    let mut position = 0;
+    loop {
+        let count = read_up_to_at(from, &mut buffer, position)?;
+        if count == 0 {
+            return to.sync_data();
+        }
+        write_all_at(to, &mut [IoSlice::new(&buffer[..count])], position)?;
+        position += count as u64;
+    }
 }
 
 /// The whole content of a file of at most `size_max` bytes.

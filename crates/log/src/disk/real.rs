@@ -92,6 +92,16 @@ impl Disk for RealDisk {
         fs::rename(from, to)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match fs::hard_link(from, to) {
+            // Some network and container file systems have no hard links.
+            Err(error) if matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied) => {
+                super::copy_file(&*self.open(from, Access::Read)?, &*self.open(to, Access::Create)?)
+            }
+            linked => linked,
+        }
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         fs::File::open(dir)?.sync_all()
     }
@@ -200,6 +210,10 @@ impl File for RealFile {
 
     fn prefetch(&self, position: u64, length: usize) {
         klamm_system::prefetch(&self.0, position, length as u64);
+    }
+
+    fn evict(&self, position: u64, length: u64) {
+        klamm_system::evict(&self.0, position, length);
     }
 
     fn reserve(&self, position: u64, length: u64) {

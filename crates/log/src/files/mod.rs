@@ -6,6 +6,7 @@
 
 pub(crate) mod open_files;
 pub(crate) mod tails;
+pub(crate) mod trash;
 
 use std::fmt;
 use std::ops::Deref;
@@ -250,6 +251,11 @@ impl SegmentFile {
     pub(crate) fn path(&self) -> PathBuf {
         self.home
             .join(&(file_name(self.base_offset, self.kind) + self.stage().suffix()))
+    }
+
+    /// Returns the name that the file has as part of the log.
+    pub(crate) fn name(&self) -> String {
+        file_name(self.base_offset, self.kind)
     }
 
     fn stage(&self) -> Stage {

@@ -221,6 +221,10 @@ impl Disk for SparingDisk {
         self.run(|disk| disk.rename(from, to))
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.run(|disk| disk.link(from, to))
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.run(|disk| disk.sync_dir(dir))
     }

@@ -220,6 +220,10 @@ impl File for TailedFile {
         self.file.prefetch(position, length);
     }
 
+    fn evict(&self, position: u64, length: u64) {
+        self.file.evict(position, length);
+    }
+
     fn reserve(&self, position: u64, length: u64) {
         self.file.reserve(position, length);
     }

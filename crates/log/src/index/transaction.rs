@@ -1,7 +1,7 @@
 //! The transaction index: the aborted transactions whose markers are in the segment, in the markers' order.
 
 use std::io::{self, IoSlice};
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -62,11 +62,29 @@ impl AbortedTransaction {
     }
 }
 
+/// The number of an index's first entries, and their checksum. Kafka's format has none, and a wrong entry would show
+/// aborted records or hide committed ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TransactionSeal {
+    pub(crate) count: usize,
+    pub(crate) crc: u32,
+}
+
 #[derive(Debug)]
 pub(crate) struct TransactionIndex {
     file: Arc<SegmentFile>,
-    /// Bytes of entries, once they were looked at. Entries are read when asked for.
-    length: Mutex<Option<u64>>,
+    content: Mutex<Content>,
+}
+
+/// What is known of the file. Its entries are read when asked for.
+#[derive(Debug)]
+enum Content {
+    /// It must begin with the entries of this seal.
+    Unread(TransactionSeal),
+    /// For each entry, the checksum of the file up to its end.
+    Read(Vec<u32>),
+    /// It has contradicted its seal, and must be built again.
+    Distrusted,
 }
 
 impl TransactionIndex {
@@ -74,7 +92,7 @@ impl TransactionIndex {
     pub(crate) fn empty(file: Arc<SegmentFile>) -> Self {
         Self {
             file,
-            length: Mutex::new(Some(0)),
+            content: Mutex::new(Content::Read(Vec::new())),
         }
     }
 
@@ -82,8 +100,28 @@ impl TransactionIndex {
     pub(crate) fn existing(file: Arc<SegmentFile>) -> Self {
         Self {
             file,
-            length: Mutex::new(None),
+            content: Mutex::new(Content::Unread(TransactionSeal::default())),
         }
+    }
+
+    /// Has the file checked against a seal at its first use.
+    pub(crate) fn expect(&self, seal: TransactionSeal) {
+        *self.content.lock() = Content::Unread(seal);
+    }
+
+    /// Refuses every use until the index is cleared or replaced.
+    pub(crate) fn distrust(&self) {
+        *self.content.lock() = Content::Distrusted;
+    }
+
+    /// Returns the seal of all entries.
+    pub(crate) fn seal(&self) -> Result<TransactionSeal, StorageError> {
+        self.with_checksums(|checksums| {
+            Ok(TransactionSeal {
+                count: checksums.len(),
+                crc: checksums.last().copied().unwrap_or(0),
+            })
+        })
     }
 
     pub(crate) fn append(&self, entry: AbortedTransaction) -> Result<(), StorageError> {
@@ -93,7 +131,7 @@ impl TransactionIndex {
     /// Writes zeros in place of the next entries, so that [`Self::append_to`] needs neither room nor a descriptor.
     /// Call [`Self::give_room_back`] unless the entries follow. A recovery takes the zeros for a torn entry.
     pub(crate) fn make_room(&self, entries: usize) -> Result<FileHandle, StorageError> {
-        let position = self.known(&mut self.length.lock())?;
+        let position = self.length()?;
         let file = self.file.handle_or_create()?;
         let written = disk::write_all_at(
             &*file,
@@ -108,8 +146,7 @@ impl TransactionIndex {
     }
 
     pub(crate) fn give_room_back(&self, file: &FileHandle) -> Result<(), StorageError> {
-        let length = self.known(&mut self.length.lock())?;
-        file.set_size(length)
+        file.set_size(self.length()?)
             .map_err(|e| self.file.error("truncate", e))?;
         self.file.note_change();
         Ok(())
@@ -120,23 +157,36 @@ impl TransactionIndex {
         file: &FileHandle,
         entry: AbortedTransaction,
     ) -> Result<(), StorageError> {
-        let mut length = self.length.lock();
-        let position = self.known(&mut length)?;
-        disk::write_all_at(&**file, &mut [IoSlice::new(&entry.to_bytes())], position)
-            .map_err(|e| self.file.error("write", e))?;
-        self.file.note_change();
-        *length = Some(position + ENTRY_BYTES as u64);
-        Ok(())
+        self.with_checksums(|checksums| {
+            let bytes = entry.to_bytes();
+            let position = (checksums.len() * ENTRY_BYTES) as u64;
+            disk::write_all_at(&**file, &mut [IoSlice::new(&bytes)], position)
+                .map_err(|e| self.file.error("write", e))?;
+            self.file.note_change();
+            extend_checksums(checksums, &bytes);
+            Ok(())
+        })
+    }
+
+    /// Replaces all entries, whatever the file holds, and syncs it. After an error the index is distrusted.
+    pub(crate) fn replace(&self, entries: &[AbortedTransaction]) -> Result<(), StorageError> {
+        // A new file leaves a block behind that the disk cannot read.
+        let replaced = self.file.remove().and_then(|()| {
+            *self.content.lock() = Content::Read(Vec::new());
+            for entry in entries {
+                self.append(*entry)?;
+            }
+            self.file.sync_alone()
+        });
+        replaced.inspect_err(|_| self.distrust())
     }
 
     /// All entries.
     pub(crate) fn entries(&self) -> Result<Vec<AbortedTransaction>, StorageError> {
-        let length = self.known(&mut self.length.lock())?;
-        if length == 0 {
-            return Ok(Vec::new());
+        match self.length()? {
+            0 => Ok(Vec::new()),
+            length => self.read(0, length / ENTRY_BYTES as u64),
         }
-        let file = self.file.handle()?;
-        read_entries(&*file, 0..length).map_err(|e| self.file.error("read", e))
     }
 
     /// Whether the entries ascend from `base_offset` on. A power loss can leave zeros in place of an
@@ -159,7 +209,7 @@ impl TransactionIndex {
         offset: i64,
         mut visit: impl FnMut(AbortedTransaction) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, StorageError> {
-        let count = self.known(&mut self.length.lock())? / ENTRY_BYTES as u64;
+        let count = self.length()? / ENTRY_BYTES as u64;
         let mut low = 0;
         let mut high = count;
         while high - low > TRANSACTIONS_READ_MAX {
@@ -188,9 +238,23 @@ impl TransactionIndex {
         Ok(ControlFlow::Continue(()))
     }
 
+    /// Reads entries, and checks that they are those that were written or first read.
     fn read(&self, first: u64, count: u64) -> Result<Vec<AbortedTransaction>, StorageError> {
-        let bytes = first * ENTRY_BYTES as u64..(first + count) * ENTRY_BYTES as u64;
-        read_entries(&*self.file.handle()?, bytes).map_err(|e| self.file.error("read", e))
+        let first = first as usize;
+        let (crc_before, crc_after, count) = self.with_checksums(|checksums| {
+            // A truncation may have taken some since the caller has counted them.
+            let end = checksums.len().min(first + count as usize);
+            let checksum_below = |end: usize| end.checked_sub(1).map_or(0, |last| checksums[last]);
+            Ok((checksum_below(first.min(end)), checksum_below(end), end.saturating_sub(first)))
+        })?;
+
+        let mut bytes = vec![0; count * ENTRY_BYTES];
+        disk::read_exact_at(&*self.file.handle()?, &mut bytes, (first * ENTRY_BYTES) as u64)
+            .map_err(|e| self.file.error("read", e))?;
+        if crc32c::crc32c_append(crc_before, &bytes) != crc_after {
+            return Err(self.changed());
+        }
+        parse_entries(&bytes, first).map_err(|e| self.file.error("read", e))
     }
 
     /// Forgets transactions whose markers are at `offset` or later.
@@ -200,22 +264,24 @@ impl TransactionIndex {
             .iter()
             .take_while(|entry| entry.last_offset < offset)
             .count();
-        let mut length = self.length.lock();
-        let kept = kept as u64 * ENTRY_BYTES as u64;
-        if self.file.size()? > kept {
-            self.file.set_size(kept)?;
-        }
-        *length = Some(kept);
-        Ok(())
+
+        self.with_checksums(|checksums| {
+            let length = (kept * ENTRY_BYTES) as u64;
+            if self.file.size()? > length {
+                self.file.set_size(length)?;
+            }
+            checksums.truncate(kept);
+            Ok(())
+        })
     }
 
     /// Forgets everything, whatever the file holds.
     pub(crate) fn clear(&self) -> Result<(), StorageError> {
-        let mut length = self.length.lock();
+        let mut content = self.content.lock();
         if self.file.size()? > 0 {
             self.file.set_size(0)?;
         }
-        *length = Some(0);
+        *content = Content::Read(Vec::new());
         Ok(())
     }
 
@@ -223,37 +289,67 @@ impl TransactionIndex {
         &self.file
     }
 
-    fn known(&self, length: &mut Option<u64>) -> Result<u64, StorageError> {
-        if let Some(known) = *length {
-            return Ok(known);
-        }
-        let size = self.file.size()?;
-        let whole = size - size % ENTRY_BYTES as u64;
-        *length = Some(whole);
-        Ok(whole)
+    /// Returns the bytes of all entries.
+    fn length(&self) -> Result<u64, StorageError> {
+        self.with_checksums(|checksums| Ok((checksums.len() * ENTRY_BYTES) as u64))
     }
+
+    fn with_checksums<T>(
+        &self,
+        act: impl FnOnce(&mut Vec<u32>) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        let mut content = self.content.lock();
+        if let Content::Unread(seal) = *content {
+            *content = self.load(seal)?;
+        }
+        match &mut *content {
+            Content::Read(checksums) => act(checksums),
+            _ => Err(self.changed()),
+        }
+    }
+
+    fn load(&self, seal: TransactionSeal) -> Result<Content, StorageError> {
+        let size = self.file.size()?.min(INDEX_READ_BYTES) as usize;
+        let mut bytes = vec![0; size - size % ENTRY_BYTES];
+        if !bytes.is_empty() {
+            disk::read_exact_at(&*self.file.handle()?, &mut bytes, 0)
+                .map_err(|e| self.file.error("read", e))?;
+        }
+
+        let mut checksums = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
+        for entry in bytes.chunks_exact(ENTRY_BYTES) {
+            extend_checksums(&mut checksums, entry);
+        }
+        let is_sealed = seal.count == 0 || checksums.get(seal.count - 1) == Some(&seal.crc);
+        Ok(if is_sealed { Content::Read(checksums) } else { Content::Distrusted })
+    }
+
+    fn changed(&self) -> StorageError {
+        let what = "it lacks aborted transactions that were written to it";
+        StorageError::damaged("read", &self.file.path(), what)
+    }
+}
+
+fn extend_checksums(checksums: &mut Vec<u32>, entry: &[u8]) {
+    let before = checksums.last().copied().unwrap_or(0);
+    checksums.push(crc32c::crc32c_append(before, entry));
 }
 
 /// All entries of a transaction index file. An entry cut short at the end is left out; one that cannot be is
 /// an error.
 pub fn read_transaction_index(file: &dyn File) -> io::Result<Vec<AbortedTransaction>> {
-    read_entries(file, 0..file.size()?)
+    let mut bytes = vec![0; file.size()?.min(INDEX_READ_BYTES) as usize];
+    let read = disk::read_up_to_at(file, &mut bytes, 0)?;
+    parse_entries(&bytes[..read], 0)
 }
 
-fn read_entries(file: &dyn File, range: Range<u64>) -> io::Result<Vec<AbortedTransaction>> {
-    let mut bytes = vec![0; (range.end - range.start).min(INDEX_READ_BYTES) as usize];
-    let read = disk::read_up_to_at(file, &mut bytes, range.start)?;
-    let entry = |(n, bytes)| {
-        let damaged = || {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("entry {n} is no aborted transaction"),
-            )
-        };
-        AbortedTransaction::from_bytes(bytes).ok_or_else(damaged)
+/// `first` is the number of the first entry in its file.
+fn parse_entries(bytes: &[u8], first: usize) -> io::Result<Vec<AbortedTransaction>> {
+    let entry = |(number, bytes)| {
+        AbortedTransaction::from_bytes(bytes).ok_or_else(|| {
+            let what = format!("entry {number} is no aborted transaction");
+            io::Error::new(io::ErrorKind::InvalidData, what)
+        })
     };
-    (range.start / ENTRY_BYTES as u64..)
-        .zip(bytes[..read].chunks_exact(ENTRY_BYTES))
-        .map(entry)
-        .collect()
+    (first..).zip(bytes.chunks_exact(ENTRY_BYTES)).map(entry).collect()
 }

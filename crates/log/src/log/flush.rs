@@ -147,6 +147,7 @@ impl Log {
         if is_changed {
             self.active().finish(&mut state.appender)?;
         }
+        self.list_active(state)?;
         // Among many logs, a tiny one without producers gets no snapshot: its batches are read as quickly.
         if sync || state.producers.len() > 0 || self.size() > SCAN_BYTES as u64 {
             state.snapshots.take(&self.home, &state.producers)?;

@@ -18,13 +18,22 @@
 mod append;
 mod batches;
 mod compaction;
+mod flaws;
 mod flush;
+mod inspect;
+mod inventory;
 mod journaled;
+mod listing;
 mod offsets;
 mod open;
+mod purged;
 mod read;
 mod recover;
+mod reindex;
+mod repair;
+mod rescue;
 mod retention;
+mod scrub;
 mod snapshots;
 mod summary;
 mod tier;
@@ -40,11 +49,15 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 pub use append::{AppendError, Appended, FlushDue, LeaderAppend};
 pub use compaction::{Cleanable, Compacted, CompactionError};
+pub use flaws::{Flaw, FlawKind};
 pub use flush::Flushed;
+pub use inspect::Inspected;
 pub use journaled::flush_together;
 pub use open::{LogOpening, RecoveryReport, Truncation};
 pub use read::{FileSlice, ReadError, ReadHint, Slice};
+pub use repair::{Filled, Hole, Offer};
 pub use retention::DeletedSegments;
+pub use scrub::{ScrubPosition, Scrubbed};
 pub use tier::{ClosedSegment, LocalSegments, SegmentSummary, TierStart};
 pub use truncate::PreparedTruncation;
 
@@ -53,7 +66,9 @@ use crate::epochs::{EpochEnd, LeaderEpochs};
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::index::AbortedTransaction;
+use crate::log::flaws::Flaws;
 use crate::log::flush::FlushState;
+use crate::log::inventory::Listed;
 use crate::log::journaled::Journaled;
 use crate::log::retention::Deletion;
 use crate::log::snapshots::Snapshots;
@@ -63,8 +78,6 @@ use klamm_layout::epochs::{EpochStart, LEADER_EPOCH_CHECKPOINT};
 
 /// No transaction is open.
 const NONE_UNSTABLE: i64 = i64::MAX;
-/// Instead of the offset of a gap: there is none.
-const NO_GAP: i64 = i64::MAX;
 
 type Segments = Vec<Arc<Segment>>;
 
@@ -99,8 +112,13 @@ pub struct Log {
     withdrawals: AtomicU64,
     /// The copy for a truncation that is about to begin.
     prepared: Mutex<Option<ShortenedCopy>>,
-    /// The first offset that a loss of power took from the middle of the log.
-    gap: AtomicI64,
+    /// The offsets that the log lacks or doubts.
+    flaws: Flaws,
+    /// Below this offset, compaction has removed tombstones or markers.
+    purged_offset: AtomicI64,
+    /// Held by a round of compaction, a repair, and the removal of the folder. The first two write files of the
+    /// same names into it. It is taken before the flush exclusion.
+    rewriting: Mutex<()>,
     /// What made the latest round of compaction fail.
     damage: Mutex<Option<compaction::Damage>>,
     /// The base offset of the last segment that got a warning about timestamps in the future, or
@@ -120,6 +138,8 @@ struct State {
     producers: ProducerStates,
     snapshots: Snapshots,
     deletions: Vec<Deletion>,
+    /// The segments that the inventory's file lists.
+    inventory: Vec<Listed>,
     /// Whether anything was written since the log was opened.
     is_changed: bool,
     is_closed: bool,
@@ -177,33 +197,15 @@ impl Log {
             .min(self.first_unstable_offset.load(Ordering::Acquire))
     }
 
-    /// Returns the first offset of a gap that a power loss has left in the middle of the log. A
-    /// follower fetches from there, since the leader may have the records.
-    pub fn first_missing_offset(&self) -> Option<i64> {
-        let gap = self.gap.load(Ordering::Acquire);
-        (self.log_start_offset()..NO_GAP)
-            .contains(&gap)
-            .then_some(gap)
-    }
-
-    /// Takes over what is missing in the log that this one is a copy of.
-    pub(crate) fn note_gap_of(&self, original: &Self) {
-        let gap = original
-            .first_missing_offset()
-            .filter(|gap| *gap < self.log_end_offset());
-        self.gap.fetch_min(gap.unwrap_or(NO_GAP), Ordering::AcqRel);
-    }
-
     /// The offset up to which the log is known to be on the device.
     pub fn recovery_point(&self) -> i64 {
         self.flush.recovery_point()
     }
 
-    /// Returns the offset from which the next recovery must verify the log. It stays below a gap,
-    /// so that each recovery finds the gap again until it is closed.
+    /// Returns the offset from which the next recovery must verify the log. It stays below a gap, so that the
+    /// producer state is built again if a crash interrupts the repair.
     pub fn verified_to(&self) -> i64 {
-        self.recovery_point()
-            .min(self.first_missing_offset().unwrap_or(i64::MAX))
+        self.recovery_point().min(self.first_gap().unwrap_or(i64::MAX))
     }
 
     /// Raises the high watermark, at most to the log end; returns the old and the new one if it moved.
@@ -226,15 +228,12 @@ impl Log {
     /// Starts a leader epoch, and fences appends for earlier ones.
     ///
     /// `is_alone` says that there is no other replica. An append then raises the high watermark
-    /// itself, unless it must be flushed first. A gap is forgotten, because no replica can fill it.
+    /// itself, unless it must be flushed first.
     pub fn begin_epoch(&self, leader_epoch: i32, is_alone: bool) {
         let mut state = self.state.lock();
         state.leader_epoch = leader_epoch;
         state.is_alone = is_alone;
         self.leave_tier_if_disabled(&mut state);
-        if is_alone {
-            self.gap.store(NO_GAP, Ordering::Release);
-        }
     }
 
     /// Raises the high watermark as [`Log::advance_high_watermark`] does, if there are no other replicas.
@@ -484,14 +483,33 @@ impl Log {
         act()
     }
 
+    /// Returns a number that changes whenever committed records are truncated or repaired.
+    pub(crate) fn withdrawals(&self) -> u64 {
+        self.withdrawals.load(Ordering::SeqCst)
+    }
+
     /// Takes the lock that serializes all changes.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
+    pub(crate) fn active_base_offset(&self) -> i64 {
+        self.active().base_offset()
+    }
+
     fn active(&self) -> Arc<Segment> {
         let segments = self.segments.load();
         Arc::clone(&segments[segments.len() - 1])
+    }
+
+    fn has_segment(&self, segment: &Segment) -> bool {
+        let segments = self.segments.load();
+        segments[floor(&segments, segment.base_offset())].id() == segment.id()
+    }
+
+    /// Whether the log is open, and has not been truncated since it had so many `cuts`.
+    fn is_uncut(&self, state: &State, cuts: u64) -> bool {
+        !state.is_closed && !self.is_failed() && self.cuts.load(Ordering::Acquire) == cuts
     }
 
     /// Returns the active segment with its end, and the log end offset, all of one moment.

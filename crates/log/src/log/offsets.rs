@@ -16,6 +16,8 @@ impl Log {
             .iter()
             .filter(|segment| segment.end().next_offset > start)
         {
+            // An earlier record with that time may be among the suspect ones.
+            self.check_whole(start..segment.base_offset().max(start) + 1)?;
             if segment.max_timestamp()?.timestamp >= timestamp {
                 let found = segment.find_timestamp(timestamp, start)?;
                 if found.is_some() {
@@ -28,6 +30,7 @@ impl Log {
 
     /// The first record with the largest timestamp of all.
     pub fn max_timestamp_record(&self) -> Result<Option<RecordPosition>, StorageError> {
+        self.check_whole(0..i64::MAX)?;
         let segments = self.segments.load_full();
         let mut largest = None;
         for segment in segments.iter() {

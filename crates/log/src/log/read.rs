@@ -87,8 +87,8 @@ impl Log {
     /// (the high watermark, the last stable offset, or the log end), as many as fit into `bytes_max`. With
     /// `min_one_batch` the first batch is returned even if it is larger.
     ///
-    /// Reads at most a few small pieces of index and log; none when the hint is good and all that is there is
-    /// wanted.
+    /// At the tail it reads at most a few small pieces of index and log. Other batches are read whole and
+    /// checked, the first time that they are asked for.
     pub fn read(
         &self,
         offset: i64,
@@ -187,7 +187,9 @@ impl Log {
             if offset >= end_offset {
                 break;
             }
-            let read = read_segment(segment, offset, end_offset, bytes_max, min_one_batch, hint);
+            self.check_whole(offset..offset.max(segment.base_offset()) + 1)?;
+            let read = read_segment(segment, offset, end_offset, bytes_max, min_one_batch, hint)
+                .and_then(|slice| self.check_read(segment, offset, hint, slice));
             match read.map_err(|e| self.read_error(segment, offset, e))? {
                 Some(slice) => return Ok(slice),
                 // The offset is in a gap behind the segment's last batch.
@@ -201,6 +203,39 @@ impl Log {
         ))
     }
 
+    /// Checks the batches that a read from `offset` has found in a segment.
+    fn check_read(
+        &self,
+        segment: &Segment,
+        offset: i64,
+        hint: Option<ReadHint>,
+        slice: Option<Slice>,
+    ) -> Result<Option<Slice>, StorageError> {
+        let SegmentEnd { next_offset, size } = segment.end();
+        let bytes = match slice.as_ref().map(|slice| &slice.data) {
+            Some(Some(data)) => data.position..data.position + data.length as u64,
+            None if offset < next_offset => size..size,
+            _ => return Ok(slice),
+        };
+        if size == 0 || segment.is_trusted_from(bytes.start) && !bytes.is_empty() {
+            return Ok(slice);
+        }
+
+        // A search passes over a batch whose offset is too low, so the check begins where the search did.
+        let start = match hint.filter(|hint| hint.segment == segment.id() && hint.offset == offset) {
+            Some(_) => bytes.start,
+            None => segment.indexed_position(offset, size)?.min(bytes.start),
+        };
+        segment.check_once(start..bytes.end, || self.latest_epoch())?;
+        Ok(slice)
+    }
+
+    /// Has a range from [`bytes_to_read`](Self::bytes_to_read) checked again, because it is not in the page cache.
+    pub fn note_cold(&self, offset: i64, cold: &FileSlice) {
+        let segments = self.segments.load();
+        segments[floor(&segments, offset)].forget_checks(cold.position..cold.position + cold.length as u64);
+    }
+
     /// The aborted transactions that a reader of `slice`, which was read from `offset` on, must know.
     ///
     /// # Errors
@@ -210,6 +245,8 @@ impl Log {
         offset: i64,
         slice: &Slice,
     ) -> Result<Vec<AbortedTransaction>, StorageError> {
+        // The marker that aborts one of the slice's transactions may be among suspect offsets.
+        self.check_whole(offset..i64::MAX)?;
         let aborted = self.aborted_transactions(offset, slice.end_offset);
         if self.is_overtaken(slice) {
             let cause = io::Error::new(

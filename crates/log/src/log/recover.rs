@@ -7,23 +7,28 @@
 //! files do not tell. Truncating there could destroy flushed records, so the records behind the
 //! hole are kept, as in Kafka.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use super::open::{Listing, LogOpening, RecoveryReport, Truncation};
+use super::flaws::{Flaw, FlawKind};
+use super::listing::Listing;
+use super::open::{LogOpening, RecoveryReport, Truncation};
+use super::rescue::Evidence;
 use super::snapshots::{self, Snapshots};
 use super::{Segments, floor};
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::files::Home;
+use crate::index::AbortedTransaction;
 use crate::producers::{EndMarker, ProducerStates, Rules, Staged};
 use crate::scan::BatchEntry;
-use crate::segment::{RecoveryStart, Segment, SegmentEnd};
+use crate::segment::{RecoveryStart, Segment, SegmentEnd, Verified};
 use crate::volume::has_room;
 
 pub(super) struct Recovery<'a> {
     pub(super) home: &'a Arc<Home>,
     pub(super) opening: &'a LogOpening,
+    pub(super) evidence: &'a mut Evidence,
     pub(super) snapshots: Snapshots,
     pub(super) epochs: &'a mut LeaderEpochs,
     pub(super) report: &'a mut RecoveryReport,
@@ -36,17 +41,17 @@ struct Cut {
     reason: String,
 }
 
-impl Recovery<'_> {
+impl<'a> Recovery<'a> {
     /// The segments, of which there is at least one, and the producer state at the log end.
     pub(super) fn run(
         &mut self,
+        mut segments: Segments,
         listing: &Listing,
     ) -> Result<(Segments, ProducerStates), StorageError> {
-        let mut segments = listing.segments(self.home);
         self.remove_orphaned_snapshots(&segments)?;
         // The indexes come first, because loading the producer state looks offsets up in them.
         self.restore_indexes(&mut segments, listing)?;
-        let mut states = self.recover_tail(&mut segments)?;
+        let mut states = self.recover_tail(&mut segments, listing)?;
         // This needs the true log end, so it follows the verification.
         if states.end_offset() < self.opening.log_start_offset {
             states = self.start_empty(&mut segments, states.end_offset())?;
@@ -98,12 +103,23 @@ impl Recovery<'_> {
         let is_at_roll = segments
             .get(unflushed)
             .is_some_and(|it| it.base_offset() == self.opening.recovery_point);
-        for (number, segment) in segments[..unflushed].iter_mut().enumerate() {
+        let mut producers = None;
+        for number in 0..unflushed {
+            // The producers that one segment has left serve the next one only.
+            let before = producers.take();
+            let segment = Arc::clone(&segments[number]);
             let is_missing = listing.without_index.contains(&segment.base_offset());
             let may_be_torn = !self.opening.was_clean && is_at_roll && number + 1 == unflushed;
             if !is_missing && !may_be_torn || segment.size() == 0 {
                 continue;
             }
+
+            // Whoever has removed the offset index may have removed the transaction index too. That one comes first,
+            // since only the missing offset index makes the next start look again.
+            if is_missing && !listing.with_aborts.contains(&segment.base_offset()) {
+                producers = Some(self.restore_aborts(segments, &segment, before)?);
+            }
+
             let path = segment.file().path();
             let rebuild = || segment.rebuild_indexes(self.opening.config.index_interval_bytes);
             let is_rebuilt = match self.has_room().then(rebuild) {
@@ -115,7 +131,7 @@ impl Recovery<'_> {
                     "{} has no index, and no room for one",
                     path.display()
                 ));
-                *segment = Arc::new(segment.without_indexes(self.home)?);
+                segments[number] = Arc::new(segment.without_indexes(self.home)?);
             } else if is_missing {
                 self.report.repairs.push(format!(
                     "{} had no index and was read to make it",
@@ -124,6 +140,25 @@ impl Recovery<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Builds a closed segment's transaction index from its batches. Returns the producers at its end.
+    fn restore_aborts(
+        &mut self,
+        segments: &Segments,
+        segment: &Segment,
+        before: Option<ProducerStates>,
+    ) -> Result<ProducerStates, StorageError> {
+        let mut producers = match before {
+            Some(producers) => producers,
+            None => self.producers_at(segments, segment.base_offset())?.0,
+        };
+        let aborted = self.loader(segments).aborts_in(segment, &mut producers)?;
+        segment.transaction_index().replace(&aborted)?;
+        if !aborted.is_empty() {
+            self.home.sync_names()?;
+        }
+        Ok(producers)
     }
 
     fn has_room(&self) -> bool {
@@ -142,24 +177,28 @@ impl Recovery<'_> {
 
     /// Finds the log end: after a clean stop by the last segment's index, else by verifying what may not be
     /// flushed.
-    fn recover_tail(&mut self, segments: &mut Segments) -> Result<ProducerStates, StorageError> {
+    fn recover_tail(&mut self, segments: &mut Segments, listing: &Listing) -> Result<ProducerStates, StorageError> {
         let Some(last) = segments.last() else {
             return Ok(ProducerStates::starting_at(self.opening.log_start_offset));
         };
-        if self.opening.was_clean {
-            match next_offset(last) {
+
+        // Only a verification builds all three indexes.
+        let lacks_index = last.size() > 0 && listing.without_index.contains(&last.base_offset());
+        if self.opening.was_clean && (self.opening.is_contiguous || !lacks_index) {
+            match self.end_after_clean_stop(last) {
                 Ok(next_offset) => {
                     let end = SegmentEnd {
                         next_offset,
                         size: last.size(),
                     };
                     let last = Segment::existing(self.home, last.base_offset(), end, None);
+                    self.evidence.seal(&last);
                     segments.pop();
                     segments.push(Arc::new(last));
-                    return self.producers_at(segments, next_offset);
+                    return Ok(self.producers_at(segments, next_offset)?.0);
                 }
                 // A clean stop leaves no torn batch, so the disk has damaged this one. A
-                // partition's log is truncated there. The metadata log must not continue without
+                // partition's log is verified. The metadata log must not continue without
                 // its records, and fails.
                 Err(e) if e.is_damage() && !self.opening.is_contiguous => self
                     .report
@@ -169,6 +208,46 @@ impl Recovery<'_> {
             }
         }
         self.verify_from(segments, self.first_unflushed(segments))
+    }
+
+    /// Returns where the last segment ends, by its index and the headers behind that.
+    fn end_after_clean_stop(&self, last: &Segment) -> Result<i64, StorageError> {
+        let next_offset = last.find_next_offset()?;
+        // A clean stop checkpoints the log end as the recovery point.
+        let stopped_at = self.opening.recovery_point;
+        if self.opening.is_own && stopped_at > 0 && next_offset != stopped_at && last.size() > 0 {
+            let what = format!("it ends at offset {next_offset}, and has ended at {stopped_at}");
+            return Err(StorageError::damaged("read", &last.file().path(), what));
+        }
+        Ok(next_offset)
+    }
+
+    /// Returns where the verification of the first segment begins, and the producers there.
+    fn starting_point(
+        &mut self,
+        segments: &Segments,
+        first: usize,
+        trusted_to: i64,
+    ) -> Result<(RecoveryStart, ProducerStates), StorageError> {
+        let segment = &segments[first];
+        let start = segment.recovery_start(trusted_to);
+        let (producers, mut aborted) = self.producers_at(segments, start.offset)?;
+
+        // The entries below the start are kept, so they must have the aborts that the replay has just met.
+        aborted.retain(|entry| entry.last_offset >= segment.base_offset());
+        let indexed = segment.transaction_index().entries().unwrap_or_default();
+        let is_indexed = |entry: &AbortedTransaction| {
+            let found = indexed.binary_search_by_key(&entry.last_offset, |known| known.last_offset);
+            found.is_ok_and(|number| {
+                indexed[number].producer_id == entry.producer_id && indexed[number].first_offset == entry.first_offset
+            })
+        };
+        if aborted.iter().all(is_indexed) {
+            return Ok((start, producers));
+        }
+
+        let start = segment.recovery_start(segment.base_offset());
+        Ok((start, self.producers_at(segments, start.offset)?.0))
     }
 
     /// Verifies the segments from number `first` on, and truncates the log at the first bad batch.
@@ -183,7 +262,9 @@ impl Recovery<'_> {
         } else {
             self.opening.recovery_point
         };
-        let start = segments[first].recovery_start(trusted_to);
+        let (start, mut states) = self.starting_point(segments, first, trusted_to)?;
+        self.evidence.note_verification_from(segments[first].base_offset());
+
         // Later snapshots may be torn, or describe records that were lost. They are removed, and
         // written again at each segment's start. The one that a clean stop left at the recovery
         // point stays if the log has been idle since.
@@ -194,7 +275,7 @@ impl Recovery<'_> {
         self.snapshots.retain(self.home, |offset| {
             offset <= start.offset || Some(offset) == of_stop
         })?;
-        let mut states = self.producers_at(segments, start.offset)?;
+
         for number in first..segments.len() {
             let segment = Arc::clone(&segments[number]);
             let start = if number == first {
@@ -217,7 +298,8 @@ impl Recovery<'_> {
                     _ => {}
                 }
             }
-            let cut = self.recover_segment(&segment, start, &mut states)?;
+            let next_base = segments.get(number + 1).map(|next| next.base_offset());
+            let cut = self.recover_segment(&segment, start, next_base, &mut states)?;
             if let Some(Cut { bytes, reason }) = cut {
                 let later = segments.split_off(number + 1);
                 self.cut(&later, segment.end().next_offset, bytes, reason)?;
@@ -249,16 +331,21 @@ impl Recovery<'_> {
             .then(|| format!("offsets {expected} to {} are missing", base_offset - 1))
     }
 
-    /// Reports the first gap between segments. A compacted log has none, since lost records look
-    /// like compacted ones.
+    /// Notes a gap between two segments. A compacted log has none, since lost records look like compacted ones.
     fn note_gap(&mut self, before: &[Arc<Segment>], segment: &Segment) {
         let Some(expected) = before.last().map(|before| before.end().next_offset) else {
             return;
         };
-        let expected = expected.max(self.opening.log_start_offset);
-        if expected < segment.base_offset() && !self.opening.config.compact {
-            self.report.gap = self.report.gap.or(Some(expected));
+        let offsets = expected..segment.base_offset();
+        let first = expected.max(self.opening.log_start_offset);
+        let may_be_compacted = self.opening.config.compact || first < self.opening.compacted_to;
+        if first >= offsets.end || may_be_compacted || self.evidence.flaws.explains(first) {
+            return;
         }
+
+        self.report.gap = self.report.gap.or(Some(first));
+        let cause = "they were not on the disk after an unclean stop";
+        self.evidence.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
     }
 
     /// Removes `lost` segments behind `offset`, where the log ends now, and notes it.
@@ -284,13 +371,14 @@ impl Recovery<'_> {
         &mut self,
         segment: &Segment,
         start: RecoveryStart,
+        next_base: Option<i64>,
         states: &mut ProducerStates,
     ) -> Result<Option<Cut>, StorageError> {
         let index_interval_bytes = self
             .has_room()
             .then_some(self.opening.config.index_interval_bytes);
         let epochs = &mut *self.epochs;
-        let recovered = segment.recover(start, index_interval_bytes, |batch, bytes| {
+        let verified = segment.verify(start, index_interval_bytes, |batch, bytes| {
             let Some(header) = &batch.header else {
                 return Ok(());
             };
@@ -314,28 +402,62 @@ impl Recovery<'_> {
                 .try_for_each(|aborted| segment.transaction_index().append(aborted))
         })?;
         self.report.segments_verified += 1;
-        Ok(recovered.reason.map(|reason| Cut {
-            bytes: recovered.truncated_bytes,
+
+        if let Some(what) = self.damage_in(segment, &verified, next_base) {
+            return Err(StorageError::damaged("read", &segment.file().path(), what));
+        }
+        let cut = verified.reason.clone().map(|reason| Cut {
+            bytes: verified.bad_bytes,
             reason,
-        }))
+        });
+        segment.finish_recovery(verified)?;
+        Ok(cut)
     }
 
-    /// Producer state at `offset`: the newest usable snapshot, and the batches behind it.
+    /// Describes what is wrong with a segment, if a torn write does not explain it and a rescue may help.
+    fn damage_in(&self, segment: &Segment, verified: &Verified, next_base: Option<i64>) -> Option<String> {
+        if !self.evidence.may_rescue(segment.base_offset(), self.opening) {
+            return None;
+        }
+
+        // A base offset that is too high makes the next batch look bad, and the log look long.
+        let misplaced = verified.last.filter(|(expected, last)| {
+            let is_contradicted = match next_base {
+                Some(next_base) => last.next_offset() > next_base,
+                None => self.evidence.is_misplaced(*expected, last, self.opening),
+            };
+            last.header.is_some() && last.base_offset > *expected && (is_contradicted || verified.reason.is_some())
+        });
+        if let Some((_, last)) = misplaced {
+            return Some(format!("the offset {} may be out of order", last.base_offset));
+        }
+
+        let is_below_end = verified.next_offset() < self.evidence.durable_end;
+        verified.reason.clone().filter(|_| is_below_end)
+    }
+
+    /// Returns the producer state at `offset`, from the newest usable snapshot and the batches behind it. Also returns
+    /// the transactions that those batches abort.
     fn producers_at(
         &mut self,
         segments: &Segments,
         offset: i64,
-    ) -> Result<ProducerStates, StorageError> {
-        let loader = ProducerLoader {
+    ) -> Result<(ProducerStates, Vec<AbortedTransaction>), StorageError> {
+        let loader = self.loader(segments);
+        loader.load_with_aborts(&mut self.snapshots, offset, &mut self.report.repairs)
+    }
+
+    fn loader<'s>(&self, segments: &'s Segments) -> ProducerLoader<'s>
+    where
+        'a: 's,
+    {
+        let expiration_ms = self.opening.config.producer_id_expiration_ms;
+        ProducerLoader {
             home: self.home,
             segments,
             log_start_offset: self.opening.log_start_offset,
-            expired_before_ms: self
-                .opening
-                .now_ms
-                .saturating_sub(self.opening.config.producer_id_expiration_ms),
-        };
-        loader.load(&mut self.snapshots, offset, &mut self.report.repairs)
+            expired_before_ms: self.opening.now_ms.saturating_sub(expiration_ms),
+        }
     }
 
     /// Empties a log that ends below its log start offset. Files were lost, and all records that
@@ -391,39 +513,12 @@ impl Recovery<'_> {
     }
 }
 
-/// Where the last segment ends: behind the last of the batches from its last index entry on.
-fn next_offset(segment: &Segment) -> Result<i64, StorageError> {
-    let size = segment.size();
-    let indexed = segment.offset_index().last()?;
-    if indexed.position > 0 && indexed.position >= size {
-        let what = format!(
-            "the last entry points to byte {} of {size}",
-            indexed.position
-        );
-        return Err(StorageError::damaged(
-            "use",
-            &segment.offset_index().file().path(),
-            what,
-        ));
-    }
-    let mut next_offset = segment.base_offset();
-    segment.for_each_header(indexed.position, |batch| {
-        if batch.base_offset < next_offset {
-            let what = format!("offset {} behind {}", batch.base_offset, next_offset - 1);
-            return Err(StorageError::damaged("read", &segment.file().path(), what));
-        }
-        next_offset = batch.next_offset();
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(next_offset)
-}
-
 /// Applies a stored batch to the producer state. Returns the transactions that it aborts.
 fn replay(
     states: &mut ProducerStates,
     batch: &BatchEntry,
     marker: Option<EndMarker>,
-) -> Vec<crate::index::AbortedTransaction> {
+) -> Vec<AbortedTransaction> {
     let mut staged = Staged::default();
     if let Some(header) = &batch.header
         && let Err(error) = states.stage(&mut staged, header, marker, Rules::REPLICATION)
@@ -452,6 +547,26 @@ impl ProducerLoader<'_> {
         offset: i64,
         repairs: &mut Vec<String>,
     ) -> Result<ProducerStates, StorageError> {
+        Ok(self.load_with_aborts(snapshots, offset, repairs)?.0)
+    }
+
+    /// Replays a whole segment onto the producers at its start. Returns the transactions that it aborts.
+    pub(super) fn aborts_in(
+        &self,
+        segment: &Segment,
+        states: &mut ProducerStates,
+    ) -> Result<Vec<AbortedTransaction>, StorageError> {
+        let mut aborted = Vec::new();
+        self.replay_segment(segment, segment.base_offset()..i64::MAX, states, &mut aborted)?;
+        Ok(aborted)
+    }
+
+    fn load_with_aborts(
+        &self,
+        snapshots: &mut Snapshots,
+        offset: i64,
+        repairs: &mut Vec<String>,
+    ) -> Result<(ProducerStates, Vec<AbortedTransaction>), StorageError> {
         let start = self.log_start_offset.min(offset);
         let mut states = ProducerStates::starting_at(start);
         snapshots.set_last_offset(start);
@@ -462,46 +577,52 @@ impl ProducerLoader<'_> {
                     snapshots.set_last_offset(at);
                     break;
                 }
-                Err(e) if e.is_damage() || e.is_not_found() => {
+                Err(e) if e.unreadable_file().is_some() => {
                     repairs.push(format!("{e}: producer state is taken from the batches"));
                     snapshots.remove(self.home, at)?;
                 }
                 Err(e) => return Err(e),
             }
         }
-        self.replay(&mut states, offset)?;
+
+        let mut aborted = Vec::new();
+        let offsets = states.end_offset()..offset;
+        if !offsets.is_empty() && !self.segments.is_empty() {
+            let concerned = self.segments[floor(self.segments, offsets.start)..].iter();
+            for segment in concerned.take_while(|segment| segment.base_offset() < offset) {
+                self.replay_segment(segment, offsets.clone(), &mut states, &mut aborted)?;
+            }
+        }
         states.set_end_offset(offset);
-        Ok(states)
+        Ok((states, aborted))
     }
 
-    fn replay(&self, states: &mut ProducerStates, offset: i64) -> Result<(), StorageError> {
-        let from = states.end_offset();
-        if from >= offset || self.segments.is_empty() {
-            return Ok(());
-        }
-        let concerned = self.segments[floor(self.segments, from)..].iter();
-        for segment in concerned.take_while(|segment| segment.base_offset() < offset) {
-            let size = segment.size();
-            let start = if size == 0 {
-                None
-            } else {
-                segment.locate(from, size)?
-            };
-            let Some(start) = start else { continue };
-            segment.for_each_header(start.position, |batch| {
-                if batch.last_offset >= offset {
-                    return Ok(ControlFlow::Break(()));
-                }
-                if batch.base_offset >= from
-                    && batch.header.is_some_and(|header| header.has_producer_id())
-                {
-                    let marker = self.marker(segment, batch)?;
-                    replay(states, batch, marker);
-                }
-                Ok(ControlFlow::Continue(()))
-            })?;
-        }
-        Ok(())
+    fn replay_segment(
+        &self,
+        segment: &Segment,
+        offsets: Range<i64>,
+        states: &mut ProducerStates,
+        aborted: &mut Vec<AbortedTransaction>,
+    ) -> Result<(), StorageError> {
+        let size = segment.size();
+        let start = if size == 0 || offsets.start <= segment.base_offset() {
+            0
+        } else {
+            let first = segment.locate(offsets.start, size)?;
+            first.map_or(size, |batch| batch.position)
+        };
+
+        segment.for_each_header(start, |batch| {
+            if batch.last_offset >= offsets.end {
+                return Ok(ControlFlow::Break(()));
+            }
+            let has_producer = batch.header.is_some_and(|header| header.has_producer_id());
+            if batch.base_offset >= offsets.start && has_producer {
+                let marker = self.marker(segment, batch)?;
+                aborted.extend(replay(states, batch, marker));
+            }
+            Ok(ControlFlow::Continue(()))
+        })
     }
 
     fn marker(
@@ -512,6 +633,7 @@ impl ProducerLoader<'_> {
         let Some(header) = batch.header.filter(|header| header.attributes.is_control()) else {
             return Ok(None);
         };
+        // One bit tells an abort from a commit.
         let bytes = segment.read_batch(batch)?;
         Ok(EndMarker::parse(
             &header,

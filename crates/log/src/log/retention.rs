@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Log, State};
+use super::{Flaw, FlawKind, Log, State};
+use crate::disk;
 use crate::error::StorageError;
 use crate::segment::Segment;
 
@@ -90,7 +91,7 @@ impl Log {
             let is_excess = expires && config.retention_bytes >= 0 && excess >= size;
             let is_old = expires
                 && config.retention_ms >= 0
-                && self.age_ms(segment, now_ms)? > config.retention_ms;
+                && (self.stands_for_flaw(segment) || self.age_ms(segment, now_ms)? > config.retention_ms);
             if !(is_below_start || is_excess || is_old) {
                 if expires && config.retention_ms >= 0 && next_base.is_some() {
                     self.warn_of_future(segment, now_ms)?;
@@ -100,7 +101,19 @@ impl Log {
             excess -= size;
             count += 1;
         }
-        Ok(count)
+
+        // Missing records may be younger than the segment before them. They expire with the one behind them.
+        let new_start = segments.get(count).map(|kept| kept.base_offset());
+        let would_pass_flaw = self.flaws().iter().any(|flaw| {
+            (flaw.kind.is_hole() || flaw.kind == FlawKind::Lost) && Some(flaw.offsets.end) == new_start
+        });
+        Ok(count.saturating_sub(usize::from(would_pass_flaw)))
+    }
+
+    /// Whether an empty segment only keeps the place of missing records, and so has no age of its own.
+    fn stands_for_flaw(&self, segment: &Segment) -> bool {
+        let begins_here = |flaw: &Flaw| flaw.offsets.start == segment.base_offset();
+        segment.size() == 0 && self.flaws().iter().any(begins_here)
     }
 
     /// Warns, once for each segment, that timestamps in the future keep it and all later segments
@@ -160,6 +173,7 @@ impl Log {
                 // After a crash, the first epoch tells deleted records from remote ones.
                 self.save_epochs(true)?;
             }
+            self.unlist(state, i64::MIN..kept[0].base_offset())?;
             self.segments.store(Arc::new(kept.to_vec()));
         }
         let due_ms = now_ms.saturating_add(self.config.load().file_delete_delay_ms);
@@ -206,19 +220,17 @@ impl Log {
     /// Removes every file of the log, and the folder. For a folder that was renamed for deletion; the log is
     /// closed by it.
     pub fn remove(&self) -> Result<(), StorageError> {
+        self.end_appends();
+        // A round of compaction or a repair would add files meanwhile.
+        let _rewriting = self.rewriting.lock();
         let _exclusion = self.flush.exclude();
-        let mut state = self.lock();
-        state.is_closed = true;
-        self.segments
-            .load()
-            .iter()
-            .for_each(|segment| segment.close_files());
-        let dir = self.dir();
-        let entries = self.home.on("list", &dir, |disk| disk.list(&dir))?;
-        for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
-            self.home.remove_file(&entry.name)?;
+        let _state = self.lock();
+        for segment in self.segments.load().iter() {
+            segment.close_files();
         }
-        self.home.on("remove", &dir, |disk| disk.remove_dir(&dir))
+
+        let dir = self.dir();
+        self.home.on("remove", &dir, |disk| disk::remove_tree(disk, &dir))
     }
 
     /// Refuses appends from now on; reads go on.

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use klamm_protocol::{DecodeError, EncodeError, Reader, Writer};
 
+use super::flaws::FlawList;
+use super::inventory;
 use super::open::Opened;
 use super::snapshots::Snapshots;
-use super::{Log, LogOpening, RecoveryReport, Segments, State};
+use super::{Log, LogOpening, Segments, State};
 use crate::bounds::SUMMARY_PRODUCERS_MAX;
 use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
@@ -41,6 +43,7 @@ impl Log {
             .ok()?;
         let (folder_ms, segment_ms) = stamp(&self.home, &last)?;
         let is_plain = state.producers.len() <= SUMMARY_PRODUCERS_MAX
+            && self.flaws.is_empty()
             && last.end().next_offset == self.log_end_offset()
             && is_tidy(&self.home, &segments);
         if !is_plain {
@@ -72,7 +75,12 @@ impl Log {
             Ok(())
         })?;
         out.fixed_array(true, &state.snapshots.offsets())?;
-        out.bytes(true, &snapshot::write(&state.producers))
+        out.bytes(true, &snapshot::write(&state.producers))?;
+
+        // Release 0.2.0 stops reading here.
+        out.varlong(self.purged_offset());
+        out.varlong(state.inventory.len() as i64);
+        Ok(())
     }
 
     /// Returns when the folder or the last segment was last changed, by a summary.
@@ -87,6 +95,10 @@ impl Log {
         opening: LogOpening,
         summary: &mut Reader<'_>,
     ) -> Option<Self> {
+        if !opening.is_own {
+            return None;
+        }
+
         let home = Home::new(disk, files, opening.dir.clone());
         let expected = (summary.varlong().ok()?, summary.varlong().ok()?);
         let mut segments = summary.array(true, |r| read_segment(&home, r)).ok()?;
@@ -117,18 +129,26 @@ impl Log {
             .now_ms
             .saturating_sub(opening.config.producer_id_expiration_ms);
         let producers = ProducerStates::from_snapshot(end_offset, producers, expired_before_ms);
+
+        let purged_offset = summary.varlong().ok()?;
+        let inventory = match summary.varlong().ok()? {
+            0 => Vec::new(),
+            _ => inventory::read(&home, opening.is_own).ok()?,
+        };
+        for segment in &segments {
+            inventory::seal(&inventory, segment);
+        }
+
         let opened = Opened {
             segments,
             producers,
             snapshots,
             epochs,
+            flaws: FlawList::default(),
+            inventory,
+            purged_offset,
         };
-        Some(Self::assemble(
-            home,
-            opening,
-            opened,
-            &RecoveryReport::default(),
-        ))
+        Some(Self::assemble(home, opening, opened))
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::recover::ProducerLoader;
 use super::snapshots::{self, Snapshots};
-use super::{DeletedSegments, Log, NO_GAP, State};
+use super::{DeletedSegments, Log, State};
 use crate::disk;
 use crate::error::{START_FROM_TIER, StorageError};
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
@@ -141,10 +141,6 @@ impl Log {
         }
     }
 
-    fn is_uncut(&self, state: &State, cuts: u64) -> bool {
-        !state.is_closed && !self.is_failed() && self.cuts.load(Ordering::Acquire) == cuts
-    }
-
     /// Describes the local segments. Waits for the disk.
     pub fn local_segments(&self, now_ms: i64) -> Result<LocalSegments, StorageError> {
         let (segments, end_offset, mut local) = self.while_unchanged(|| {
@@ -203,6 +199,13 @@ impl Log {
             return Ok(None);
         };
         self.flush(offsets.end)?;
+
+        // The other replicas evict their copies once this one is in the store, so it must be whole.
+        self.check_whole(offsets.clone())?;
+        segment.check_files()?;
+        segment.forget_checks(0..segment.size());
+        segment.check_once(0..segment.size(), || self.latest_epoch())?;
+
         let producers = Bytes::from(snapshot::write(&self.producers_at(offsets.end)?));
         let below = seen
             .epochs
@@ -327,9 +330,6 @@ impl Log {
                 .map_err(|e| self.failed(e))?
                 .bytes;
             evicted.count += 1;
-            if self.gap.load(Ordering::Acquire) < next {
-                self.gap.store(NO_GAP, Ordering::Release);
-            }
             drop(state);
             // A segment that came back after a loss of power without its successor would hide a hole.
             self.home.sync_names().map_err(|e| self.failed(e))?;
@@ -396,6 +396,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         let log_start_offset = start.log_start_offset.min(start.offset);
+        self.unlist(state, i64::MIN..i64::MAX)?;
         self.segments
             .load()
             .iter()
@@ -428,6 +429,7 @@ impl Log {
         self.log_start_offset
             .store(log_start_offset, Ordering::Release);
         state.appender = Appender::new(now_ms);
+        self.truncate_flaws(state, i64::MIN);
         self.set_high_watermark_locked(state, start.offset);
         self.home.sync_names()
     }

@@ -5,14 +5,15 @@
 //! copy. Above it the file is cut in place. That happens at most changes of leader, and only
 //! followers read there, which verify the checksum, offset and epoch of every batch.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::MutexGuard;
 
+use super::flaws::{Flaw, FlawKind};
 use super::flush::Exclusion;
-use super::recover::ProducerLoader;
-use super::{Log, NO_GAP, State, floor};
+use super::{Log, State, floor};
 use crate::error::{COPY_FOR_TRUNCATION, STORE_EPOCHS, StorageError};
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment, ShortenedCopy};
@@ -61,6 +62,8 @@ impl Log {
         let Some(exclusion) = self.exclude_flushes_if_open() else {
             return Ok(false);
         };
+        let wanted_offset = offset;
+        let offset = self.before_hole(offset)?;
         if offset < self.log_end_offset() {
             self.leave_journal(&exclusion)?;
         }
@@ -90,10 +93,12 @@ impl Log {
             return Ok(false);
         }
         self.check_room_for_epochs(offset)?;
+        let producers = self
+            .read_for_cut(&mut state, offset, now_ms)
+            .map_err(|error| error.before_truncation())?;
+        let committed_end = self.high_watermark().min(wanted_offset);
+
         self.cuts.fetch_add(1, Ordering::AcqRel);
-        if offset <= self.gap.load(Ordering::Acquire) {
-            self.gap.store(NO_GAP, Ordering::Release);
-        }
         // The recovery point is lowered before any file changes, since what is appended above it
         // later is not flushed.
         exclusion.set_recovery_point(self.recovery_point().min(offset));
@@ -104,9 +109,77 @@ impl Log {
         let result = if offset < first {
             self.start_at(&mut state, offset, offset, now_ms)
         } else {
-            self.cut(&mut state, offset, copy, now_ms)
+            self.cut(&mut state, offset, copy, producers, now_ms)
         };
-        result.map(|()| true).map_err(|error| self.failed(error))
+        result.map_err(|error| self.failed(error))?;
+
+        self.truncate_flaws(&state, offset);
+        if offset < committed_end {
+            let short = Flaw::new(FlawKind::Short, offset..committed_end, "a truncation has met missing offsets");
+            // `save_flaws` tries again.
+            let _ = self.change_flaws(&state, |flaws| flaws.add(short));
+        }
+        Ok(true)
+    }
+
+    /// Returns the start of the hole that `offset` lies in, or else `offset`. Appends would close the hole without
+    /// its records.
+    ///
+    /// # Errors
+    /// If the cut would have to read a doubted segment.
+    fn before_hole(&self, offset: i64) -> Result<i64, StorageError> {
+        let mut flaws = self.flaws();
+        flaws.retain(|flaw| flaw.offsets.start < offset && offset < flaw.offsets.end);
+
+        if let Some(doubt) = flaws.iter().find(|flaw| flaw.kind == FlawKind::Doubted) {
+            return Err(StorageError::awaiting_repair(&self.dir(), doubt.to_string()));
+        }
+        let hole = flaws.iter().find(|flaw| flaw.kind.is_hole());
+        Ok(hole.map_or(offset, |hole| hole.offsets.start))
+    }
+
+    /// Reads all that a cut at `offset` needs, so that damage is met before anything has changed. Returns the
+    /// producers there.
+    fn read_for_cut(&self, state: &mut State, offset: i64, now_ms: i64) -> Result<ProducerStates, StorageError> {
+        let segments = self.segments.load_full();
+        let segment = &segments[floor(&segments, offset)];
+        if offset > segment.base_offset() && segment.size() > 0 {
+            segment.locate(offset, segment.size())?;
+            segment.transaction_index().entries()?;
+        }
+
+        let mut repairs = Vec::new();
+        let loader = self.loader(&segments, now_ms);
+        let producers = loader.load(&mut state.snapshots, offset, &mut repairs)?;
+        for repair in repairs {
+            tracing::warn!(dir = %self.dir().display(), "{repair}");
+        }
+        Ok(producers)
+    }
+
+    /// Keeps the segments with the committed records from `offset` on, which a truncation is about to remove. They may
+    /// be the last copy. Returns their folder, or `None` if there are no such records.
+    ///
+    /// # Errors
+    /// The truncation has to wait then.
+    pub fn keep_committed_from(&self, offset: i64, reason: &str) -> Result<Option<PathBuf>, StorageError> {
+        let state = self.lock();
+        let offsets = offset.max(self.local_log_start_offset())..self.high_watermark();
+        if offsets.is_empty() || state.is_closed {
+            return Ok(None);
+        }
+
+        let segments = self.segments.load();
+        let mut base_offsets = Vec::new();
+        for segment in &segments[floor(&segments, offsets.start)..] {
+            if segment.end().next_offset > offsets.start && segment.file().size()? > 0 {
+                base_offsets.push(segment.base_offset());
+            }
+        }
+        if base_offsets.is_empty() {
+            return Ok(None);
+        }
+        self.home.keep_in_trash(&base_offsets, &offsets, reason)
     }
 
     /// `None` if the log is closed. A helper thread may get to a truncation after a clean stop, and the next start would
@@ -132,7 +205,6 @@ impl Log {
         exclusion.set_recovery_point(offset);
         self.journaled.note_cut(i64::MIN);
         self.cuts.fetch_add(1, Ordering::AcqRel);
-        self.gap.store(NO_GAP, Ordering::Release);
         state.is_changed = true;
         Ok(Some((exclusion, state)))
     }
@@ -153,10 +225,14 @@ impl Log {
             return Ok(Some(copy));
         }
         let copied = segment.copy_below(&self.home, offset);
-        copied.map_err(|e| StorageError {
-            operation: COPY_FOR_TRUNCATION,
-            path: segment.file().path(),
-            ..e
+        copied.map_err(|error| match error.unreadable_file() {
+            // The caller tries again if the file was renamed meanwhile.
+            Some(_) if !error.is_not_found() => error.before_truncation(),
+            _ => StorageError {
+                operation: COPY_FOR_TRUNCATION,
+                path: segment.file().path(),
+                ..error
+            },
         })
     }
 
@@ -189,8 +265,14 @@ impl Log {
         state: &mut State,
         offset: i64,
         copy: Option<ShortenedCopy>,
+        producers: ProducerStates,
         now_ms: i64,
     ) -> Result<(), StorageError> {
+        // The file may be cut in place, which is durable at once.
+        if self.unlist(state, offset..i64::MAX)? {
+            self.home.sync_names()?;
+        }
+
         let segments = self.segments.load_full();
         let (kept, removed) = segments.split_at(floor(&segments, offset) + 1);
         let mut kept = kept.to_vec();
@@ -215,7 +297,8 @@ impl Log {
         state.appender = Appender::new(now_ms);
         self.log_start_offset.fetch_min(offset, Ordering::AcqRel);
         let epochs_changed = self.epochs.write().truncate_from_end(offset);
-        self.reload_producers(state, offset, now_ms)?;
+        state.snapshots.retain(&self.home, |at| at <= offset)?;
+        state.producers = producers;
         // This clamps the high watermark to the new end, and publishes the reloaded producers' last
         // stable offset.
         self.set_high_watermark_locked(state, self.high_watermark());
@@ -259,27 +342,6 @@ impl Log {
         }
     }
 
-    fn reload_producers(
-        &self,
-        state: &mut State,
-        offset: i64,
-        now_ms: i64,
-    ) -> Result<(), StorageError> {
-        state.snapshots.retain(&self.home, |at| at <= offset)?;
-        let loader = ProducerLoader {
-            home: &self.home,
-            segments: &self.segments.load(),
-            log_start_offset: self.log_start_offset(),
-            expired_before_ms: now_ms.saturating_sub(self.config.load().producer_id_expiration_ms),
-        };
-        let mut repairs = Vec::new();
-        state.producers = loader.load(&mut state.snapshots, offset, &mut repairs)?;
-        for repair in repairs {
-            tracing::warn!(dir = %self.dir().display(), "{repair}");
-        }
-        Ok(())
-    }
-
     pub(super) fn start_at(
         &self,
         state: &mut State,
@@ -287,6 +349,7 @@ impl Log {
         log_start_offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
+        self.unlist(state, i64::MIN..i64::MAX)?;
         let removed = self.segments.load_full();
         removed
             .iter()
@@ -307,6 +370,7 @@ impl Log {
         state.producers = ProducerStates::starting_at(offset);
         state.appender = Appender::new(now_ms);
         self.set_high_watermark_locked(state, offset);
+        self.truncate_flaws(state, i64::MIN);
         self.epochs.write().clear();
         self.replace_saved_epochs()?;
         self.home.sync_names()

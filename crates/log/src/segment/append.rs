@@ -210,7 +210,11 @@ impl Segment {
             appender.has_unclean_tail = false;
         }
         self.offset_index.finish()?;
-        self.time_index.finish()
+        self.time_index.finish()?;
+
+        // A closed segment is read long after it was written, so its bytes are checked first.
+        self.forget_checks(0..self.size());
+        Ok(())
     }
 
     /// The first append to a segment that was opened looks its largest timestamp up.

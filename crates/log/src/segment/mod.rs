@@ -5,19 +5,27 @@
 //! `Segment` with the same file names into its view, with an id of its own.
 
 mod append;
+mod check;
 mod recover;
+mod salvage;
 mod search;
+mod survey;
 mod truncate;
+mod writer;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use append::{Appender, NewBatch};
-pub(crate) use recover::RecoveryStart;
+pub(crate) use recover::{RecoveryStart, Verified};
+pub(crate) use salvage::Replacements;
 pub use search::RecordPosition;
 pub(crate) use search::find_in_batch;
+pub(crate) use survey::{Surroundings, Survey};
 pub(crate) use truncate::ShortenedCopy;
+pub(crate) use writer::SegmentWriter;
 
+use self::check::Checked;
 use crate::error::StorageError;
 use crate::files::{FileHandle, Home, SegmentFile, Stage};
 use crate::index::{OffsetIndex, TimeIndex, TimestampOffset, TransactionIndex};
@@ -49,6 +57,9 @@ pub(crate) struct Segment {
     end: Published,
     /// The largest timestamp and the last offset of its batch.
     max_timestamp: Published,
+    /// The same as a reader has looked it up, while the writer has not stored it.
+    found_max_timestamp: OnceLock<TimestampOffset>,
+    checked: Checked,
 }
 
 impl Segment {
@@ -69,6 +80,8 @@ impl Segment {
             transaction_index: TransactionIndex::empty(file(FileKind::TransactionIndex)),
             end: Published::new(base_offset, 0),
             max_timestamp: Published::new(-1, base_offset),
+            found_max_timestamp: OnceLock::new(),
+            checked: Checked::nothing_of(0),
         }
     }
 
@@ -93,6 +106,8 @@ impl Segment {
             transaction_index: TransactionIndex::existing(file(FileKind::TransactionIndex)),
             end: Published::new(next_offset, size as i64),
             max_timestamp: Published::new(largest.timestamp, largest.offset),
+            found_max_timestamp: OnceLock::new(),
+            checked: Checked::nothing_of(size),
         }
     }
 
@@ -139,20 +154,42 @@ impl Segment {
         if timestamp != UNKNOWN_TIMESTAMP {
             return Ok(TimestampOffset { timestamp, offset });
         }
-        // A segment that was finished has it in its last entry. It is not kept here, since only the writer
-        // stores.
-        let last = self.time_index.last()?;
-        // A start on a full disk leaves segments without indexes.
-        let is_missing = || {
-            self.time_index
-                .file()
-                .handle()
-                .is_err_and(|error| error.is_not_found())
-        };
-        if last.timestamp < 0 && self.size() > 0 && is_missing() {
-            return self.largest_timestamp_in(self.size());
+        if let Some(found) = self.found_max_timestamp.get() {
+            return Ok(*found);
         }
-        Ok(last)
+
+        // A segment that was finished has it in its last entry, unless the index is missing or damaged.
+        let size = self.size();
+        let found = match self.confirmed(self.time_index.last()?, size)? {
+            Some(last) => last,
+            None => self.largest_timestamp_in(size)?,
+        };
+        Ok(*self.found_max_timestamp.get_or_init(|| found))
+    }
+
+    /// Lowers the end of a closed segment, which was taken for the next one's base offset.
+    pub(crate) fn end_at(&self, next_offset: i64) {
+        let end = self.end();
+        self.end
+            .store(next_offset.min(end.next_offset), end.size as i64);
+    }
+
+    /// Checks that the files are there, and that the transaction index is as it was written.
+    pub(crate) fn check_files(&self) -> Result<(), StorageError> {
+        let size = self.size();
+        // This asks for the file's name. An open descriptor would hide that it is gone.
+        let found = self.log.size()?;
+        if found < size {
+            let what = format!("it has only {found} of its {size} bytes");
+            return Err(StorageError::damaged("read", &self.log.path(), what));
+        }
+
+        let aborted = self.transaction_index.entries()?;
+        if !aborted.is_empty() && self.transaction_index.file().size()? == 0 {
+            self.transaction_index.distrust();
+            return self.transaction_index.entries().map(drop);
+        }
+        Ok(())
     }
 
     /// The largest timestamp without a look-up, for [`Segment::existing`]: it may stand for "unknown".

@@ -29,13 +29,22 @@ struct Kept {
     indexed_at: u64,
 }
 
-/// What recovery of a segment found.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Recovered {
-    /// Bytes that were cut off.
-    pub(crate) truncated_bytes: u64,
-    /// Why: what is wrong with the first batch that is not kept.
+/// The batches that recovery has verified. The file is as it was until [`Segment::finish_recovery`].
+pub(crate) struct Verified {
+    kept: Kept,
+    has_indexes: bool,
+    /// The last batch, and the offset behind the one before it.
+    pub(crate) last: Option<(i64, BatchEntry)>,
+    /// The bytes behind the batches.
+    pub(crate) bad_bytes: u64,
+    /// What is wrong with those.
     pub(crate) reason: Option<String>,
+}
+
+impl Verified {
+    pub(crate) fn next_offset(&self) -> i64 {
+        self.kept.next_offset
+    }
 }
 
 impl Segment {
@@ -74,18 +83,18 @@ impl Segment {
         from_index().unwrap_or(beginning)
     }
 
-    /// Verifies every batch from `start` on, and rebuilds the indexes from there. It truncates the
-    /// file at the first batch that is incomplete, corrupt or out of order.
+    /// Verifies every batch from `start` on, and rebuilds the indexes from there. It stops at the
+    /// first batch that is incomplete, corrupt or out of order.
     ///
     /// `visit` gets each batch that is kept, and fills the transaction index.
     /// `index_interval_bytes` is `None` if the disk has no room for indexes; a later start then
     /// builds them.
-    pub(crate) fn recover(
+    pub(crate) fn verify(
         &self,
         start: RecoveryStart,
         index_interval_bytes: Option<u64>,
         mut visit: impl FnMut(&BatchEntry, &[u8]) -> Result<(), StorageError>,
-    ) -> Result<Recovered, StorageError> {
+    ) -> Result<Verified, StorageError> {
         self.cut_indexes(start)?;
         let file_size = self.log.size()?;
         let mut kept = Kept {
@@ -95,6 +104,7 @@ impl Segment {
             largest: self.largest_timestamp_in(start.position)?,
             indexed_at: start.position,
         };
+        let mut last = None;
         let mut reason = None;
         if file_size > start.position {
             let file = self.handle()?;
@@ -106,6 +116,7 @@ impl Segment {
                         if reason.is_some() {
                             break;
                         }
+                        last = Some((kept.next_offset, batch));
                         self.keep(&batch, &mut kept, index_interval_bytes.unwrap_or(u64::MAX));
                         visit(&batch, bytes)?;
                     }
@@ -118,10 +129,12 @@ impl Segment {
                 }
             }
         }
-        let truncated_bytes = file_size.saturating_sub(kept.size);
-        self.finish_recovery(kept, index_interval_bytes.is_some())?;
-        Ok(Recovered {
-            truncated_bytes,
+
+        Ok(Verified {
+            bad_bytes: file_size.saturating_sub(kept.size),
+            kept,
+            has_indexes: index_interval_bytes.is_some(),
+            last,
             reason,
         })
     }
@@ -156,8 +169,8 @@ impl Segment {
     /// Makes the offset and time index again from the headers. An error leaves the indexes empty and the log
     /// as it is.
     pub(crate) fn rebuild_indexes(&self, index_interval_bytes: u64) -> Result<(), StorageError> {
-        self.offset_index.clear()?;
-        self.time_index.clear()?;
+        // New files leave blocks behind that the disk cannot read.
+        self.remove_indexes()?;
         let mut largest = self.time_index.last()?;
         let mut indexed_at = 0;
         self.for_each_header(0, |batch| {
@@ -173,6 +186,7 @@ impl Segment {
             }
             Ok(ControlFlow::Continue(()))
         })?;
+        self.max_timestamp.store(largest.timestamp, largest.offset);
         self.finish_indexes(largest)
     }
 
@@ -187,6 +201,15 @@ impl Segment {
             self.end(),
             Some(largest),
         ))
+    }
+
+    /// Empties the offset and time index of a segment that is about to be rolled and judged, so that the roll reads
+    /// nothing of it.
+    pub(crate) fn abandon_indexes(&self) -> Result<(), StorageError> {
+        if self.max_timestamp().is_err() {
+            self.max_timestamp.store(-1, self.base_offset);
+        }
+        self.remove_indexes()
     }
 
     fn remove_indexes(&self) -> Result<(), StorageError> {
@@ -207,13 +230,10 @@ impl Segment {
         self.transaction_index.truncate_to(start.offset)
     }
 
-    fn finish_recovery(&self, kept: Kept, has_indexes: bool) -> Result<(), StorageError> {
-        let Kept {
-            size,
-            next_offset,
-            largest,
-            ..
-        } = kept;
+    /// Truncates the file behind the verified batches, and gives the indexes their final form.
+    pub(crate) fn finish_recovery(&self, verified: Verified) -> Result<(), StorageError> {
+        let Verified { kept, has_indexes, .. } = verified;
+        let Kept { size, next_offset, largest, .. } = kept;
         if self.log.size()? > size {
             self.cut_log(size)?;
         }
@@ -237,7 +257,7 @@ impl Segment {
 
     /// Shortens the log file and syncs it before the next append. Otherwise a power loss could
     /// bring the removed bytes back, behind new records.
-    pub(super) fn cut_log(&self, size: u64) -> Result<(), StorageError> {
+    pub(crate) fn cut_log(&self, size: u64) -> Result<(), StorageError> {
         self.log.set_size(size)?;
         self.log.sync_alone()
     }

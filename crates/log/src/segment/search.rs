@@ -19,7 +19,14 @@ impl Segment {
     ) -> Result<Option<BatchEntry>, StorageError> {
         let start = self.indexed_position(offset, size)?;
         let found = self.first_from(start, size, |batch| batch.last_offset >= offset);
+        // An entry at or below the offset cannot point to a batch above it.
+        let is_too_far = |batch: &BatchEntry| {
+            batch.position == start && batch.header.is_some() && batch.base_offset > offset
+        };
         match found {
+            Ok(Some(batch)) if start > 0 && is_too_far(&batch) => {
+                self.first_from(0, size, |batch| batch.last_offset >= offset)
+            }
             // An index that leads astray is as good as none.
             Err(e) if e.is_damage() && start > 0 => {
                 tracing::warn!(error = %e, "the offset index is damaged, searching from the segment's beginning");
@@ -126,12 +133,14 @@ impl Segment {
         start_offset: i64,
     ) -> Result<Option<RecordPosition>, StorageError> {
         let size = self.size();
-        let hint = self
-            .time_index
-            .lookup(timestamp)?
-            .map_or(self.base_offset, |entry| entry.offset);
-        let mut start =
-            self.index_position(self.offset_index.lookup(hint.max(start_offset)), size)?;
+        let entry = self.time_index.lookup(timestamp)?;
+        let confirmed = entry.map(|entry| self.confirmed(entry, size)).transpose()?;
+        let hint = confirmed.flatten().map_or(self.base_offset, |entry| entry.offset);
+        let Some(first) = self.locate(hint.max(start_offset), size)? else {
+            return Ok(None);
+        };
+
+        let mut start = first.position;
         loop {
             let wanted = |batch: &BatchEntry| {
                 batch.max_timestamp >= timestamp && batch.last_offset >= start_offset
@@ -161,8 +170,10 @@ impl Segment {
 
     /// The largest timestamp in the first `size` bytes: in the time index, or behind its last entry.
     pub(super) fn largest_timestamp_in(&self, size: u64) -> Result<TimestampOffset, StorageError> {
-        let mut largest = self.time_index.last()?;
-        let start = self.index_position(self.offset_index.lookup(largest.offset), size)?;
+        let (mut largest, start) = match self.confirmed(self.time_index.last()?, size)? {
+            Some(last) => (last, self.indexed_position(last.offset, size)?),
+            None => (TimestampOffset { timestamp: -1, offset: self.base_offset }, 0),
+        };
         if start < size {
             let file = self.handle()?;
             let mut headers = Headers::new(&*file, start, size);
@@ -178,12 +189,50 @@ impl Segment {
         Ok(largest)
     }
 
-    /// The batch's bytes.
+    /// Returns an entry of the time index if the batch that it names has its timestamp. The index has no checksum.
+    pub(super) fn confirmed(
+        &self,
+        entry: TimestampOffset,
+        size: u64,
+    ) -> Result<Option<TimestampOffset>, StorageError> {
+        if entry.timestamp < 0 || size == 0 {
+            return Ok(None);
+        }
+        let batch = self.locate(entry.offset, size)?;
+        let is_true = batch.is_some_and(|batch| batch.max_timestamp == entry.timestamp);
+        Ok(is_true.then_some(entry))
+    }
+
+    /// Returns the offset behind the last batch, from the headers behind the last index entry.
+    pub(crate) fn find_next_offset(&self) -> Result<i64, StorageError> {
+        let size = self.size();
+        let indexed = self.offset_index.last()?;
+        if indexed.position > 0 && indexed.position >= size {
+            let what = format!("the last entry points to byte {} of {size}", indexed.position);
+            return Err(StorageError::damaged("use", &self.offset_index.file().path(), what));
+        }
+
+        let mut next_offset = self.base_offset;
+        self.for_each_header(indexed.position, |batch| {
+            if batch.base_offset < next_offset {
+                let what = format!("offset {} behind {}", batch.base_offset, next_offset - 1);
+                return Err(StorageError::damaged("read", &self.log.path(), what));
+            }
+            next_offset = batch.next_offset();
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(next_offset)
+    }
+
+    /// Returns the batch's bytes, whose CRC is right.
     pub(crate) fn read_batch(&self, batch: &BatchEntry) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; batch.size as usize];
         let file = self.handle()?;
         disk::read_exact_at(&*file, &mut bytes, batch.position)
             .map_err(|e| self.log.error("read", e))?;
+
+        let checked = AnyBatch::parse(&bytes).and_then(|batch| batch.check_crc());
+        checked.map_err(|error| StorageError::damaged("read", &self.log.path(), error.to_string()))?;
         Ok(bytes)
     }
 
@@ -243,10 +292,7 @@ pub(crate) fn find_in_batch(
     wanted: impl Fn(i64, i64) -> bool,
 ) -> Result<Option<RecordPosition>, String> {
     let parsed = AnyBatch::parse(bytes).map_err(|e| e.to_string())?;
-    let leader_epoch = batch
-        .header
-        .map(|header| header.partition_leader_epoch)
-        .filter(|epoch| *epoch >= 0);
+    let leader_epoch = batch.leader_epoch();
     let mut records = parsed
         .records(DecompressLimits::default())
         .map_err(|e| e.to_string())?;

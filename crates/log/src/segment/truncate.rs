@@ -51,7 +51,7 @@ impl Segment {
         if self.size() == 0 {
             return Ok(None);
         }
-        let Some(first_cut) = self.locate(offset, self.size())? else {
+        let Some(kept_bytes) = self.position_of_cut(offset)? else {
             return Ok(None);
         };
         let name = file_name(self.base_offset, FileKind::Log) + SHORTENED_SUFFIX;
@@ -61,7 +61,7 @@ impl Segment {
         if home
             .disk()
             .space(&home.path())
-            .is_ok_and(|space| space.usable_bytes < first_cut.position)
+            .is_ok_and(|space| space.usable_bytes < kept_bytes)
         {
             return Err(StorageError::new(
                 "write",
@@ -77,10 +77,10 @@ impl Segment {
         };
         let from = self.handle()?;
         let to = home.on("open", &path, |disk| disk.open(&path, Access::Create))?;
-        let mut buffer = vec![0; first_cut.position.min(SHORTENING_COPY_BYTES) as usize];
-        for position in (0..first_cut.position).step_by(SHORTENING_COPY_BYTES as usize) {
+        let mut buffer = vec![0; kept_bytes.min(SHORTENING_COPY_BYTES) as usize];
+        for position in (0..kept_bytes).step_by(SHORTENING_COPY_BYTES as usize) {
             let piece =
-                &mut buffer[..(first_cut.position - position).min(SHORTENING_COPY_BYTES) as usize];
+                &mut buffer[..(kept_bytes - position).min(SHORTENING_COPY_BYTES) as usize];
             disk::read_exact_at(&*from, piece, position).map_err(|e| self.log.error("read", e))?;
             home.on("write", &path, |_| {
                 disk::write_all_at(&*to, &mut [IoSlice::new(piece)], position)
@@ -88,6 +88,14 @@ impl Segment {
         }
         home.on(SYNC, &path, |_| to.sync_data())?;
         Ok(Some(copy))
+    }
+
+    /// Returns where the batch with `offset` begins. A cut at the base offset reads nothing, so damage cannot stop it.
+    fn position_of_cut(&self, offset: i64) -> Result<Option<u64>, StorageError> {
+        if offset <= self.base_offset {
+            return Ok(Some(0));
+        }
+        Ok(self.locate(offset, self.size())?.map(|batch| batch.position))
     }
 
     /// Cuts the files before the batch that holds `offset`; returns the end and the largest timestamp of what
@@ -99,9 +107,12 @@ impl Segment {
         copy: Option<ShortenedCopy>,
     ) -> Result<(SegmentEnd, TimestampOffset), StorageError> {
         let SegmentEnd { next_offset, size } = self.end();
-        let position = self
-            .locate(offset, size)?
-            .map_or(size, |batch| batch.position);
+        let position = self.position_of_cut(offset)?.unwrap_or(size);
+        if position == 0 {
+            self.offset_index.clear()?;
+            self.time_index.clear()?;
+            self.transaction_index.clear()?;
+        }
         self.offset_index.truncate_to(offset)?;
         self.time_index.truncate_to(offset)?;
         self.transaction_index.truncate_to(offset)?;

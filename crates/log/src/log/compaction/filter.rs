@@ -1,5 +1,6 @@
 //! Which records of a batch stay, and the batch that is left.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use klamm_records::{
@@ -19,6 +20,8 @@ pub(super) struct Retention<'a> {
     pub(super) delete_retention_ms: i64,
     /// Every replica has the records below this offset.
     pub(super) replicated_offset: i64,
+    /// The offset below which the round has removed tombstones or markers so far.
+    pub(super) purged_offset: Cell<i64>,
     /// How often the log had been cut when the round began.
     pub(super) cuts: u64,
     pub(super) now_ms: i64,
@@ -68,6 +71,11 @@ impl Retention<'_> {
         let is_replicated = header.next_offset() <= self.replicated_offset;
         let is_past =
             is_replicated && horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
+        if is_past && (is_obsolete || !is_control) {
+            self.purged_offset
+                .set(self.purged_offset.get().max(header.next_offset()));
+        }
+
         let drops_all = is_obsolete && (!is_control || is_past);
         let stays_empty =
             self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;

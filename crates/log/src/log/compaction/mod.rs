@@ -24,6 +24,7 @@ mod replace;
 mod rewrite;
 mod transactions;
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -32,7 +33,7 @@ use thiserror::Error;
 
 pub use cleanable::Cleanable;
 
-use super::{Log, NO_GAP, floor};
+use super::{Log, floor};
 use crate::bounds::UNCLEANABLE_RETRY_MS;
 use crate::error::StorageError;
 use crate::scan::{Batches, ScanError};
@@ -98,14 +99,10 @@ impl Log {
         self.compacted_to.load(Ordering::Acquire)
     }
 
-    /// Tells the log up to where it was compacted before it was opened. What is missing below that was taken
-    /// by compaction.
+    /// Tells the log up to where it was compacted before it was opened.
     pub(crate) fn set_compacted_to(&self, offset: i64) {
         self.compacted_to
             .store(offset.min(self.log_end_offset()), Ordering::Release);
-        if self.gap.load(Ordering::Acquire) < offset {
-            self.gap.store(NO_GAP, Ordering::Release);
-        }
     }
 
     /// Whether the latest round met something that cannot be read, and that is still in the log.
@@ -116,7 +113,8 @@ impl Log {
     /// Whether a round would probably fail as the latest one did. Such a log is still tried now and then, since
     /// a read may have failed only for a while.
     pub fn awaits_repair(&self, now_ms: i64) -> bool {
-        self.present_damage()
+        self.first_suspect_offset().is_some()
+            || self.present_damage()
             .is_some_and(|damage| now_ms.abs_diff(damage.found_ms) < UNCLEANABLE_RETRY_MS)
     }
 
@@ -145,9 +143,10 @@ impl Log {
         map_bytes: u64,
         now_ms: i64,
     ) -> Result<Compacted, CompactionError> {
+        let _rewriting = self.rewriting.lock();
         let result = self.compact_round(cleanable, map_bytes, now_ms);
-        if result.is_err() && self.cuts.load(Ordering::Acquire) != cleanable.cuts {
-            // It may have read what was being cut.
+        if result.is_err() && !self.is_uncut(&self.lock(), cleanable.cuts) {
+            // It may have read what was being cut, or written to a folder that was being renamed.
             return Err(CompactionError::Interrupted);
         }
         match &result {
@@ -190,6 +189,7 @@ impl Log {
             high_watermark: self.high_watermark(),
             delete_retention_ms: self.config().delete_retention_ms,
             replicated_offset: cleanable.replicated_offset,
+            purged_offset: Cell::new(0),
             cuts: cleanable.cuts,
             now_ms,
         };
@@ -199,6 +199,11 @@ impl Log {
         };
         let mut transactions = Transactions::default();
         for group in self.groups(&segments[..last], cleanable.first_uncleanable_offset)? {
+            // A deleted log's folder is removed only after this round, so the round ends early.
+            if !self.is_uncut(&self.lock(), cleanable.cuts) {
+                return Err(CompactionError::Interrupted);
+            }
+
             let bytes_before: u64 = group.iter().map(|segment| segment.size()).sum();
             let bytes_after = self.compact_group(group, &retention, &mut transactions)?;
             compacted.segments += group.len();
@@ -231,6 +236,7 @@ impl Log {
             .iter()
             .filter(|segment| segment.base_offset() < end);
         for segment in dirty {
+            segment.check_once(0..segment.size(), || self.latest_epoch())?;
             let is_full = for_each_batch(segment, start, |batch| {
                 note_keys(&batch, start, &mut map, &mut transactions).map_err(|source| {
                     CompactionError::Record {

@@ -22,16 +22,22 @@ impl Log {
         cleaned: &Arc<Segment>,
         retention: &Retention<'_>,
     ) -> Result<(), CompactionError> {
+        self.raise_purged_offset(retention.purged_offset.get())?;
+
         // Neither a truncation nor a flush meets the files half-way.
         let exclusion = self.flush.exclude();
         self.check_unchanged(&self.lock(), group, retention.cuts)?;
         self.leave_journal(&exclusion)?;
+        let last_base_offset = group[group.len() - 1].base_offset();
+        self.unlist(&mut self.lock(), cleaned.base_offset()..last_base_offset + 1)?;
         cleaned
             .change_stage(Stage::Swap)
             .and_then(|()| self.home.sync_names())
             .map_err(|e| self.failed(e))?;
         let mut state = self.lock();
         let segments = self.check_unchanged(&state, group, retention.cuts)?;
+        // The inventory may have been saved while the lock was free.
+        self.unlist(&mut state, cleaned.base_offset()..last_base_offset + 1)?;
         let swapped = self.swap(&mut state, &segments, group, cleaned, retention.now_ms);
         swapped.map_err(|e| self.failed(e))?;
         drop(state);
@@ -53,7 +59,9 @@ impl Log {
                 .all(|(present, expected)| present.id() == expected.id())
         });
         let is_same = is_there && self.cuts.load(Ordering::Acquire) == cuts;
-        if is_same && !state.is_closed && !self.is_failed() {
+        // A tombstone must stay while a repair may yet bring back what it deletes.
+        let is_whole = self.first_suspect_offset().is_none();
+        if is_same && is_whole && !state.is_closed && !self.is_failed() {
             Ok(segments)
         } else {
             Err(CompactionError::Interrupted)

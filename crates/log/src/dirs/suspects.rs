@@ -1,0 +1,131 @@
+//! The evidence against single copies: errors of their segments, and folders that are gone.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klamm_layout::names::{FileKind, FolderKind, TopicPartition, parse_folder_name};
+use klamm_protocol::Uuid;
+
+use super::checkpoints::Offsets;
+use super::{LogDirs, Replica};
+use crate::error::StorageError;
+
+/// A copy that a partition had here.
+#[derive(Clone, Debug)]
+pub(super) struct Vanished {
+    /// The end of its committed records.
+    high_watermark: i64,
+    cause: &'static str,
+}
+
+impl LogDirs {
+    /// Has `tell` called whenever a log becomes suspect, on the thread that met the evidence and with locks held: it
+    /// must only pass the word on. The first call counts.
+    pub fn tell_flaws(&self, tell: impl Fn() + Send + Sync + 'static) {
+        self.flaw_listener.set(tell);
+    }
+
+    /// Doubts the segment that an error is about. Returns false if the error is about none, or about one of the
+    /// metadata log.
+    pub(super) fn doubt_segment(&self, error: &StorageError) -> bool {
+        let Some((base_offset, kind)) = error.unreadable_file() else {
+            return false;
+        };
+        let dir = error.path.parent();
+        let name = dir.and_then(|dir| dir.file_name()?.to_str());
+        let replica = name.and_then(parse_folder_name).and_then(|(partition, _)| self.get(&partition));
+        let Some(Replica { log, .. }) = replica.filter(|replica| Some(&*replica.log.dir()) == dir) else {
+            return false;
+        };
+        if kind == FileKind::Snapshot {
+            return false;
+        }
+
+        // The error of a segment that has been deleted since says nothing about the others.
+        if log.segment_base_offsets().contains(&base_offset) {
+            log.doubt(base_offset, &error.to_string());
+            self.flaw_listener.tell();
+        }
+        true
+    }
+
+    /// Notes the partitions with committed records in a directory's checkpoint that have no folder there. One that
+    /// was being deleted or set aside has its folder under another name.
+    pub(super) fn note_vanished(
+        &self,
+        without_folder: &BTreeSet<TopicPartition>,
+        offsets: &Offsets,
+        folders: &[((TopicPartition, FolderKind), String)],
+    ) {
+        let deleted: BTreeSet<&TopicPartition> = folders
+            .iter()
+            .filter(|((_, kind), _)| *kind == FolderKind::Deleted)
+            .map(|((partition, _), _)| partition)
+            .collect();
+
+        for partition in without_folder.iter().filter(|partition| !deleted.contains(partition)) {
+            let high_watermark = offsets.high_watermarks.get(partition).unwrap_or(0);
+            self.remember_copy(partition, high_watermark, "the partition's folder is gone");
+        }
+    }
+
+    /// Sets a copy aside that cannot be loaded, or has lost its topic's id, so that a new log can fetch the partition
+    /// from the other replicas. That log is suspect until it has the committed records of this one.
+    pub fn replace_unusable(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
+        let (high_watermark, cause) = match (self.get(partition), self.failed(partition)) {
+            (Some(replica), _) => (replica.log.high_watermark(), "the partition's folder had lost its topic's id"),
+            (None, Some(failed)) => (failed.high_watermark, "the partition's folder could not be loaded"),
+            (None, None) => return Ok(()),
+        };
+        self.remember_copy(partition, high_watermark, cause);
+        self.set_aside(partition, topic_id, now_ms).map(drop)
+    }
+
+    /// Forgets the copies that no new log has replaced. The metadata has no such replicas on this broker.
+    pub fn forget_vanished(&self) {
+        self.contents.write().vanished.clear();
+    }
+
+    fn remember_copy(&self, partition: &TopicPartition, high_watermark: i64, cause: &'static str) {
+        if high_watermark > 0 {
+            let vanished = Vanished { high_watermark, cause };
+            self.contents.write().vanished.insert(partition.clone(), vanished);
+        }
+    }
+
+    /// Makes a new log suspect, because it lacks the records of the copy before it.
+    pub(super) fn note_replacement(&self, replica: &Replica, vanished: &Vanished) {
+        // The flaw holds in memory, and is stored when the disk allows.
+        if let Err(error) = replica.log.note_short(vanished.high_watermark, vanished.cause) {
+            self.note(&replica.directory, &error);
+        }
+        self.flaw_listener.tell();
+    }
+
+    /// Stores the flaws and inventories that their files lack. One log's error keeps no other from it.
+    pub(super) fn save_evidence(&self) {
+        for directory in self.online() {
+            let mut logs = Vec::new();
+            self.visit_replicas(directory, |_, replica| {
+                if replica.log.may_have_evidence() {
+                    logs.push(Arc::clone(&replica.log));
+                }
+            });
+
+            for log in logs {
+                let was_suspect = log.is_suspect();
+                if let Err(error) = log.save_flaws().and_then(|()| log.save_inventory()) {
+                    self.note_error(&error);
+                }
+                if log.is_suspect() && !was_suspect {
+                    self.flaw_listener.tell();
+                }
+            }
+        }
+    }
+}

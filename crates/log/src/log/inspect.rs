@@ -1,0 +1,193 @@
+//! Judges a doubted segment: keeps its intact batches, notes the offsets that are missing, and rebuilds its indexes.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::flaws::{Flaw, FlawKind};
+use super::retention::Deletion;
+use super::{Log, State, floor};
+use crate::error::StorageError;
+use crate::segment::{Replacements, Segment, Surroundings, Survey};
+
+/// What an inspection has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Inspected {
+    /// The doubt that has led to it.
+    pub doubt: Flaw,
+    /// The offsets that are missing now. None if all records are there, and only derived data was wrong.
+    pub holes: Vec<Flaw>,
+}
+
+impl Log {
+    /// Judges the first doubted segment. `None` if there is none, or the log has changed meanwhile. It reads the
+    /// segment, and copies it if it is damaged.
+    ///
+    /// # Errors
+    /// If the disk refuses, as a full one does. The doubt stays then.
+    pub fn inspect(&self, now_ms: i64) -> Result<Option<Inspected>, StorageError> {
+        let is_doubt = |flaw: &Flaw| flaw.kind == FlawKind::Doubted;
+        let Some(doubt) = self.flaws().into_iter().find(is_doubt) else {
+            return Ok(None);
+        };
+        let _rewriting = self.rewriting.lock();
+        let cuts = self.cuts.load(Ordering::Acquire);
+        let start = doubt.offsets.start.max(self.local_log_start_offset());
+        let Some((segment, end_offset)) = self.close_segment_at(start, now_ms)? else {
+            return Ok(None);
+        };
+
+        let around = Surroundings {
+            end_offset: Some(end_offset),
+            epoch_at: &|offset| self.epoch_for_offset(offset),
+            is_misplaced: &|_, _| false,
+        };
+        // An open descriptor would hide that the file is gone.
+        segment.close_files();
+        let survey = segment.survey(&self.home, &around)?;
+        let aborted = segment.transaction_index().entries().ok();
+
+        // Without its transaction index, the aborts of the segment are found again without the missing records.
+        let kind = if aborted.is_some() { FlawKind::Missing } else { FlawKind::Gap };
+        let holes = survey.holes(Some(end_offset)).into_iter();
+        let holes: Vec<Flaw> = holes.map(|(offsets, cause)| Flaw::new(kind, offsets, cause)).collect();
+        let is_done = if survey.is_intact() {
+            self.rebuild_indexes_of(&segment, cuts)?
+        } else {
+            let aborted = aborted.as_deref().unwrap_or_default();
+            let replacements = segment.salvage(&self.home, &survey, aborted, &self.config(), now_ms)?;
+            self.keep_damaged(&segment, &survey, end_offset);
+            self.replace_segment(Some(&segment), replacements, &holes, cuts, now_ms)?
+        };
+
+        let mut state = self.lock();
+        if !is_done || !self.is_uncut(&state, cuts) {
+            return Ok(None);
+        }
+        if aborted.is_none() {
+            self.index_transactions(&mut state, segment.base_offset()..end_offset, now_ms)?;
+        }
+        self.change_flaws(&state, |flaws| {
+            // The doubt may cover further segments, if the log has rolled between two findings.
+            for flaw in flaws.0.iter_mut().filter(|flaw| is_doubt(flaw) && flaw.offsets.start < end_offset) {
+                flaw.offsets.start = if flaw.offsets.end > start { end_offset } else { flaw.offsets.end };
+            }
+            flaws.0.retain(|flaw| !flaw.offsets.is_empty());
+        })?;
+        Ok(Some(Inspected { doubt, holes }))
+    }
+
+    /// Returns the segment that holds `offset`, with the next one's base offset. The active segment is rolled first.
+    fn close_segment_at(&self, offset: i64, now_ms: i64) -> Result<Option<(Arc<Segment>, i64)>, StorageError> {
+        let mut state = self.lock();
+        if state.is_closed || self.is_failed() {
+            return Ok(None);
+        }
+
+        let active = self.active();
+        if offset >= active.base_offset() {
+            // A roll finishes the indexes, and must not fail at damaged ones.
+            active.abandon_indexes()?;
+            self.roll(&mut state, self.log_end_offset(), now_ms)?;
+        }
+
+        let segments = self.segments.load();
+        let number = floor(&segments, offset);
+        let next = segments.get(number + 1);
+        Ok(next.map(|next| (Arc::clone(&segments[number]), next.base_offset())))
+    }
+
+    /// Returns whether the segment is still in the log.
+    fn rebuild_indexes_of(&self, segment: &Segment, cuts: u64) -> Result<bool, StorageError> {
+        let mut state = self.lock();
+        if !self.is_uncut(&state, cuts) || !self.has_segment(segment) {
+            return Ok(false);
+        }
+
+        // Reads that are under way may see the indexes half built, and start again.
+        let _withdrawal = self.begin_withdrawal();
+        self.unlist(&mut state, segment.base_offset()..segment.base_offset() + 1)?;
+        segment.rebuild_indexes(self.config.load().index_interval_bytes)?;
+        segment.accept_odd_epochs();
+        segment.sync()?;
+        Ok(true)
+    }
+
+    /// Keeps the damaged file, from which a person may get more than its checksums allow.
+    fn keep_damaged(&self, segment: &Segment, survey: &Survey, end_offset: i64) {
+        let damage = survey.runs.iter().find_map(|run| run.damage.as_deref());
+        let Some(reason) = damage.filter(|_| segment.file().size().is_ok_and(|size| size > 0)) else {
+            return;
+        };
+
+        let offsets = segment.base_offset()..end_offset;
+        if let Err(error) = self.home.keep_in_trash(&[offsets.start], &offsets, reason) {
+            tracing::warn!("{error}; only the intact batches of the segment stay");
+        }
+    }
+
+    /// Puts new segments into the log, in place of `old` or between two others, and notes the `holes` that they leave.
+    /// Returns false if the log has been cut or closed since it had so many `cuts`.
+    pub(super) fn replace_segment(
+        &self,
+        old: Option<&Arc<Segment>>,
+        replacements: Replacements,
+        holes: &[Flaw],
+        cuts: u64,
+        now_ms: i64,
+    ) -> Result<bool, StorageError> {
+        // Neither a truncation nor a flush meets the files half-way.
+        let exclusion = self.flush.exclude();
+        self.leave_journal(&exclusion)?;
+        let mut state = self.lock();
+        if !self.is_uncut(&state, cuts) || old.is_some_and(|old| !self.has_segment(old)) {
+            return Ok(false);
+        }
+
+        // The holes are durable before the damaged bytes go, which are their only other evidence.
+        self.change_flaws(&state, |flaws| {
+            for hole in holes {
+                flaws.add(hole.clone());
+            }
+        })?;
+        if let Some(old) = old {
+            self.unlist(&mut state, old.base_offset()..old.base_offset() + 1)?;
+        }
+
+        let _withdrawal = self.begin_withdrawal();
+        let retired = replacements
+            .commit(&self.home)
+            .and_then(|()| self.retire_segment(&mut state, old, now_ms));
+        if let Err(error) = retired {
+            replacements.abandon();
+            self.fail();
+            return Err(error);
+        }
+        let new = replacements.install().inspect_err(|_| self.fail())?;
+
+        let mut segments = Vec::clone(&self.segments.load());
+        segments.retain(|segment| old.is_none_or(|old| old.id() != segment.id()));
+        segments.extend(new);
+        segments.sort_by_key(|segment| segment.base_offset());
+        self.segments.store(Arc::new(segments));
+        state.is_changed = true;
+        self.home.sync_names().map_err(|error| self.failed(error))?;
+        Ok(true)
+    }
+
+    fn retire_segment(&self, state: &mut State, old: Option<&Arc<Segment>>, now_ms: i64) -> Result<(), StorageError> {
+        let Some(old) = old else {
+            return Ok(());
+        };
+
+        // A file that waits under the same name is replaced by the rename.
+        state
+            .deletions
+            .retain(|deletion| deletion.segment.base_offset() != old.base_offset());
+        old.mark_deleted()?;
+        state.deletions.push(Deletion {
+            due_ms: now_ms.saturating_add(self.config.load().file_delete_delay_ms),
+            segment: Arc::clone(old),
+        });
+        Ok(())
+    }
+}

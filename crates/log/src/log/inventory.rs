@@ -1,0 +1,219 @@
+//! The list of the segments that a log must have. Without it, a missing segment looks like the work of retention
+//! or compaction, and a missing transaction index like a segment without aborts.
+//!
+//! The file may lag behind the log, and may be missing. It never lists a segment that the log has removed or cut:
+//! an entry goes first. Apache Kafka and earlier releases do not keep that rule, so the file counts only while
+//! [`LogOpening::is_own`](super::LogOpening::is_own).
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::flaws::{Flaw, FlawKind};
+use super::{Log, State};
+use crate::checkpoint::summed;
+use crate::error::StorageError;
+use crate::files::Home;
+use crate::index::{TimestampOffset, TransactionSeal};
+use crate::segment::Segment;
+
+pub(super) const INVENTORY_FILE: &str = ".klamm-segments";
+
+/// A durable segment. The last one of a log may have grown since.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Listed {
+    pub(super) offsets: Range<i64>,
+    pub(super) size: u64,
+    pub(super) largest: TimestampOffset,
+    pub(super) transactions: TransactionSeal,
+    /// Whether the segment was closed, so that its size and its largest timestamp are final.
+    pub(super) is_closed: bool,
+}
+
+impl Listed {
+    fn of(segment: &Segment, is_closed: bool) -> Result<Self, StorageError> {
+        let end = segment.end();
+        Ok(Self {
+            offsets: segment.base_offset()..end.next_offset,
+            size: end.size,
+            largest: segment.max_timestamp()?,
+            transactions: segment.transaction_index().seal()?,
+            is_closed,
+        })
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let numbers: Option<Vec<i64>> = line.split(' ').map(|field| field.parse().ok()).collect();
+        let [start, end, size, timestamp, offset, count, crc, is_closed] = numbers?[..] else {
+            return None;
+        };
+        Some(Self {
+            offsets: start..end,
+            size: size.try_into().ok()?,
+            largest: TimestampOffset { timestamp, offset },
+            transactions: TransactionSeal {
+                count: count.try_into().ok()?,
+                crc: crc.try_into().ok()?,
+            },
+            is_closed: is_closed == 1,
+        })
+    }
+
+    fn line(&self) -> String {
+        let Range { start, end } = self.offsets;
+        let TimestampOffset { timestamp, offset } = self.largest;
+        let TransactionSeal { count, crc } = self.transactions;
+        let is_closed = u8::from(self.is_closed);
+        format!("{start} {end} {} {timestamp} {offset} {count} {crc} {is_closed}", self.size)
+    }
+}
+
+/// Returns the entries of a folder's file. A file that cannot be used is removed, since it is only evidence.
+pub(super) fn read(home: &Home, is_own: bool) -> Result<Vec<Listed>, StorageError> {
+    match summed::read(home.disk(), &home.join(INVENTORY_FILE), Listed::parse) {
+        Ok(None) => Ok(Vec::new()),
+        Ok(Some(listed)) if is_own => Ok(listed),
+        Err(error) if error.is_shortage() => Err(error),
+        _ => remove(home).map(|()| Vec::new()),
+    }
+}
+
+/// Returns the entry of the segment with this base offset.
+pub(super) fn find(listed: &[Listed], base_offset: i64) -> Option<&Listed> {
+    let found = listed.binary_search_by_key(&base_offset, |entry| entry.offsets.start);
+    found.ok().map(|number| &listed[number])
+}
+
+/// Has a segment's transaction index checked against its entry.
+pub(super) fn seal(listed: &[Listed], segment: &Segment) {
+    if let Some(entry) = find(listed, segment.base_offset()) {
+        segment.transaction_index().expect(entry.transactions);
+    }
+}
+
+pub(super) fn remove(home: &Home) -> Result<(), StorageError> {
+    home.name_changed();
+    home.remove_file(INVENTORY_FILE)
+}
+
+impl Log {
+    /// Whether the log has closed segments or flaws. Most logs of a node with very many have neither.
+    pub(crate) fn may_have_evidence(&self) -> bool {
+        self.segments.load().len() > 1 || !self.flaws.is_empty() || self.flaws.is_unsaved()
+    }
+
+    /// Lists the closed segments that are durable, unless the file has them all.
+    pub fn save_inventory(&self) -> Result<(), StorageError> {
+        let segments = self.segments.load_full();
+        let durable = segments[1..].partition_point(|next| next.base_offset() <= self.recovery_point());
+        // An entry is the evidence of a flaw, so it stays until the flaw is stored.
+        if durable == 0 || self.has_unsaved_flaws() || self.first_suspect_offset().is_some() {
+            return Ok(());
+        }
+        let known = self.lock().inventory.clone();
+        if known.iter().filter(|entry| entry.is_closed).count() == durable {
+            return Ok(());
+        }
+
+        // This reads the files of segments that an earlier release has written, so it needs no lock.
+        let mut listed = Vec::with_capacity(durable);
+        let mut unexplained = Vec::new();
+        for pair in segments.windows(2).take(durable) {
+            match find(&known, pair[0].base_offset()) {
+                Some(entry) if entry.is_closed => listed.push(entry.clone()),
+                _ => {
+                    unexplained.extend(self.unexplained_between(&pair[0], &pair[1])?);
+                    listed.push(Listed::of(&pair[0], true)?);
+                }
+            }
+        }
+
+        let mut state = self.lock();
+        if state.is_closed || !Arc::ptr_eq(&segments, &self.segments.load()) {
+            return Ok(());
+        }
+        if !unexplained.is_empty() {
+            self.change_flaws(&state, |flaws| {
+                for flaw in unexplained {
+                    flaws.add(flaw);
+                }
+            })?;
+        }
+        self.replace_inventory(&mut state, listed)
+    }
+
+    /// Returns the offsets between two segments, if the log was opened with them and nothing accounts for them.
+    fn unexplained_between(&self, segment: &Segment, next: &Segment) -> Result<Option<Flaw>, StorageError> {
+        let end = next.base_offset();
+        let is_compacted = self.config.load().compact || self.compacted_to() > segment.base_offset().max(self.log_start_offset());
+        // A segment that this process has written or verified knows its end. Others take the next base offset for it.
+        if is_compacted || segment.end().next_offset < end || end <= self.log_start_offset() {
+            return Ok(None);
+        }
+
+        let start = segment.find_next_offset()?;
+        if start >= end || self.flaws.list().explains(start) {
+            return Ok(None);
+        }
+        segment.end_at(start);
+        let cause = "no segment has them";
+        Ok(Some(Flaw::new(FlawKind::Unexplained, start..end, cause)))
+    }
+
+    /// Also lists the last segment of a log that stops, if it has aborted transactions.
+    pub(super) fn list_active(&self, state: &mut State) -> Result<(), StorageError> {
+        let active = self.active();
+        if !state.is_changed && state.producers.len() == 0 {
+            return Ok(());
+        }
+        // An index that cannot be read keeps the entry that shows its damage.
+        let Ok(seal) = active.transaction_index().seal() else {
+            return Ok(());
+        };
+        let is_listed = |entry: &Listed| entry.offsets.start == active.base_offset() && entry.transactions == seal;
+        if seal.count == 0 || state.inventory.iter().any(is_listed) {
+            return Ok(());
+        }
+        let Ok(entry) = Listed::of(&active, false) else {
+            return Ok(());
+        };
+
+        let mut listed = state.inventory.clone();
+        listed.retain(|entry| entry.offsets.start < active.base_offset());
+        listed.push(entry);
+        self.replace_inventory(state, listed)
+    }
+
+    /// Takes the segments that have some of these offsets off the list. Call it before they are changed or removed.
+    /// Returns whether there were any.
+    pub(super) fn unlist(&self, state: &mut State, offsets: Range<i64>) -> Result<bool, StorageError> {
+        let stays = |entry: &Listed| {
+            let end = entry.offsets.end.max(entry.offsets.start + 1);
+            end <= offsets.start || offsets.end <= entry.offsets.start
+        };
+        if state.inventory.iter().all(stays) {
+            return Ok(false);
+        }
+
+        let mut listed = state.inventory.clone();
+        listed.retain(stays);
+        self.replace_inventory(state, listed)?;
+        Ok(true)
+    }
+
+    /// Removes the old file first, which a full disk allows too. The new one is then left out.
+    fn replace_inventory(&self, state: &mut State, listed: Vec<Listed>) -> Result<(), StorageError> {
+        remove(&self.home)?;
+        state.inventory.clear();
+        if listed.is_empty() {
+            return Ok(());
+        }
+
+        let path = self.home.join(INVENTORY_FILE);
+        match summed::create(self.home.disk(), &path, listed.iter().map(Listed::line)) {
+            Ok(()) => state.inventory = listed,
+            Err(error) if error.is_full() || error.is_shortage() => remove(&self.home)?,
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}

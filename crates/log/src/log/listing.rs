@@ -1,0 +1,223 @@
+//! The files of a partition's folder, after the deletions and replacements that a stop has interrupted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use klamm_layout::names::{
+    CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name, parse_file_name,
+};
+
+use super::flaws::FLAWS_FILE;
+use super::inventory::INVENTORY_FILE;
+use super::purged::PURGED_FILE;
+use super::{RecoveryReport, Segments};
+use crate::error::StorageError;
+use crate::files::Home;
+use crate::segment::{Segment, SegmentEnd};
+
+/// The files of a partition's folder that are in use.
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    /// The log files: base offset and size.
+    pub(super) logs: BTreeMap<i64, u64>,
+    /// Base offsets of segments that lack an index.
+    pub(super) without_index: BTreeSet<i64>,
+    /// Base offsets of segments that have a transaction index.
+    pub(super) with_aborts: BTreeSet<i64>,
+    pub(super) snapshots: BTreeSet<i64>,
+    /// Whether it has one of Klamm's own files.
+    pub(super) has_own_files: bool,
+}
+
+impl Listing {
+    /// Lists the folder; finishes deletions and replacements of segments that a stop interrupted.
+    pub(super) fn read(home: &Home, report: &mut RecoveryReport) -> Result<Self, StorageError> {
+        let mut names = list(home)?;
+        if names
+            .iter()
+            .any(|name| name.ends_with(SWAP_SUFFIX) || name.ends_with(CLEANED_SUFFIX))
+        {
+            finish_swaps(home, &names, report)?;
+            names = list(home)?;
+        }
+
+        let own_files = [FLAWS_FILE, INVENTORY_FILE, PURGED_FILE];
+        let mut listing = Self {
+            has_own_files: names.iter().any(|name| own_files.contains(&name.as_str())),
+            ..Self::default()
+        };
+        let mut indexes = BTreeSet::new();
+        for name in &names {
+            let Some((offset, kind, suffix)) = parse_file_name(name) else {
+                continue;
+            };
+            if suffix.ends_with(DELETED_SUFFIX) {
+                home.remove_file(name)?;
+                continue;
+            }
+            match kind {
+                FileKind::Log => {
+                    let path = home.join(name);
+                    let size = home.on("look at", &path, |disk| disk.metadata(&path))?.size;
+                    listing.logs.insert(offset, size);
+                }
+                FileKind::Snapshot => {
+                    listing.snapshots.insert(offset);
+                }
+                kind => {
+                    indexes.insert((offset, kind));
+                }
+            }
+        }
+        for (offset, kind) in &indexes {
+            if !listing.logs.contains_key(offset) {
+                report.repairs.push(format!(
+                    "{} has no log file and is removed",
+                    file_name(*offset, *kind)
+                ));
+                home.remove_file(&file_name(*offset, *kind))?;
+            }
+        }
+        let lacks_index = |offset: &&i64| !indexes.contains(&(**offset, FileKind::OffsetIndex));
+        listing.without_index = listing.logs.keys().filter(lacks_index).copied().collect();
+        let with_aborts = indexes.iter().filter(|(_, kind)| *kind == FileKind::TransactionIndex);
+        listing.with_aborts = with_aborts.map(|(offset, _)| *offset).collect();
+        Ok(listing)
+    }
+
+    /// The segments in the files; where each ends is what the next one's base says, or for the last its own
+    /// batches.
+    pub(super) fn segments(&self, home: &Arc<Home>) -> Segments {
+        let next_offsets = self.logs.keys().skip(1).copied().chain([i64::MAX]);
+        let segment = |((base, size), next): ((&i64, &u64), i64)| {
+            Arc::new(Segment::existing(
+                home,
+                *base,
+                SegmentEnd {
+                    next_offset: next,
+                    size: *size,
+                },
+                None,
+            ))
+        };
+        self.logs.iter().zip(next_offsets).map(segment).collect()
+    }
+}
+
+fn list(home: &Home) -> Result<Vec<String>, StorageError> {
+    let path = home.path();
+    let entries = home.on("list", &path, |disk| disk.list(&path))?;
+    Ok(entries
+        .into_iter()
+        .filter(|entry| !entry.is_dir)
+        .map(|entry| entry.name)
+        .collect())
+}
+
+/// Completes or undoes an interrupted compaction. Unfinished segments (`.cleaned`) are removed.
+/// Finished ones (`.swap`) replace the segments that they were made from.
+fn finish_swaps(
+    home: &Home,
+    names: &[String],
+    report: &mut RecoveryReport,
+) -> Result<(), StorageError> {
+    let parsed: Vec<_> = names
+        .iter()
+        .filter_map(|name| Some((name, parse_file_name(name)?)))
+        .collect();
+    let cleaned = parsed
+        .iter()
+        .filter(|(_, (_, _, suffix))| *suffix == CLEANED_SUFFIX);
+    // Swap files at or above an unfinished segment belong to a replacement that was not complete.
+    let unfinished_from = cleaned
+        .map(|(_, (offset, _, _))| *offset)
+        .min()
+        .unwrap_or(i64::MAX);
+    let mut replaced: Option<(i64, i64)> = None;
+    for (name, (offset, kind, suffix)) in &parsed {
+        if *suffix == CLEANED_SUFFIX || *suffix == SWAP_SUFFIX && *offset >= unfinished_from {
+            home.remove_file(name)?;
+        } else if *suffix == SWAP_SUFFIX && *kind == FileKind::Log {
+            let next = next_offset_of(home, name, *offset)?;
+            let (from, to) = replaced.unwrap_or((*offset, next));
+            replaced = Some((from.min(*offset), to.max(next)));
+        }
+    }
+    let Some((from, to)) = replaced else {
+        return finish_renames(home, &parsed, unfinished_from, report);
+    };
+    report.repairs.push(format!(
+        "an interrupted compaction of offsets {from} to {to} is finished"
+    ));
+    // The old segments are removed before the new ones are renamed. After a crash in between, the
+    // swap files are still there, and the next start finishes the job.
+    for (name, (offset, _, suffix)) in &parsed {
+        if suffix.is_empty() && (from..to).contains(offset) {
+            home.remove_file(name)?;
+        }
+    }
+    for (name, (offset, kind, suffix)) in &parsed {
+        if *suffix == SWAP_SUFFIX && *offset < unfinished_from {
+            let old = home.join(name);
+            let new = home.join(&file_name(*offset, *kind));
+            home.on("rename", &old, |disk| disk.rename(&old, &new))?;
+        }
+    }
+    home.name_changed();
+    Ok(())
+}
+
+/// Completes a swap whose log file was renamed before the stop. Its indexes follow it, and those
+/// without a log file are removed.
+fn finish_renames(
+    home: &Home,
+    parsed: &[(&String, (i64, FileKind, &str))],
+    unfinished_from: i64,
+    report: &mut RecoveryReport,
+) -> Result<(), StorageError> {
+    let is_left = |offset: i64, suffix: &str| suffix == SWAP_SUFFIX && offset < unfinished_from;
+    for (name, (offset, kind, _)) in parsed
+        .iter()
+        .filter(|(_, (offset, _, suffix))| is_left(*offset, suffix))
+    {
+        let in_use = file_name(*offset, *kind);
+        let has_log = parsed
+            .iter()
+            .any(|(_, file)| *file == (*offset, FileKind::Log, ""));
+        // Compaction makes no snapshots.
+        if has_log && *kind != FileKind::Snapshot {
+            report
+                .repairs
+                .push(format!("{name} follows its log file as {in_use}"));
+            let old = home.join(name);
+            let new = home.join(&in_use);
+            home.on("rename", &old, |disk| disk.rename(&old, &new))?;
+        } else {
+            report
+                .repairs
+                .push(format!("{name} belongs to no log file and is removed"));
+            home.remove_file(name)?;
+        }
+    }
+    home.name_changed();
+    Ok(())
+}
+
+fn next_offset_of(home: &Home, name: &str, base_offset: i64) -> Result<i64, StorageError> {
+    let path = home.join(name);
+    let file = home.on("open", &path, |disk| {
+        disk.open(&path, crate::disk::Access::Read)
+    })?;
+    let size = file
+        .size()
+        .map_err(|e| StorageError::new("look at", &path, e))?;
+    let mut headers = crate::scan::Headers::new(&*file, 0, size);
+    let mut next_offset = base_offset;
+    loop {
+        match headers.next_batch() {
+            Ok(Some(batch)) => next_offset = batch.next_offset(),
+            Ok(None) => return Ok(next_offset),
+            Err(e) => return Err(StorageError::damaged("read", &path, e.to_string())),
+        }
+    }
+}

@@ -1,0 +1,341 @@
+//! What a log's opening knows beyond its segments, and the rescue of a segment that it finds damaged.
+//!
+//! A bad batch at the end of a log is a torn write, and recovery cuts it off. A bad batch among committed or flushed
+//! ones is damage, and a cut would destroy the intact batches behind it. Such a segment is rewritten without the
+//! damage, and the recovery starts again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klamm_layout::names::{FileKind, file_name};
+
+use super::flaws::{Flaw, FlawKind, FlawList};
+use super::inventory::{self, Listed};
+use super::listing::Listing;
+use super::open::{LogOpening, Opened, RecoveryReport, Truncation};
+use super::{Segments, floor, purged};
+use crate::error::StorageError;
+use crate::files::Home;
+use crate::scan::BatchEntry;
+use crate::segment::{Segment, SegmentEnd, Surroundings, Survey};
+
+/// What the checkpoints and Klamm's own files say of a log, and what its opening has found so far.
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    pub(super) flaws: FlawList,
+    /// The flaws as their file has them. `None` if it is damaged.
+    stored_flaws: Option<FlawList>,
+    inventory: Vec<Listed>,
+    purged_offset: i64,
+    /// The purged offset of a log whose file cannot tell.
+    pub(super) assumed_purged_offset: i64,
+    /// The records below it were committed or flushed, so no torn write explains a bad one.
+    pub(super) durable_end: i64,
+    /// The base offsets of the segments that have had their rescue.
+    rescued: BTreeSet<i64>,
+    /// The damage that has taken the log's end, if any has.
+    cause_of_end: Option<String>,
+}
+
+impl Evidence {
+    /// Reads Klamm's own files. Lowers the recovery point to a gap whose repair a stop has interrupted.
+    pub(super) fn read(
+        home: &Home,
+        listing: &Listing,
+        opening: &mut LogOpening,
+        report: &mut RecoveryReport,
+    ) -> Result<Self, StorageError> {
+        let mut evidence = Self {
+            stored_flaws: Some(FlawList::default()),
+            durable_end: opening.high_watermark.max(opening.recovery_point),
+            ..Self::default()
+        };
+        let mut purged_offset = Some(0);
+
+        if listing.has_own_files {
+            match FlawList::read(home) {
+                Ok(flaws) => evidence.stored_flaws = Some(flaws),
+                Err(error) if error.is_shortage() => return Err(error),
+                Err(error) => {
+                    report.repairs.push(format!("{error}: the segments are checked again"));
+                    evidence.stored_flaws = None;
+                }
+            }
+            // Segments that are not listed are checked for missing offsets when they are listed again.
+            evidence.inventory = inventory::read(home, opening.is_own && evidence.stored_flaws.is_some())?;
+            purged_offset = purged::read(home)?;
+        }
+
+        evidence.flaws = evidence.stored_flaws.clone().unwrap_or_default();
+        evidence.purged_offset = purged_offset.unwrap_or(0);
+        if purged_offset.is_none() || !opening.is_own {
+            evidence.assumed_purged_offset = opening.compacted_to;
+        }
+        if let Some(gap) = evidence.flaws.of_kind(|kind| kind == FlawKind::Gap).next() {
+            verify_from(opening, gap.offsets.start);
+        }
+        Ok(evidence)
+    }
+
+    /// Returns the folder's segments, and notes those of the inventory that it lacks.
+    pub(super) fn compare(&mut self, home: &Arc<Home>, listing: &Listing, opening: &LogOpening) -> Segments {
+        let mut segments = listing.segments(home);
+        let closed_count = segments.len().saturating_sub(1);
+        for segment in &mut segments[..closed_count] {
+            if let Some(entry) = inventory::find(&self.inventory, segment.base_offset()).filter(|entry| entry.is_closed) {
+                *segment = Arc::new(compare_closed(home, segment, entry, &mut self.flaws));
+            }
+        }
+
+        for entry in &self.inventory {
+            let start = entry.offsets.start;
+            let is_deleted = entry.offsets.end <= opening.log_start_offset;
+            if listing.logs.contains_key(&start) || is_deleted || entry.size == 0 {
+                continue;
+            }
+            let cause = format!("{} is gone", file_name(start, FileKind::Log));
+            let flaw = match listing.logs.range(start..).next() {
+                Some((next_base, _)) => Flaw::new(FlawKind::Missing, start..*next_base, cause),
+                None => Flaw::new(FlawKind::Short, start..entry.offsets.end, cause),
+            };
+            self.flaws.add(flaw);
+        }
+
+        // A hole that ends at no segment was truncated since, or never came to be.
+        self.flaws
+            .0
+            .retain(|flaw| !flaw.kind.is_hole() || listing.logs.contains_key(&flaw.offsets.end));
+        for segment in &segments {
+            self.seal(segment);
+        }
+        self.make_room_for_holes(home, &mut segments);
+        segments
+    }
+
+    /// Has a segment's transaction index checked at its first use.
+    pub(super) fn seal(&self, segment: &Segment) {
+        inventory::seal(&self.inventory, segment);
+
+        // An inspection that a crash has interrupted may have left the segment without its aborted transactions.
+        let mut stored = self.stored_flaws.iter().flat_map(|flaws| &flaws.0);
+        if stored.any(|flaw| flaw.kind == FlawKind::Doubted && flaw.offsets.contains(&segment.base_offset())) {
+            segment.transaction_index().distrust();
+        }
+    }
+
+    /// Ends each segment where the hole behind it begins. An empty segment keeps the log's start before a first hole.
+    fn make_room_for_holes(&self, home: &Arc<Home>, segments: &mut Segments) {
+        for hole in self.flaws.of_kind(FlawKind::is_hole) {
+            let start = hole.offsets.start;
+            match segments.partition_point(|segment| segment.base_offset() <= start) {
+                0 => {
+                    let empty = Segment::empty(home, start);
+                    // Without room for its file, the next start makes it again.
+                    let _ = empty.file().handle_or_create();
+                    segments.insert(0, Arc::new(empty));
+                }
+                above if segments[above - 1].base_offset() < start => segments[above - 1].end_at(start),
+                _ => {}
+            }
+        }
+    }
+
+    /// Notes that the producer state is built from the batches from `offset` on, and so without those of any hole.
+    pub(super) fn note_verification_from(&mut self, offset: i64) {
+        for flaw in &mut self.flaws.0 {
+            if flaw.kind == FlawKind::Missing && flaw.offsets.end > offset {
+                flaw.kind = FlawKind::Gap;
+            }
+        }
+    }
+
+    /// The metadata log must not go on with a hole, since its later records depend on the missing ones.
+    pub(super) fn may_rescue(&self, base_offset: i64, opening: &LogOpening) -> bool {
+        !opening.is_contiguous && !self.rescued.contains(&base_offset)
+    }
+
+    /// Whether a log's last batch lies above `expected` because of one wrong bit. No successor can show that.
+    pub(super) fn is_misplaced(&self, expected: i64, last: &BatchEntry, opening: &LogOpening) -> bool {
+        let is_confirmed = [self.durable_end, opening.high_watermark].contains(&last.next_offset());
+        let end_without_jump = expected + (last.next_offset() - last.base_offset);
+        // Compaction leaves jumps of any size, so there the checkpoint must agree.
+        let is_likely = !opening.config.compact || end_without_jump == self.durable_end;
+        let is_one_bit = (expected ^ last.base_offset).count_ones() == 1;
+        last.header.is_some() && last.base_offset > expected && is_one_bit && is_likely && !is_confirmed
+    }
+
+    /// Rescues the segment at which a recovery has failed.
+    ///
+    /// # Errors
+    /// `error` itself, unless it is about a segment that has not had its rescue.
+    pub(super) fn rescue(
+        &mut self,
+        home: &Arc<Home>,
+        opening: &mut LogOpening,
+        error: StorageError,
+        report: &mut RecoveryReport,
+    ) -> Result<(), StorageError> {
+        let file = error.unreadable_file();
+        let Some((base_offset, kind)) = file.filter(|(base_offset, _)| self.may_rescue(*base_offset, opening)) else {
+            return Err(error);
+        };
+        let segments = Listing::read(home, report)?.segments(home);
+        let Some(number) = segments.iter().position(|segment| segment.base_offset() == base_offset) else {
+            return Err(error);
+        };
+        self.rescued.insert(base_offset);
+        report.repairs.push(format!("{error}: its intact batches are kept"));
+
+        let segment = &segments[number];
+        let end_offset = segments.get(number + 1).map(|next| next.base_offset());
+        let survey = self.survey(home, segment, end_offset, opening)?;
+
+        // The entry would call the rewritten segment damaged, and the holes are stored before their evidence goes.
+        self.inventory.retain(|entry| entry.offsets.start != base_offset);
+        inventory::remove(home)?;
+        for (offsets, cause) in survey.holes(end_offset) {
+            self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
+        }
+        if end_offset.is_none() {
+            self.cause_of_end = survey.runs.last().and_then(|run| run.damage.clone());
+        }
+
+        let rewritten = self
+            .flaws
+            .write(home)
+            .and_then(|()| rewrite(home, segment, &survey, opening, report));
+        match rewritten {
+            // The recovery then cuts the log at the damage, and it is suspect for its end.
+            Err(error) if error.is_full() => report.repairs.push(error.to_string()),
+            rewritten => rewritten?,
+        }
+
+        if kind == FileKind::TransactionIndex {
+            home.remove_file(&file_name(base_offset, kind))?;
+        }
+        verify_from(opening, base_offset);
+        Ok(())
+    }
+
+    /// Returns the batches of a segment that stay.
+    fn survey(
+        &self,
+        home: &Home,
+        segment: &Segment,
+        end_offset: Option<i64>,
+        opening: &LogOpening,
+    ) -> Result<Survey, StorageError> {
+        let around = Surroundings {
+            end_offset,
+            epoch_at: &|_| None,
+            is_misplaced: &|expected, last| end_offset.is_none() && self.is_misplaced(expected, last, opening),
+        };
+        let mut survey = segment.survey(home, &around)?;
+
+        // Damage at the end of the log may be a torn write. A producer sends those batches again, and they must not
+        // follow the later ones.
+        if end_offset.is_none() {
+            let torn = survey.runs.iter().position(|run| run.offsets.end >= self.durable_end);
+            survey.runs.truncate(torn.map_or(usize::MAX, |number| number + 1));
+        }
+        Ok(survey)
+    }
+
+    /// Gives the recovered log its flaws and its inventory. Returns whether the flaws differ from their file.
+    pub(super) fn conclude(&mut self, home: &Home, opening: &LogOpening, opened: &mut Opened) -> Result<bool, StorageError> {
+        let end_offset = opened.producers.end_offset();
+        let has_segment_at = |offset| opened.segments.iter().any(|segment| segment.base_offset() == offset);
+        self.flaws.0.retain(|flaw| match flaw.kind {
+            FlawKind::Doubted => flaw.offsets.start < end_offset,
+            kind => !kind.is_hole() || has_segment_at(flaw.offsets.end),
+        });
+
+        if end_offset < opening.high_watermark && !opening.is_contiguous {
+            let cause = self.cause_of_end.take();
+            let cause = cause.unwrap_or_else(|| "the log ended below its high watermark".to_owned());
+            self.flaws.add(Flaw::new(FlawKind::Short, end_offset..opening.high_watermark, cause));
+        }
+
+        // An inventory that the recovery has outdated is written again, once the flaws are stored and repaired.
+        let is_true = |entry: &Listed| {
+            let segment = &opened.segments[floor(&opened.segments, entry.offsets.start)];
+            segment.base_offset() == entry.offsets.start && segment.size() >= entry.size
+        };
+        let is_outdated = !self.rescued.is_empty() || !self.inventory.iter().all(is_true);
+        if is_outdated && !opening.is_contiguous {
+            match self.flaws.write(home) {
+                Err(error) if error.is_full() => {}
+                written => written?,
+            }
+            inventory::remove(home)?;
+            self.inventory.clear();
+        }
+
+        let is_news = self.stored_flaws.as_ref() != Some(&self.flaws);
+        opened.flaws = std::mem::take(&mut self.flaws);
+        opened.inventory = std::mem::take(&mut self.inventory);
+        opened.purged_offset = self.purged_offset;
+        Ok(is_news)
+    }
+}
+
+/// Has the next recovery verify the log from `offset` on.
+fn verify_from(opening: &mut LogOpening, offset: i64) {
+    opening.recovery_point = if opening.was_clean { offset } else { opening.recovery_point.min(offset) };
+    opening.was_clean = false;
+}
+
+/// Returns a closed segment as its entry describes it, and doubts it if its file is shorter.
+fn compare_closed(home: &Arc<Home>, found: &Segment, entry: &Listed, flaws: &mut FlawList) -> Segment {
+    let next_base = found.end().next_offset;
+    if found.size() < entry.size {
+        let name = found.file().name();
+        let cause = format!("{name} has only {} of its {} bytes", found.size(), entry.size);
+        flaws.add(Flaw::new(FlawKind::Doubted, entry.offsets.start..next_base, cause));
+    }
+
+    let end = SegmentEnd {
+        next_offset: entry.offsets.end.min(next_base),
+        size: entry.size,
+    };
+    Segment::existing(home, entry.offsets.start, end, Some(entry.largest))
+}
+
+/// Leaves only the survey's batches in the folder, without their offset indexes if those may be at fault.
+fn rewrite(
+    home: &Arc<Home>,
+    segment: &Segment,
+    survey: &Survey,
+    opening: &LogOpening,
+    report: &mut RecoveryReport,
+) -> Result<(), StorageError> {
+    let base_offset = segment.base_offset();
+    if let [only] = &survey.runs[..] {
+        home.remove_file(&file_name(base_offset, FileKind::OffsetIndex))?;
+        home.remove_file(&file_name(base_offset, FileKind::TimeIndex))?;
+        let Some(reason) = only.damage.clone() else {
+            return Ok(());
+        };
+        report.truncation = Some(Truncation {
+            offset: only.offsets.end,
+            bytes: segment.size() - only.bytes.end,
+            reason,
+        });
+        return segment.cut_log(only.bytes.end);
+    }
+
+    // The recovery that follows builds the transaction indexes.
+    let replacements = segment.salvage(home, survey, &[], &opening.config, opening.now_ms)?;
+    let reason = survey.runs[0].damage.as_deref().unwrap_or_default();
+    let offsets = base_offset..survey.runs[survey.runs.len() - 1].offsets.end;
+    if let Err(error) = home.keep_in_trash(&[base_offset], &offsets, reason) {
+        report.repairs.push(error.to_string());
+    }
+
+    if let Err(error) = replacements.commit(home).and_then(|()| segment.remove_files()) {
+        replacements.abandon();
+        return Err(error);
+    }
+    replacements.install()?;
+    home.sync_names()
+}

@@ -1,0 +1,389 @@
+//! Finds the intact batches of a damaged segment, and the offsets that are missing between them.
+//!
+//! Behind damage it looks for the next batch byte by byte. A record's value may itself hold a batch, so a candidate
+//! counts only if the batches from there lead to the end of the file or to an entry of the offset index.
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use klamm_records::BatchHeader;
+
+use super::Segment;
+use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES, UNREADABLE_ATTEMPTS};
+use crate::checkpoint::PARTITION_METADATA_FILE;
+use crate::disk::{self, File};
+use crate::error::{StorageError, is_shortage};
+use crate::files::Home;
+use crate::index::read_offset_index;
+use crate::scan::{BatchEntry, Batches, Headers, ScanError};
+
+/// What is known of a segment from outside.
+pub(crate) struct Surroundings<'a> {
+    /// The offset at which the next segment begins. `None` for the last segment of a log whose end is unknown.
+    pub(crate) end_offset: Option<i64>,
+    /// Returns the leader epoch of an offset, if it is known for certain.
+    pub(crate) epoch_at: &'a dyn Fn(i64) -> Option<i32>,
+    /// Whether the segment's last batch has a wrong base offset, given the offset at which it was expected.
+    pub(crate) is_misplaced: &'a dyn Fn(i64, &BatchEntry) -> bool,
+}
+
+/// What a segment's file holds.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    /// The stretches of intact batches. The first has the segment's base offset, and may be empty.
+    pub(crate) runs: Vec<Run>,
+    /// The positions of batches whose leader epoch is wrong, each with the right one.
+    pub(super) epochs: Vec<(u64, i32)>,
+}
+
+/// Intact batches without damage between them.
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) bytes: Range<u64>,
+    /// What is wrong with the bytes that follow.
+    pub(crate) damage: Option<String>,
+}
+
+impl Survey {
+    pub(crate) fn is_intact(&self) -> bool {
+        self.epochs.is_empty() && self.runs.iter().all(|run| run.damage.is_none())
+    }
+
+    /// Returns the offsets that the damage has taken, each with its cause. Damage at the end of the file counts up
+    /// to `end_offset`.
+    pub(crate) fn holes(&self, end_offset: Option<i64>) -> Vec<(Range<i64>, String)> {
+        let starts = self.runs.iter().skip(1).map(|run| run.offsets.start);
+        self.runs
+            .iter()
+            .zip(starts.chain(end_offset))
+            .filter_map(|(run, end)| Some((run.offsets.end..end, run.damage.clone()?)))
+            .filter(|(offsets, _)| !offsets.is_empty())
+            .collect()
+    }
+}
+
+impl Segment {
+    /// Reads the whole segment. It changes nothing.
+    ///
+    /// # Errors
+    /// If the disk fails as a whole, since that says nothing about this segment.
+    pub(crate) fn survey(
+        &self,
+        home: &Home,
+        around: &Surroundings<'_>,
+    ) -> Result<Survey, StorageError> {
+        let mut walk = Walk::new(self.base_offset, around);
+        let size = self.size().min(self.log.size()?);
+
+        if size > 0 {
+            let handle = self.handle()?;
+            let file = Forgiving::new(&*handle);
+            self.walk(&file, size, &mut walk)?;
+            if file.has_forgiven.load(Ordering::Relaxed) {
+                check_disk(home)?;
+            }
+        }
+        if size < self.size() {
+            let name = self.log.name();
+            walk.meet_damage(format!("{name} has only {size} of its {} bytes", self.size()));
+        }
+        Ok(walk.finish())
+    }
+
+    fn walk(&self, file: &Forgiving<'_>, size: u64, walk: &mut Walk<'_>) -> Result<(), StorageError> {
+        let anchors = self.indexed_positions();
+        let mut batches = Batches::new(file, 0, size);
+        loop {
+            match batches.next_batch() {
+                Ok(Some((batch, _))) => walk.meet(batch),
+                Ok(None) => return Ok(()),
+                Err(ScanError::Malformed { position, what }) => {
+                    let name = self.log.name();
+                    let unreadable = file.has_forgiven.load(Ordering::Relaxed);
+                    let what = if unreadable { "the disk cannot read it" } else { &what };
+                    walk.meet_damage(format!("{name} is damaged at byte {position}: {what}"));
+
+                    let next = self.next_batch_after(file, position..size, &anchors);
+                    let next = next.map_err(|error| self.log.error("read", error))?;
+                    batches = Batches::new(file, next, size);
+                }
+                Err(error) => return Err(self.scan_error(error)),
+            }
+        }
+    }
+
+    /// Returns the positions in the offset index, in order. None if it cannot be read.
+    fn indexed_positions(&self) -> Vec<u64> {
+        let file = self.offset_index.file().handle().ok();
+        let entries = file.and_then(|file| read_offset_index(&*file, self.base_offset).ok());
+        let mut positions: Vec<u64> = entries.iter().flatten().map(|entry| entry.position).collect();
+        positions.sort_unstable();
+        positions
+    }
+
+    /// Returns where the first batch begins after the damaged one at the start of `bytes`, or their end.
+    fn next_batch_after(&self, file: &dyn File, bytes: Range<u64>, anchors: &[u64]) -> io::Result<u64> {
+        // Most damage is in a batch's records, and leaves its length right.
+        let mut headers = Headers::new(file, bytes.start, bytes.end);
+        if let Ok(Some(damaged)) = headers.next_batch()
+            && headers.next_batch().is_ok()
+        {
+            return Ok(damaged.end());
+        }
+
+        let mut position = bytes.start + 1;
+        while let Some(candidate) = self.find_header(file, position..bytes.end)? {
+            let is_intact = Batches::new(file, candidate.position, candidate.end())
+                .next_batch()
+                .is_ok();
+            if !is_intact {
+                position = candidate.position + 1;
+                continue;
+            }
+            match end_of_chain(file, candidate.position..bytes.end, anchors) {
+                None => return Ok(candidate.position),
+                Some(broken_at) => position = broken_at + 1,
+            }
+        }
+        Ok(bytes.end)
+    }
+
+    /// Returns the first bytes that look like the header of one of this segment's batches.
+    fn find_header(&self, file: &dyn File, bytes: Range<u64>) -> io::Result<Option<BatchEntry>> {
+        let offsets = self.base_offset..=self.base_offset.saturating_add(i32::MAX.into());
+        let mut window = Vec::new();
+
+        for start in bytes.clone().step_by(RECOVERY_READ_BYTES as usize) {
+            // The windows overlap, so that each header lies whole in one of them.
+            let length = (bytes.end - start).min(RECOVERY_READ_BYTES + BatchHeader::SIZE as u64);
+            window.resize(length as usize, 0);
+            disk::read_exact_at(file, &mut window, start)?;
+
+            let found = (start..)
+                .zip(window.windows(BatchHeader::SIZE))
+                .filter(|(_, header)| header[BatchHeader::MAGIC_AT] as i8 == BatchHeader::MAGIC)
+                .filter_map(|(position, header)| BatchEntry::parse(position, header).ok())
+                .find(|batch| offsets.contains(&batch.base_offset) && batch.end() <= bytes.end);
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Follows the lengths of the batches in `bytes`. Returns where they lead to something that is no batch. `None` if they
+/// reach an anchor or the end first.
+fn end_of_chain(file: &dyn File, bytes: Range<u64>, anchors: &[u64]) -> Option<u64> {
+    let mut position = bytes.start;
+    // Without an end, the walk also accepts a last batch that a crash has left unfinished.
+    let mut headers = Headers::new(file, position, u64::MAX);
+    while position < bytes.end && anchors.binary_search(&position).is_err() {
+        match headers.next_batch() {
+            Ok(Some(batch)) => position = batch.end(),
+            _ => return Some(position),
+        }
+    }
+    None
+}
+
+/// Fails if another file of the folder cannot be read either.
+fn check_disk(home: &Home) -> Result<(), StorageError> {
+    let path = home.join(PARTITION_METADATA_FILE);
+    let read = home.on("probe the disk with", &path, |disk| {
+        disk::read_file(disk, &path, SCAN_BYTES as u64)
+    });
+    match read {
+        Err(error) if !error.is_not_found() && !error.is_damage() => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Sorts batches with a right CRC into runs. It holds each one back until it has seen the next, because only that
+/// shows whether a base offset is too high.
+struct Walk<'a> {
+    around: &'a Surroundings<'a>,
+    finished: Vec<Run>,
+    run: Run,
+    held: Option<BatchEntry>,
+    /// The leader epoch of the last batch that was kept.
+    last_epoch: Option<i32>,
+    epochs: Vec<(u64, i32)>,
+}
+
+impl<'a> Walk<'a> {
+    fn new(base_offset: i64, around: &'a Surroundings<'a>) -> Self {
+        Self {
+            around,
+            finished: Vec::new(),
+            run: Run {
+                offsets: base_offset..base_offset,
+                bytes: 0..0,
+                damage: None,
+            },
+            held: None,
+            last_epoch: None,
+            epochs: Vec::new(),
+        }
+    }
+
+    fn meet(&mut self, batch: BatchEntry) {
+        let expected = self.run.offsets.end;
+        let is_beyond = self.around.end_offset.is_some_and(|end| batch.next_offset() > end);
+        if batch.base_offset < expected || is_beyond {
+            return self.meet_damage(out_of_order(&batch));
+        }
+
+        match self.held.take() {
+            Some(held) if batch.base_offset < held.next_offset() => self.judge_overlap(held, batch),
+            Some(held) => {
+                self.keep(&held, Some(&batch));
+                self.held = Some(batch);
+            }
+            None => self.held = Some(batch),
+        }
+    }
+
+    /// Keeps that one of two overlapping batches which fits without a gap. In a compacted log neither may.
+    fn judge_overlap(&mut self, first: BatchEntry, second: BatchEntry) {
+        let expected = self.run.offsets.end;
+        if first.base_offset == expected {
+            self.keep(&first, None);
+            return self.meet_damage(out_of_order(&second));
+        }
+
+        self.meet_damage(out_of_order(&first));
+        if second.base_offset == expected + (first.next_offset() - first.base_offset) {
+            self.held = Some(second);
+        }
+    }
+
+    fn meet_damage(&mut self, what: String) {
+        self.release();
+        self.run.damage.get_or_insert(what);
+    }
+
+    /// Judges the held batch without a successor.
+    fn release(&mut self) {
+        let Some(held) = self.held.take() else {
+            return;
+        };
+        if self.run.damage.is_none() && (self.around.is_misplaced)(self.run.offsets.end, &held) {
+            self.run.damage = Some(out_of_order(&held));
+        } else {
+            self.keep(&held, None);
+        }
+    }
+
+    fn keep(&mut self, batch: &BatchEntry, next: Option<&BatchEntry>) {
+        if self.run.damage.is_some() {
+            let run = Run {
+                offsets: batch.base_offset..batch.base_offset,
+                bytes: batch.position..batch.position,
+                damage: None,
+            };
+            self.finished.push(std::mem::replace(&mut self.run, run));
+        }
+        self.run.offsets.end = batch.next_offset();
+        self.run.bytes.end = batch.end();
+
+        let right_epoch = self.corrected_epoch(batch, next);
+        self.epochs.extend(right_epoch.map(|epoch| (batch.position, epoch)));
+        self.last_epoch = right_epoch.or(batch.leader_epoch());
+    }
+
+    /// Returns the leader epoch of the checkpoint, if the batch contradicts both that and a neighbour. The checkpoint
+    /// has no checksum either, so its word alone is not enough.
+    fn corrected_epoch(&self, batch: &BatchEntry, next: Option<&BatchEntry>) -> Option<i32> {
+        let own = batch.leader_epoch()?;
+        let known = (self.around.epoch_at)(batch.base_offset).filter(|known| *known != own)?;
+        let later = match next {
+            Some(next) => next.leader_epoch(),
+            None => (self.around.epoch_at)(batch.next_offset()),
+        };
+
+        let is_too_low = self.last_epoch > Some(own);
+        let is_too_high = later.is_some_and(|later| later < own);
+        (is_too_low || is_too_high).then_some(known)
+    }
+
+    fn finish(mut self) -> Survey {
+        self.release();
+        self.finished.push(self.run);
+        Survey {
+            runs: self.finished,
+            epochs: self.epochs,
+        }
+    }
+}
+
+fn out_of_order(batch: &BatchEntry) -> String {
+    format!(
+        "the batch at byte {} of its segment has the offset {} out of order",
+        batch.position, batch.base_offset
+    )
+}
+
+/// A file that reads zeros where its disk returns an error. The checksums then show which batches that has hit.
+#[derive(Debug)]
+pub(super) struct Forgiving<'a> {
+    file: &'a dyn File,
+    has_forgiven: AtomicBool,
+}
+
+impl<'a> Forgiving<'a> {
+    pub(super) fn new(file: &'a dyn File) -> Self {
+        Self {
+            file,
+            has_forgiven: AtomicBool::new(false),
+        }
+    }
+}
+
+impl File for Forgiving<'_> {
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        match self.file.read_at(buffer, position) {
+            Err(error) if !is_shortage(&error) => {}
+            read => return read,
+        }
+
+        // The caller goes on behind a short read, so only the first block is decided here.
+        let length = buffer
+            .len()
+            .min(SCAN_BYTES - (position % SCAN_BYTES as u64) as usize);
+        let block = &mut buffer[..length];
+        for _ in 0..UNREADABLE_ATTEMPTS {
+            match self.file.read_at(block, position) {
+                Err(error) if !is_shortage(&error) => {}
+                read => return read,
+            }
+        }
+
+        self.has_forgiven.store(true, Ordering::Relaxed);
+        block.fill(0);
+        Ok(length)
+    }
+
+    fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        self.file.write_vectored_at(parts, position)
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        self.file.size()
+    }
+
+    fn set_size(&self, size: u64) -> io::Result<()> {
+        self.file.set_size(size)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+}
