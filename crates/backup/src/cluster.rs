@@ -64,7 +64,8 @@ pub(crate) async fn topics(admin: &Admin) -> Result<BTreeMap<Arc<str>, Arc<Topic
         .collect())
 }
 
-/// Returns the settings with these names, or all, of each topic. `take` keeps what it needs of them.
+/// Returns the settings with these names, or all settings, of each topic. `take` extracts the part
+/// that the caller keeps.
 pub(crate) async fn configs<T>(
     admin: &Admin,
     topics: &[&str],
@@ -83,39 +84,37 @@ pub(crate) async fn configs<T>(
             resources: resources.collect(),
             ..Default::default()
         };
+
         let results = admin.connection(None).await?.call(&request).await?.results;
-        described.extend(results.into_iter().map(|it| {
-            (
-                it.resource_name.into_owned(),
-                it.error_code.check().map(|()| take(it.configs)),
-            )
-        }));
+        for result in results {
+            let configs = result.error_code.check().map(|()| take(result.configs));
+            described.insert(result.resource_name.into_owned(), configs);
+        }
     }
     Ok(described)
 }
 
-/// Returns the offsets from the log start to the high watermark of each partition, or the reason why not.
-/// It asks each leader once, all at the same time.
+/// Returns the offsets from the log start to the high watermark of each partition, or its error. It
+/// asks each leader once, and all leaders at the same time.
 pub(crate) async fn ranges(
     admin: &Admin,
     partitions: &[&Led],
 ) -> Vec<Result<Range<i64>, ClusterError>> {
     let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (at, led) in partitions.iter().enumerate() {
-        led.leader
-            .into_iter()
-            .for_each(|leader| by_leader.entry(leader).or_default().push(at));
+        if let Some(leader) = led.leader {
+            by_leader.entry(leader).or_default().push(at);
+        }
     }
+
     let asked = by_leader.iter().map(async |(leader, led)| {
         let led: Vec<_> = led.iter().map(|at| partitions[*at]).collect();
         // A start that was read after the end could lie beyond it.
         let starts = list_offsets(admin, *leader, &led, EARLIEST).await?;
-        Ok::<_, ClusterError>(
-            starts
-                .into_iter()
-                .zip(list_offsets(admin, *leader, &led, LATEST).await?),
-        )
+        let ends = list_offsets(admin, *leader, &led, LATEST).await?;
+        Ok::<_, ClusterError>(starts.into_iter().zip(ends))
     });
+
     let mut ranges = vec![Err(ClusterError::not_ready("it has no leader")); partitions.len()];
     for (led, answers) in by_leader.values().zip(join_all(asked).await) {
         match answers {
@@ -126,7 +125,11 @@ pub(crate) async fn ranges(
                         .map_err(ClusterError::of_leader);
                 }
             }
-            Err(error) => led.iter().for_each(|at| ranges[*at] = Err(error.clone())),
+            Err(error) => {
+                for at in led {
+                    ranges[*at] = Err(error.clone());
+                }
+            }
         }
     }
     ranges
@@ -158,6 +161,7 @@ async fn list_offsets(
         topics,
         timeout_ms: COMMIT_TIMEOUT_MS,
     };
+
     let response = admin.connection(Some(leader)).await?.call(&request).await?;
     let mut listed = BTreeMap::new();
     for topic in &response.topics {
@@ -165,9 +169,10 @@ async fn list_offsets(
             topic
                 .partitions
                 .iter()
-                .map(|it| ((&*topic.name, it.partition_index), it)),
+                .map(|partition| ((&*topic.name, partition.partition_index), partition)),
         );
     }
+
     let answer = |led: &&Led| {
         let found = listed
             .get(&(&*led.name.topic, led.name.partition))
@@ -182,7 +187,7 @@ async fn list_offsets(
     Ok(partitions.iter().map(answer).collect())
 }
 
-/// Returns a fetch without a session, for aborted and open transactions too.
+/// Returns a fetch without a session, which also reads aborted and open transactions.
 pub(crate) fn fetch<'a>(
     offsets: impl Iterator<Item = (&'a Led, i64)>,
     bytes_max: usize,
@@ -214,6 +219,7 @@ pub(crate) async fn read(
         .ok_or_else(|| failed(ClusterError::not_ready("it has no leader")))?;
     let connection = admin.dedicated_connection(leader).await?;
     let mut buffer = Vec::new();
+
     while !offsets.is_empty() {
         let fetched = fetch([(led, offsets.start)].into_iter(), FETCH_BYTES)
             .send(&connection, buffer)
@@ -226,6 +232,7 @@ pub(crate) async fn read(
             .error_code
             .check()
             .map_err(|code| failed(ClusterError::of_leader(code)))?;
+
         let before = offsets.start;
         for batch in any_batches(fetched.batches(answer)) {
             let batch = batch.map_err(|error| failed(ClusterError::not_ready(error)))?;
@@ -234,6 +241,7 @@ pub(crate) async fn read(
                 offsets.start = batch.last_offset().saturating_add(1);
             }
         }
+
         if offsets.start <= before {
             return Err(failed(ClusterError::not_ready(format!(
                 "its leader sends nothing for offset {before}"
@@ -244,7 +252,7 @@ pub(crate) async fn read(
     Ok(())
 }
 
-/// Repeats an attempt while the cluster fails it in a way that may pass, for at most `patience`.
+/// Repeats an attempt while it fails with a retriable error of the cluster, for at most `patience`.
 pub(crate) async fn retry<T>(
     patience: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, Error>,
@@ -260,7 +268,7 @@ pub(crate) async fn retry<T>(
     }
 }
 
-/// Waits the longer, the longer something has been failing.
+/// Waits before a retry. The pause grows with the time since the first failure.
 pub(crate) async fn pause_after(first_failure: Instant) {
     sleep((first_failure.elapsed() / 8).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)).await;
 }

@@ -1,6 +1,7 @@
 //! The list of the objects in which a check has found damage.
 //!
-//! A running backup compares only sizes. The list tells it of changed bytes, so that it fails while it builds on them.
+//! A running backup compares only sizes. This list tells it which objects have changed bytes, so
+//! that it fails as long as it depends on one of them.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +22,7 @@ pub fn note_damage(
         if objects == known {
             return Ok(());
         }
+
         let lines: String = objects.iter().flat_map(|object| [object, "\n"]).collect();
         store.put(format::DAMAGED, lines.into()).await
     })

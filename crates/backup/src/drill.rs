@@ -34,20 +34,20 @@ pub struct DrillOutcome {
     pub bytes: u64,
     /// How long planning and restoring took, without the comparison.
     pub duration: Duration,
-    /// The node's records and offsets beside the backup's.
+    /// The comparison of the node's records and offsets with those of the backup.
     pub comparison: Comparison,
 }
 
-/// Why a drill has not come to its end.
+/// The reason why a drill did not finish.
 #[derive(Debug, thiserror::Error)]
 pub enum DrillError {
-    /// The place holds tiered storage.
+    /// The location holds tiered storage.
     #[error("this is a tier, and a drill needs a backup")]
     Tier,
     /// A restore would be refused for these reasons.
     #[error("a restore would be refused: {}", .0.join("; "))]
     Obstacles(Vec<String>),
-    /// The node's volume is too small for the topics, which have so many bytes.
+    /// The node's volume is too small for the topics. The number is their size in bytes.
     #[error("the topics need {0} bytes, which the node's volume cannot spare")]
     NoRoom(u64),
     /// The restore failed.

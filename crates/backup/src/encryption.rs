@@ -50,7 +50,7 @@ impl Key {
             .ok_or_else(|| Error::Refused(advice.to_owned()))
     }
 
-    /// Returns a name that tells keys apart, and gives none away.
+    /// Returns a name that tells keys apart and reveals nothing about them.
     pub(crate) fn id(&self) -> String {
         STANDARD.encode(
             &hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), ID_LABEL).as_ref()[..ID_BYTES],
@@ -69,16 +69,17 @@ impl Key {
         object.resize(SALT_BYTES, 0);
         getrandom::fill(&mut object)
             .map_err(|error| Error::Refused(format!("no random numbers: {error}")))?;
-        parts.for_each(|part| object.extend_from_slice(part));
+        for part in parts {
+            object.extend_from_slice(part);
+        }
+
         let (salt, content) = object.split_at_mut(SALT_BYTES);
         let tag = self.of_object(name, salt).and_then(|key| {
             key.seal_in_place_separate_tag(nonce(), Aad::empty(), content)
                 .ok()
         });
-        object.extend_from_slice(
-            tag.ok_or_else(|| Error::Refused(format!("{name} cannot be encrypted")))?
-                .as_ref(),
-        );
+        let tag = tag.ok_or_else(|| Error::Refused(format!("{name} cannot be encrypted")))?;
+        object.extend_from_slice(tag.as_ref());
         Ok(object)
     }
 
@@ -87,12 +88,9 @@ impl Key {
         let opened = object
             .split_at_mut_checked(SALT_BYTES)
             .and_then(|(salt, sealed)| {
-                Some(
-                    self.of_object(name, salt)?
-                        .open_in_place(nonce(), Aad::empty(), sealed)
-                        .ok()?
-                        .len(),
-                )
+                let key = self.of_object(name, salt)?;
+                let content = key.open_in_place(nonce(), Aad::empty(), sealed).ok()?;
+                Some(content.len())
             });
         let length =
             opened.ok_or_else(|| Error::damaged(name, "was changed, or has another key"))?;

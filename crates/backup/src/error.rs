@@ -1,4 +1,4 @@
-//! The failures of backups and restores, by what helps against them.
+//! The failures of backups and restores, grouped by their remedy.
 
 use std::fmt::{self, Display};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub enum Error {
     /// An object is missing, or is not what was written.
     #[error("the backup is damaged: {object} {fault}")]
     Damaged {
-        /// The object's name within the place.
+        /// The object's name within the backup location.
         object: String,
         /// The rest of the sentence, such as `is missing`.
         fault: String,
@@ -45,7 +45,7 @@ impl Error {
         ClusterError::not_ready(text).into()
     }
 
-    /// Returns whether a continuous backup tries again. It outlasts any failure of the store.
+    /// Returns whether a continuous backup tries again. It retries after any failure of the store.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Store(_) => true,
@@ -110,7 +110,8 @@ impl ClusterError {
         }
     }
 
-    /// Makes a refusal with this code retriable, for a request after which the code means something that passes.
+    /// Makes a refusal with this code retriable, for a request to which the code is a temporary
+    /// answer.
     pub(crate) fn retriable_on(mut self, code: ErrorCode) -> Self {
         let refusal = self
             .source

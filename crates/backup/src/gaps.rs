@@ -31,12 +31,14 @@ pub(crate) async fn open(store: &Store, manifest: &Manifest) -> Result<Vec<Gap>,
     if manifest.gaps.is_empty() {
         return Ok(Vec::new());
     }
+
     let accepted = store.get(format::ACCEPTED).await?.unwrap_or_default();
     // An object that is no number accepts nothing.
     let accepted: u64 = String::from_utf8_lossy(&accepted)
         .trim()
         .parse()
         .unwrap_or(0);
+
     Ok(manifest
         .gaps
         .iter()
@@ -53,11 +55,14 @@ pub(crate) fn sentences(store: &Store, gaps: &[Gap]) -> Vec<String> {
     } else {
         ""
     };
+
     let advice = format!(
         "the backup fails until these gaps are accepted: klamm backup accept --from {location}{key}"
     );
     let mut sentences = abridged(gaps.iter().map(Gap::dated).collect());
-    sentences.extend((!gaps.is_empty()).then_some(advice));
+    if !gaps.is_empty() {
+        sentences.push(advice);
+    }
     sentences
 }
 

@@ -2,14 +2,14 @@
 //!
 //! A [`Backup`] is a client that copies batches as they are into immutable objects, and commits them with a
 //! manifest. A [`Restore`] writes them through the path of exact mirrors, so offsets, timestamps and
-//! transactions come back unchanged. [`verify`] and [`points`] need only the place.
+//! transactions come back unchanged. [`verify`] and [`points`] need only the backup location.
 //!
 //! Invariants:
 //! - A manifest is written after every object that it names, and only if its number is free. So a backup may
 //!   be killed at any time, and of two writers one stops.
 //! - An object is deleted only if no kept manifest names it, and a newer whole restore point exists.
 //! - A restore point is whole only if nothing is missing since the point before, and no transaction is half there.
-//! - A place holds one cluster. A log in it holds one history of one partition of one topic id.
+//! - A location holds one cluster. A log in it holds one history of one partition of one topic id.
 //! - A restore appends only to topics that it has created, and these take no other writes until they are whole.
 //! - Memory follows the number of partitions and groups, not the bytes of records.
 

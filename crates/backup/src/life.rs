@@ -12,7 +12,7 @@ use crate::Error;
 use crate::format::Manifest;
 use crate::limits::ANSWER_PATIENCE;
 
-/// The signs of a cluster's life, as a cluster shows them now or a manifest has kept them.
+/// The evidence that identifies one life of a cluster, from the cluster itself or from a manifest.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Life {
     pub(crate) cluster_id: String,
@@ -34,11 +34,12 @@ impl Life {
         };
         for topic in admin.list_topics(true).await? {
             if topic.is_internal || &*topic.name == backups::TOPIC {
-                life.own_topic_ids.push(topic.id.to_string())
+                life.own_topic_ids.push(topic.id.to_string());
             } else {
-                drop(life.topic_ids.insert(topic.id.to_string()))
+                life.topic_ids.insert(topic.id.to_string());
             }
         }
+
         if let Ok(Ok(quorum)) = timeout(ANSWER_PATIENCE, admin.describe_quorum()).await {
             // The leader is always caught up with itself.
             let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
@@ -64,8 +65,8 @@ impl Life {
         }
     }
 
-    /// Whether `now` is the same cluster, with the metadata that it had. People delete all topics of their own now and
-    /// then, and leave the cluster's.
+    /// Whether `now` is the same cluster and still has its metadata. Users sometimes delete all
+    /// their topics, but leave the cluster's internal ones, so one surviving topic id is enough.
     pub(crate) fn goes_on_in(&self, now: &Self) -> bool {
         let mut ids = self.topic_ids.iter().chain(&self.own_topic_ids);
         let has_survivor =
@@ -74,6 +75,7 @@ impl Life {
             Some((before, now)) => before <= now,
             None => self.topic_ids.is_empty(),
         };
+
         self.cluster_id == now.cluster_id
             && (has_survivor || self.own_topic_ids.is_empty() && has_grown)
     }

@@ -19,7 +19,8 @@ pub(crate) const FILES_AHEAD_MAX: usize = 2;
 pub(crate) const WRITE_BYTES: usize = 512 << 10;
 /// Objects whose appends wait for their commit.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 4;
-/// A broker serves a connection with one thread, so a restore spreads its partitions over so many.
+/// A broker serves a connection with one thread, so a restore spreads its partitions over this
+/// many.
 pub(crate) const CONNECTIONS_PER_LEADER: usize = 2;
 /// Small requests at a time, to the cluster or the store.
 pub(crate) const CONCURRENCY_MAX: usize = 16;
@@ -32,7 +33,7 @@ pub(crate) const SLICE_MIN: Duration = Duration::from_secs(1);
 pub(crate) const SLICE_MAX: Duration = Duration::from_secs(30);
 /// The extents of one catalog, which is read whole.
 pub(crate) const CATALOG_EXTENTS_MAX: usize = 50_000;
-/// So many catalogs of one level are merged into one.
+/// This many catalogs of one level are merged into one.
 pub(crate) const CATALOGS_MERGED: usize = 8;
 /// The JSON of a manifest or a catalog.
 pub(crate) const JSON_BYTES_MAX: u64 = 512 << 20;
@@ -51,7 +52,7 @@ pub(crate) const JUMP_MS_MIN: i64 = 86_400_000;
 pub(crate) const CLOCK_LEAD_MS_MAX: i64 = 3_600_000;
 /// A continuous backup checks this often that its objects still exist.
 pub(crate) const OBJECT_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
-/// A compacted partition is copied anew once its copy has doubled, and grown by this much.
+/// A compacted partition is copied again once its copy has doubled, and grown by this much.
 pub(crate) const REGROWTH_BYTES_MIN: u64 = 64 << 20;
 
 /// The pause before a failed request is repeated doubles from the first to the second.
@@ -63,16 +64,17 @@ pub(crate) const STORE_PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) const LEADER_PATIENCE: Duration = Duration::from_secs(15);
 /// The same for a leader that answers without records, as it does while it reads them from its tier.
 pub(crate) const RECORDS_PATIENCE: Duration = Duration::from_secs(120);
-/// A restore gives up after so long without progress.
+/// A restore gives up after this long without progress.
 pub(crate) const RESTORE_PATIENCE: Duration = Duration::from_secs(60);
-/// A round looks for a moment between commits of transactions for this long, which outlasts the brokers' rest after a
-/// hold. The second is for a backup that allows torn transactions.
+/// A round looks for a moment between commits of transactions for this long, which outlasts the
+/// time in which brokers refuse another hold. The second is for a backup that allows torn
+/// transactions.
 pub(crate) const SETTLING_PATIENCE: Duration = Duration::from_secs(6);
 pub(crate) const SETTLING_PATIENCE_IF_ALLOWED: Duration = Duration::from_secs(1);
-/// After this time it asks the brokers to hold their commits, for at most the second.
+/// After `HOLD_AFTER` a round asks the brokers to hold their commits, for at most `HOLD_MAX`.
 pub(crate) const HOLD_AFTER: Duration = Duration::from_millis(100);
 pub(crate) const HOLD_MAX: Duration = Duration::from_millis(500);
-/// The time for a question whose answer a round can do without.
+/// The timeout of a request whose answer a round can do without.
 pub(crate) const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
 /// Timestamps may be this far outside the time in which their records were written before a plan warns of them.
 pub(crate) const TIMESTAMP_SLACK_MS: i64 = 5000;
@@ -82,5 +84,6 @@ pub(crate) const FAILED_ROUND_PAUSE_MAX: Duration = Duration::from_secs(10);
 pub(crate) const REPORT_PATIENCE: Duration = Duration::from_secs(10);
 /// The time that a broker may wait for its followers.
 pub(crate) const COMMIT_TIMEOUT_MS: i32 = 15_000;
-/// The replica in the backup's rack may send nothing for this long, before the leader is read in its place.
+/// The replica in the backup's rack may send nothing for this long, before the leader is read
+/// instead.
 pub(crate) const FOLLOWER_PATIENCE: Duration = Duration::from_secs(2);

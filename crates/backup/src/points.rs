@@ -1,4 +1,4 @@
-//! Finds restore points among the manifests of a place.
+//! Finds restore points among the manifests of a backup location.
 
 use std::fmt;
 use std::str::FromStr;
@@ -45,11 +45,13 @@ pub struct Point {
     pub notices: Vec<String>,
 }
 
-/// Returns the newest `count` restore points, the oldest first, and the newest manifest if it is none.
+/// Returns the newest `count` restore points, the oldest first. The newest manifest is included
+/// even if it is no restore point.
 pub fn points(store: Store, count: usize) -> Work<'static, Vec<Point>> {
     Box::pin(async move {
         required_cluster_id(&store).await?;
         let numbers = store.checked_numbers().await?;
+
         let mut points = Vec::new();
         let mut next = numbers.last().copied();
         while let Some(number) = next.filter(|number| points.len() < count && *number >= numbers[0])
@@ -61,6 +63,7 @@ pub fn points(store: Store, count: usize) -> Work<'static, Vec<Point>> {
                 .filter(|earlier| *earlier < number);
             points.push(Point::of(&manifest));
         }
+
         points.reverse();
         Ok(points)
     })
@@ -105,6 +108,7 @@ pub(crate) async fn newest(store: &Store) -> Result<Manifest, Error> {
             format::manifest_key(1)
         )));
     };
+
     let manifest = store.manifest(number).await?;
     match manifest.newest_point() {
         Some(_) if manifest.is_point => Ok(manifest),
@@ -138,6 +142,7 @@ pub(crate) async fn around(
         return Ok((None, None));
     };
     let newest = store.manifest(last).await?;
+
     // Searching by number, and not in the list, lets a lost manifest fail the search instead of changing it.
     let mut low = first;
     let mut high = last + 1;
@@ -145,15 +150,18 @@ pub(crate) async fn around(
     while low < high {
         let middle = store.manifest(low.midpoint(high)).await?;
         if newest.time_of(&middle) <= time_ms {
-            (low, point) = (middle.number + 1, middle.newest_point())
+            low = middle.number + 1;
+            point = middle.newest_point();
         } else {
-            high = middle.number
+            high = middle.number;
         }
     }
+
     let before = match point.filter(|(number, _)| *number >= first) {
         Some((number, _)) => Some(store.manifest(number).await?),
         None => None,
     };
+
     for number in low..=last {
         let manifest = store.manifest(number).await?;
         if manifest.is_point {
@@ -163,7 +171,7 @@ pub(crate) async fn around(
     Ok((before, None))
 }
 
-/// As the state of a topic that is being restored has it.
+/// The form that the mirror state of a topic has while the topic is restored.
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

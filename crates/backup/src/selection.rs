@@ -60,7 +60,7 @@ impl Selection {
         }
     }
 
-    /// A pattern that takes too long on a name keeps the topic in.
+    /// Whether the topic is selected. A pattern that takes too long on a name keeps the topic in.
     pub(crate) fn has(&self, topic: &str) -> bool {
         let is_included = self.is_whole_cluster()
             || self.has_schemas && topic == SCHEMAS_TOPIC

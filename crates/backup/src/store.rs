@@ -1,4 +1,4 @@
-//! Requests to a place. Each is idempotent, and repeated while a bucket fails.
+//! Requests to a backup location. Each is idempotent, and is retried while a bucket fails.
 //!
 //! With a key, manifests, catalogs and batches are encrypted here. Callers see only their content and its size.
 
@@ -111,6 +111,7 @@ impl Store {
                 format!("has only {size} of at least {} bytes", range.end),
             )
         };
+
         if self.encryption_of(key).is_some() {
             // Only the whole object can be checked against its tag.
             let content = self.get(key).await?.ok_or_else(|| Error::missing(key))?;
@@ -120,6 +121,7 @@ impl Store {
                 Err(short(content.len() as u64))
             };
         }
+
         match self
             .request("read", key, || {
                 self.place.objects().get_range(&path, range.clone())
@@ -208,11 +210,9 @@ impl Store {
             .filter(|_| key.starts_with(format::DATA))
         {
             // These fail unless the folders are empty.
-            root.join(key)
-                .ancestors()
-                .skip(1)
-                .take(2)
-                .for_each(|folder| drop(std::fs::remove_dir(folder)));
+            for folder in root.join(key).ancestors().skip(1).take(2) {
+                let _ = std::fs::remove_dir(folder);
+            }
         }
         Ok(())
     }
@@ -225,16 +225,16 @@ impl Store {
             }
             return Ok(());
         };
+
         let files: PathBuf = root.join(path(folder)?.as_ref());
         match std::fs::remove_dir_all(&files) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::Store(
                 format!("cannot delete {}: {error}", files.display()),
             )),
             _ => {
-                files
-                    .parent()
-                    .into_iter()
-                    .for_each(|parent| drop(std::fs::remove_dir(parent)));
+                if let Some(parent) = files.parent() {
+                    let _ = std::fs::remove_dir(parent);
+                }
                 Ok(())
             }
         }
@@ -250,7 +250,8 @@ impl Store {
         }
     }
 
-    /// Returns the id of the cluster whose backup is here; `None` if there is none. It fails unless the key fits.
+    /// Returns the id of the cluster whose backup is here; `None` if there is none. It fails if the
+    /// key is wrong.
     pub(crate) async fn cluster_id(&self) -> Result<Option<String>, Error> {
         let Some(marker) = self.get(format::MARKER).await? else {
             return Ok(None);
@@ -262,6 +263,7 @@ impl Store {
                 self.place
             )))
         };
+
         let is_known = |first: &str| [format::FORMAT, format::ENCRYPTED_FORMAT].contains(&first);
         match text.lines().collect::<Vec<_>>()[..] {
             [format::FORMAT, _] if self.is_encrypted() => refused(
@@ -297,7 +299,7 @@ impl Store {
         Ok(numbers)
     }
 
-    /// The same, and fails if the newest manifest was lost.
+    /// Returns the numbers of the manifests in order, and fails if the newest manifest was lost.
     pub(crate) async fn checked_numbers(&self) -> Result<Vec<u64>, Error> {
         // A running backup writes the hint after its manifest, so it is read first.
         let hint = self.get(format::NEWEST).await?;
@@ -340,7 +342,8 @@ impl Store {
         format::decode(&catalog.key, &bytes)
     }
 
-    /// `None` if the store does not find the object.
+    /// Retries a request while its failure may be temporary. `None` if the store does not find the
+    /// object.
     async fn request<T, F: Future<Output = object_store::Result<T>>>(
         &self,
         verb: &str,
@@ -355,12 +358,14 @@ impl Store {
                 Err(object_store::Error::NotFound { .. }) => return Ok(None),
                 Err(error) => error,
             };
+
             let text = format!(
                 "cannot {verb} {}/{key}: {}",
                 self.place,
                 klamm_remote::describe(&error)
             );
-            // The client gives refusals of credentials for a listing no kind of their own.
+            // The client has no error kind for a listing whose credentials are refused, so the
+            // status decides.
             let is_refusal = matches!(
                 klamm_remote::http_status(&error),
                 Some(400 | 401 | 403 | 404 | 416)
@@ -373,6 +378,7 @@ impl Store {
             {
                 return Err(Error::Store(text));
             }
+
             if pause == RETRY_PAUSE_MIN {
                 tracing::warn!("{text}; trying again");
             }
@@ -389,7 +395,7 @@ impl Store {
     }
 }
 
-/// Refuses `..` and the like, so that no name in a manifest leads out of the place.
+/// Refuses `..` and the like, so that no name in a manifest leads out of the backup location.
 fn path(key: &str) -> Result<Path, Error> {
     Path::parse(key).map_err(|_| Error::damaged(key, "is not the name of an object"))
 }

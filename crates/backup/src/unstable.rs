@@ -13,6 +13,7 @@ pub fn examine_manifest(input: &[u8]) -> bool {
         .starts_with(b"{")
         .then(|| zstd::encode_all(input, zstd::DEFAULT_COMPRESSION_LEVEL).expect("memory"));
     let object = compressed.as_deref().unwrap_or(input);
+
     if let Ok(manifest) = decode::<Manifest>(KEY, object) {
         std::hint::black_box((manifest.lacks(), manifest.bytes(), manifest.newest_point()));
         let written = encode(&manifest).expect("what was read can be written");
@@ -20,6 +21,7 @@ pub fn examine_manifest(input: &[u8]) -> bool {
         assert_eq!(reread, manifest);
         return true;
     }
+
     let Ok(catalog) = decode::<Catalog>(KEY, object) else {
         return false;
     };

@@ -36,6 +36,7 @@ pub(crate) async fn read(admin: &Admin) -> Result<(Vec<Credential>, Option<Strin
     if names.is_empty() {
         return Ok((names, None));
     }
+
     let response = describe_scram_keys(&admin.connection(None).await?).await?;
     let reason = match response.error_code {
         ErrorCode::NONE if !response.credentials.is_empty() => {
@@ -97,9 +98,10 @@ impl Credential {
         let results = alter_scram_keys(&admin.connection(None).await?, &request)
             .await?
             .results;
+
         results
             .iter()
-            .try_for_each(|it| it.error_code.check())
+            .try_for_each(|result| result.error_code.check())
             .map_err(|code| {
                 let words = format!("the cluster refuses user {}: ", self.user);
                 ClusterError::from(code).after(words).into()

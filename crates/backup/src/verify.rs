@@ -1,4 +1,5 @@
-//! Checks a backup from its place alone: every kept manifest, and every object that one of them names.
+//! Checks a backup from its location alone: every kept manifest, and every object that one of them
+//! names.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -35,16 +36,14 @@ pub struct Verdict {
 pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'static, Verdict> {
     Box::pin(async move {
         points::required_cluster_id(&store).await?;
-        let seen = HashSet::new();
-        let hasher = RandomState::new();
-        let verdict = Verdict::default();
         let mut check = Check {
             store: &store,
             reads_batches,
-            seen,
-            hasher,
-            verdict,
+            seen: HashSet::new(),
+            hasher: RandomState::new(),
+            verdict: Verdict::default(),
         };
+
         let is_whole_backup = point.is_none();
         let newest = match point {
             Some(number) => points::numbered(&store, number).await,
@@ -53,7 +52,8 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
         match newest {
             Ok(manifest) => {
                 let point = Point::of(&manifest);
-                (check.verdict.lacks, check.verdict.newest) = (point.lacks.clone(), Some(point));
+                check.verdict.lacks = point.lacks.clone();
+                check.verdict.newest = Some(point);
                 if is_whole_backup {
                     let open = gaps::open(&store, &manifest).await?;
                     // An accepted gap is no fault, and an open one is named with its time.
@@ -68,6 +68,7 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
             Err(Error::Refused(reason)) if point.is_none() => check.verdict.lacks.push(reason),
             Err(error) => check.note(Err(error))?,
         }
+
         let numbers = match point {
             Some(number) => vec![number],
             None => store.numbers().await?,
@@ -77,7 +78,7 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
             .first()
             .zip(numbers.last())
             .into_iter()
-            .flat_map(|(a, b)| (*a..=*b).rev())
+            .flat_map(|(first, last)| (*first..=*last).rev())
         {
             let known = check.verdict.damaged.clone();
             check.manifest(number).await?;
@@ -114,13 +115,14 @@ impl Check<'_> {
             Ok(manifest) => manifest,
             Err(error) => return self.note(Err(error)),
         };
+
         self.verdict.manifests += 1;
         if self.store.cluster_id().await?.as_ref() != Some(&manifest.cluster_id) {
             let fault = format!("belongs to another cluster, {}", manifest.cluster_id);
             return self.note(Err(Error::damaged(&format::manifest_key(number), fault)));
         }
         for catalog in &manifest.catalogs {
-            if self.is_new(&catalog.key) {
+            if self.claim(&catalog.key) {
                 self.catalog(catalog).await?;
             }
         }
@@ -128,13 +130,20 @@ impl Check<'_> {
     }
 
     async fn catalog(&mut self, catalog: &CatalogRef) -> Result<(), Error> {
-        let mut packs = match self.store.catalog(catalog).await {
+        let listed = match self.store.catalog(catalog).await {
             Ok(catalog) => catalog.packs,
             Err(error) => return self.note(Err(error)),
         };
-        packs.retain(|pack| self.is_new(&pack.key));
+
+        let mut packs = Vec::new();
+        for pack in listed {
+            if self.claim(&pack.key) {
+                packs.push(pack);
+            }
+        }
         self.verdict.objects += packs.len() as u64;
         self.verdict.bytes += packs.iter().map(Pack::bytes).sum::<u64>();
+
         let store = self.store;
         let reads_batches = self.reads_batches;
         let checks = stream::iter(packs).map(|pack| check_pack(store, pack, reads_batches));
@@ -149,7 +158,8 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn is_new(&mut self, key: &str) -> bool {
+    /// Marks an object as checked. Returns `false` if it was marked before.
+    fn claim(&mut self, key: &str) -> bool {
         self.seen.insert(self.hasher.hash_one(key))
     }
 

@@ -112,6 +112,7 @@ pub(crate) fn checksum_after(mut crc: u32, bytes: &[u8]) -> Result<u32, BatchErr
         crc = crc32c::crc32c_append(crc, &batch.bytes()[..head]);
         checked += batch.bytes().len();
     }
+
     match bytes.len() - checked {
         0 => Ok(crc),
         available => Err(BatchError::Truncated {

@@ -127,10 +127,10 @@ pub(crate) struct TopicState {
     pub(crate) since_number: u64,
 }
 
-/// One history of a partition. A partition that is copied anew gets another.
+/// One history of a partition. A partition that is copied again from its start gets a new log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Log {
-    /// Unique within the place. Extents name it.
+    /// Unique within the backup location. Extents refer to it.
     pub(crate) id: u64,
     /// The offsets that the extents cover.
     pub(crate) start: i64,
@@ -142,14 +142,14 @@ pub(crate) struct Log {
     pub(crate) last: Option<LastBatch>,
     /// The bytes of all extents so far.
     pub(crate) bytes: u64,
-    /// The same when the log first reached its target.
+    /// The value of `bytes` when the log first reached its target.
     pub(crate) first_bytes: Option<u64>,
     /// The time of the last target that it has reached.
     pub(crate) copied_ms: i64,
-    /// The time of the first.
+    /// The time of the first target that it has reached.
     #[serde(default)]
     pub(crate) began_ms: Option<i64>,
-    /// The reason why the round gave it up.
+    /// The reason why the round gave up on this partition.
     pub(crate) problem: Option<String>,
 }
 
@@ -197,7 +197,7 @@ impl Manifest {
         }
     }
 
-    /// Returns a sentence for each part that it lacks.
+    /// Returns a sentence for each part that this manifest lacks.
     pub(crate) fn lacks(&self) -> Vec<String> {
         let of_topics = self.topics.iter().flat_map(|(name, topic)| {
             let logs = topic.partitions.iter().zip(0..);
@@ -205,6 +205,7 @@ impl Manifest {
                 Some(format!("{name}-{index} {}", log.lack()?))
             })
         });
+
         let since = self.earlier_point.map_or(0, |(number, _)| number);
         let gaps = self
             .gaps
@@ -214,6 +215,7 @@ impl Manifest {
         let torn = self
             .torn_transactions()
             .filter(|_| !self.allows_torn_transactions());
+
         self.problems
             .iter()
             .chain(&self.damage)

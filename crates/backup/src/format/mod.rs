@@ -75,7 +75,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Error> {
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Error> {
     let mut json = Vec::new();
     let inflated = zstd::Decoder::with_buffer(bytes)
-        .and_then(|it| it.take(JSON_BYTES_MAX).read_to_end(&mut json));
+        .and_then(|decoder| decoder.take(JSON_BYTES_MAX).read_to_end(&mut json));
     inflated.map_err(|error| Error::damaged(key, format!("cannot be decompressed: {error}")))?;
     serde_json::from_slice(&json)
         .map_err(|error| Error::damaged(key, format!("cannot be read: {error}")))

@@ -27,7 +27,7 @@ use crate::{ClusterError, Error};
 /// A leader, and a number below [`CONNECTIONS_PER_LEADER`].
 type Route = (i32, usize);
 
-/// Writes on their way, in order on one connection for each partition.
+/// The writes in flight. Those of one partition use one connection, so they stay in order.
 pub(super) struct Appends<'a> {
     admin: &'a Admin,
     partitions: &'a [Led],
@@ -40,22 +40,21 @@ pub(super) struct Appends<'a> {
 }
 
 impl<'a> Appends<'a> {
+    /// Asks each partition's leader for its end, at which the appends then start.
     pub(super) async fn probe(
         admin: &'a Admin,
         partitions: &'a [Led],
         mirror_epoch: i32,
     ) -> Result<Self, Error> {
-        let connections = BTreeMap::new();
-        let in_flight = VecDeque::new();
-        let ends = vec![0; partitions.len()];
         let mut appends = Self {
             admin,
             partitions,
             mirror_epoch,
-            connections,
-            in_flight,
-            ends,
+            connections: BTreeMap::new(),
+            in_flight: VecDeque::new(),
+            ends: vec![0; partitions.len()],
         };
+
         appends
             .send(
                 (0..partitions.len())
@@ -98,6 +97,7 @@ impl<'a> Appends<'a> {
                 .leader
                 .ok_or_else(|| Error::not_ready(format!("{} has no leader", led.name)))?;
             let route = (leader, at % CONNECTIONS_PER_LEADER);
+
             let size = sizes.entry(route).or_default();
             let writes = unsent.entry(route).or_default();
             *size += bytes.len();
@@ -107,6 +107,7 @@ impl<'a> Appends<'a> {
                 requests.push(self.request(route, std::mem::take(writes)).await?);
             }
         }
+
         for (route, writes) in unsent.into_iter().filter(|(_, writes)| !writes.is_empty()) {
             requests.push(self.request(route, writes).await?);
         }
@@ -129,6 +130,7 @@ impl<'a> Appends<'a> {
             }
         });
         let writes = writes.collect();
+
         let connection = match self.connections.entry(route) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.admin.dedicated_connection(leader).await?),
@@ -170,6 +172,7 @@ impl Restore {
         sent: &dyn Fn(u64),
     ) -> Result<(), Error> {
         let mut ends = appends.ends.clone();
+        // The next offset that each partition needs. `i64::MAX` says that it has reached its cut.
         let needed: Vec<_> = spans
             .iter()
             .zip(&ends)
@@ -177,6 +180,7 @@ impl Restore {
             .collect();
         let mut pieces = source::pieces(&self.store, &self.stages, spans, &needed)
             .chain(tier::pieces(&self.store, spans, &needed));
+
         while let Some(pieces) = pieces.try_next().await? {
             let mut writes = Vec::new();
             let mut bytes = 0;
@@ -194,8 +198,10 @@ impl Restore {
                 };
                 let (batches, end, is_cut) =
                     take(piece, span, end_offset, self.cut).map_err(unreadable)?;
+
                 needed[at].set(if is_cut { i64::MAX } else { end });
-                (ends[at], bytes) = (end, bytes + batches.len() as u64);
+                ends[at] = end;
+                bytes += batches.len() as u64;
                 if end > end_offset {
                     writes.push((
                         at,
@@ -203,9 +209,13 @@ impl Restore {
                     ));
                 }
             }
+
             appends.send_encoded(writes).await?;
             sent(bytes);
         }
+
+        // A last append bridges the offsets without batches, up to the end of the span, or up to
+        // the floor of a partition that was cut.
         let last = spans
             .iter()
             .zip(ends)
@@ -236,8 +246,8 @@ impl Restore {
     }
 }
 
-/// Returns the batches of a piece for a log that ends at `log_end`, the end after them, and whether the cut
-/// follows.
+/// Returns the batches of a piece for a log that ends at `log_end`, the end offset after them, and
+/// whether the partition's cut comes next.
 fn take(
     piece: Piece,
     span: &Span,
@@ -245,17 +255,20 @@ fn take(
     at: Cut,
 ) -> Result<(Batches, i64, bool), RecordError> {
     let time_ms = at.time_ms;
-    let mut new = 0..0;
+    let mut new_bytes = 0..0;
     let mut end = log_end;
     let mut cut = None;
+
     for batch in any_batches(&piece.bytes).flatten() {
         if batch.last_offset() < log_end.max(span.offsets.start) {
-            new = new.end + batch.bytes().len()..new.end + batch.bytes().len();
+            let skipped_end = new_bytes.end + batch.bytes().len();
+            new_bytes = skipped_end..skipped_end;
             continue;
         }
         if batch.last_offset() >= piece.end {
             break;
         }
+
         if at.is_before_commits && batch.last_offset() >= span.floor && is_commit_marker(&batch)? {
             cut = Some(Vec::new());
             break;
@@ -266,20 +279,21 @@ fn take(
                 break;
             }
         }
-        (new.end, end) = (new.end + batch.bytes().len(), batch.last_offset() + 1);
+
+        new_bytes.end += batch.bytes().len();
+        end = batch.last_offset() + 1;
     }
+
     let mut batches = piece.bytes;
-    batches.keep(new);
-    if let Some((rest, header)) = cut
-        .as_ref()
-        .and_then(|rest| Some((rest, BatchHeader::parse(rest).ok()?)))
+    batches.keep(new_bytes);
+    if let Some(rest) = &cut
+        && let Ok(header) = BatchHeader::parse(rest)
     {
         batches.append(rest);
         end = header.next_offset();
     }
-    if let Some(first) = BatchHeader::parse(&batches)
-        .ok()
-        .filter(|first| first.base_offset > log_end)
+    if let Ok(first) = BatchHeader::parse(&batches)
+        && first.base_offset > log_end
     {
         batches.prepend(bridge(log_end, first.base_offset, &[]));
     }
@@ -307,6 +321,7 @@ fn cut_at(
     let AnyBatch::V2(batch) = batch else {
         return Ok(Some(Vec::new()));
     };
+
     let header = batch.header();
     let mut records = batch.records(DecompressLimits::default())?;
     let cut = loop {
@@ -321,6 +336,7 @@ fn cut_at(
     if cut <= header.base_offset.max(floor) || header.base_offset < log_end {
         return Ok(Some(Vec::new()));
     }
+
     let last_offset_delta = (cut - 1 - header.base_offset) as i32;
     let mut part = BatchBuilder::rewriting(&BatchHeader {
         last_offset_delta,

@@ -21,7 +21,7 @@ impl Batches {
     pub(super) fn parts(mut source: Take<impl Read>) -> impl Iterator<Item = io::Result<Self>> {
         std::iter::from_fn(move || {
             Self::part(&mut source)
-                .map(|it| (!it.is_empty()).then_some(it))
+                .map(|part| (!part.is_empty()).then_some(part))
                 .transpose()
         })
     }
@@ -85,14 +85,11 @@ impl Batches {
             log_start_offset,
             batches: Vec::new().into(),
         };
-        self.0.splice(
-            ..ROOM,
-            MirrorWrite {
-                mirror_epoch,
-                action,
-            }
-            .encode(Compression::None.into()),
-        );
+        let head = MirrorWrite {
+            mirror_epoch,
+            action,
+        };
+        self.0.splice(..ROOM, head.encode(Compression::None.into()));
         self.0
     }
 }

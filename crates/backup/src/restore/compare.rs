@@ -18,7 +18,7 @@ use crate::{Error, Work, cluster};
 pub struct Comparison {
     /// The records of the backup. A batch of an old format counts as one.
     pub records: u64,
-    /// A sentence for each partition or group that the cluster has otherwise.
+    /// A sentence for each partition or group that differs in the cluster.
     pub differences: Vec<String>,
 }
 
@@ -41,6 +41,7 @@ impl Restore {
                 .iter()
                 .map(|span| Cell::new(span.offsets.start))
                 .collect();
+
             let mut expected = vec![Digest::default(); spans.len()];
             let mut pieces = source::pieces(&self.store, &self.stages, &spans, &starts);
             while let Some(pieces) = pieces.try_next().await? {
@@ -48,9 +49,12 @@ impl Restore {
                     let offsets = &spans[piece.span].offsets;
                     let batches = any_batches(&piece.bytes).flatten();
                     let own = batches.filter(|batch| offsets.contains(&batch.last_offset()));
-                    own.for_each(|batch| expected[piece.span].add(&batch));
+                    for batch in own {
+                        expected[piece.span].add(&batch);
+                    }
                 }
             }
+
             let partitions = self.partitions(&targets).await?;
             let mut comparison = Comparison::default();
             for ((led, span), expected) in partitions.iter().zip(&spans).zip(expected) {
@@ -62,14 +66,16 @@ impl Restore {
                     Ok(())
                 };
                 cluster::read(&self.admin, led, span.offsets.clone(), add).await?;
+
                 comparison.records += expected.records;
-                comparison.differences.extend((found != expected).then(|| {
-                    format!(
+                if found != expected {
+                    comparison.differences.push(format!(
                         "{} has other batches: {} records, and the backup {}",
                         led.name, found.records, expected.records
-                    )
-                }));
+                    ));
+                }
             }
+
             let ends = partitions
                 .iter()
                 .zip(&spans)
@@ -93,18 +99,18 @@ impl Restore {
                 "consumer"
             };
             let stored = GroupOffsets::new(&self.admin, name, kind).list().await?;
+
             for (topic, offsets) in &group.offsets {
                 for (index, (offset, _)) in offsets {
                     let partition = TopicPartition::new(topic, *index);
                     let Some(wanted) = ends.get(&partition).map(|end| offset.min(end)) else {
                         continue;
                     };
-                    let is_right = stored.get(&partition) == Some(wanted);
-                    differences.extend(
-                        (!is_right).then(|| {
-                            format!("group {name} is not at offset {wanted} of {partition}")
-                        }),
-                    );
+                    if stored.get(&partition) != Some(wanted) {
+                        differences.push(format!(
+                            "group {name} is not at offset {wanted} of {partition}"
+                        ));
+                    }
                 }
             }
         }
@@ -131,6 +137,7 @@ impl Digest {
             }
             AnyBatch::Legacy(_) => (1, batch.bytes()),
         };
+
         self.crc = crc32c::crc32c_append(
             crc32c::crc32c_append(self.crc, &batch.last_offset().to_be_bytes()),
             content,

@@ -1,4 +1,5 @@
-//! Carries a plan out. A topic's role says how far it is, so an interrupted restore goes on when it is run again.
+//! Executes a plan. A topic's role records its progress, so an interrupted restore continues when
+//! it is run again.
 //!
 //! 1. Users, settings, ACLs and schemas, so that no record is ever readable without its denials or its schema.
 //! 2. Each topic is created as a read-only copy, and gets its records and its groups' offsets.
@@ -25,12 +26,13 @@ use crate::limits::{MARKERS_MAX, RESTORE_PATIENCE, TOPICS_PER_REQUEST_MAX};
 use crate::{ClusterError, Error, Work};
 
 impl Restore {
-    /// Restores. `progress` gets the bytes of batches so far. Dropping the future is safe.
+    /// Runs the restore. `progress` gets the bytes of batches so far. Dropping the future is safe.
     pub fn execute<'a>(&'a self, progress: &'a dyn Fn(u64)) -> Work<'a, Outcome> {
         Box::pin(async move {
             if !self.plan.obstacles.is_empty() {
                 return Err(Error::Refused(self.plan.obstacles.join("\n")));
             }
+
             let cluster = Cluster {
                 admin: &self.admin,
                 registry: self.registry.as_ref(),
@@ -40,18 +42,20 @@ impl Restore {
                 retry(RESTORE_PATIENCE, async || user.write(&self.admin).await).await?;
             }
             self.changes[0].apply(cluster, &mut |_| {}).await?;
+
             let new = self
                 .targets
                 .iter()
-                .filter(|it| it.step == Step::Create)
-                .map(|it| it.topic.clone());
+                .filter(|target| target.step == Step::Create)
+                .map(|target| target.topic.clone());
             for topics in new.collect::<Vec<_>>().chunks(TOPICS_PER_REQUEST_MAX) {
                 all("topic", self.admin.create_topics(topics, false).await?)?;
             }
+
             let copies: Vec<_> = self
                 .targets
                 .iter()
-                .filter(|it| it.role == MirrorRole::Copy)
+                .filter(|target| target.role == MirrorRole::Copy)
                 .collect();
             retry(RESTORE_PATIENCE, async || self.pin(&copies).await).await?;
             let ends = self.write_records(&copies, &mut outcome, progress).await?;
@@ -60,10 +64,11 @@ impl Restore {
                 self.set_role(&copies, MirrorRole::Promoting).await
             })
             .await?;
+
             let open: Vec<_> = self
                 .targets
                 .iter()
-                .filter(|it| it.step != Step::Done)
+                .filter(|target| target.step != Step::Done)
                 .collect();
             retry(RESTORE_PATIENCE, async || {
                 self.reset_producers(&open, &mut outcome).await
@@ -73,16 +78,22 @@ impl Restore {
                 self.set_role(&open, MirrorRole::Promoted).await
             })
             .await?;
+
             self.changes[1].apply(cluster, &mut |_| {}).await?;
             Ok(outcome)
         })
     }
 
-    /// Sets the settings that a topic had inherited, if this cluster's differ: they might keep less.
+    /// Sets the settings that a topic had inherited, if this cluster's defaults differ: those might
+    /// retain fewer records.
     async fn pin(&self, targets: &[&Target]) -> Result<(), Error> {
-        let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
+        let names: Vec<_> = targets
+            .iter()
+            .map(|target| target.topic.name.as_str())
+            .collect();
         let present =
             cluster::configs(&self.admin, &names, Some(&PINNED), |configs| configs).await?;
+
         for target in targets {
             let name = &target.topic.name;
             let present = match present.get(name) {
@@ -93,10 +104,11 @@ impl Restore {
                 }
                 Some(Err(_)) | None => return Err(not_shown(name)),
             };
+
             let has = |name: &str, value: &str| {
                 present
                     .iter()
-                    .any(|it| it.name == name && it.value.as_deref() == Some(value))
+                    .any(|config| config.name == name && config.value.as_deref() == Some(value))
             };
             let changes: Vec<_> = target
                 .inherited
@@ -104,6 +116,7 @@ impl Restore {
                 .filter(|(name, value)| !has(name, value))
                 .map(|(name, value)| set(name, value))
                 .collect();
+
             if !changes.is_empty() {
                 all(
                     "",
@@ -116,26 +129,30 @@ impl Restore {
         Ok(())
     }
 
-    /// Returns the end of each partition.
+    /// Writes the records, and returns the end of each partition. It retries for as long as some
+    /// partition advances.
     async fn write_records(
         &self,
         targets: &[&Target],
         outcome: &mut Outcome,
         progress: &dyn Fn(u64),
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        let spans: Vec<_> = targets.iter().flat_map(|it| &it.spans).collect();
+        let spans: Vec<_> = targets.iter().flat_map(|target| &target.spans).collect();
         let bytes = Cell::new(0);
         let mut furthest = 0;
-        let mut since = None;
+        let mut stalled_since = None;
+
         loop {
             let attempt = async {
                 let partitions = self.partitions(targets).await?;
                 let mut appends = Appends::probe(&self.admin, &partitions, 0).await?;
                 let sent = |more| progress(bytes.replace(bytes.get() + more) + more);
                 let filled = self.fill(&mut appends, &spans, &sent).await;
+
                 let reached: i128 = appends.ends.iter().map(|end| i128::from(*end)).sum();
                 if reached > furthest {
-                    (furthest, since) = (reached, None);
+                    furthest = reached;
+                    stalled_since = None;
                 }
                 filled?;
                 Ok(partitions
@@ -144,8 +161,9 @@ impl Restore {
                     .zip(appends.ends)
                     .collect())
             };
+
             let result = attempt.await;
-            let first_failure = *since.get_or_insert_with(Instant::now);
+            let first_failure = *stalled_since.get_or_insert_with(Instant::now);
             match result {
                 Err(Error::Cluster(error))
                     if error.is_retriable() && first_failure.elapsed() < RESTORE_PATIENCE =>
@@ -161,11 +179,16 @@ impl Restore {
         }
     }
 
-    /// Returns the partitions in the order of the spans. A topic that is not this restore's any more is refused.
+    /// Returns the partitions in the order of the spans. Fails if a topic no longer belongs to this
+    /// restore.
     pub(super) async fn partitions(&self, targets: &[&Target]) -> Result<Vec<Led>, Error> {
         let topics = cluster::topics(&self.admin).await?;
-        let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
+        let names: Vec<_> = targets
+            .iter()
+            .map(|target| target.topic.name.as_str())
+            .collect();
         let states = super::states(&self.admin, &names).await?;
+
         let mut partitions = Vec::new();
         for (target, name) in targets.iter().zip(names) {
             let is_own = states
@@ -173,7 +196,7 @@ impl Restore {
                 .is_some_and(|state| target.state(state.role) == *state);
             let topic = topics
                 .get(name)
-                .filter(|it| is_own && it.partitions.len() >= target.spans.len());
+                .filter(|topic| is_own && topic.partitions.len() >= target.spans.len());
             partitions.extend(
                 cluster::partitions_of(topic.ok_or_else(|| not_shown(name))?)
                     .into_iter()
@@ -201,11 +224,13 @@ impl Restore {
                         ))
                     })
             });
+
             let offsets: BTreeMap<_, _> = offsets.collect();
             let starts = offsets
                 .iter()
-                .map(|(partition, it)| (partition.clone(), it.offset))
+                .map(|(partition, committed)| (partition.clone(), committed.offset))
                 .collect();
+
             let commit = async || {
                 let outcomes = if group.is_share_group {
                     self.admin.alter_share_group_offsets(name, &starts).await?
@@ -225,16 +250,19 @@ impl Restore {
     /// Succeeds once every broker has the role, so that no producer is refused afterwards.
     async fn set_role(&self, targets: &[&Target], role: MirrorRole) -> Result<(), Error> {
         for targets in targets.chunks(TOPICS_PER_REQUEST_MAX) {
-            let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
+            let names: Vec<_> = targets
+                .iter()
+                .map(|target| target.topic.name.as_str())
+                .collect();
             let states = super::states(&self.admin, &names).await?;
             let due = targets
                 .iter()
-                .filter(|it| states.get(&it.topic.name) != Some(&it.state(role)));
+                .filter(|target| states.get(&target.topic.name) != Some(&target.state(role)));
             let changes: Vec<_> = due
-                .map(|it| {
+                .map(|target| {
                     (
-                        ConfigResource::topic(&it.topic.name),
-                        vec![set(MIRROR_STATE, &it.state(role).to_string())],
+                        ConfigResource::topic(&target.topic.name),
+                        vec![set(MIRROR_STATE, &target.state(role).to_string())],
                     )
                 })
                 .collect();
@@ -244,7 +272,8 @@ impl Restore {
                     .map_err(|error| error.retriable_on(ErrorCode::INVALID_CONFIG))?;
             }
         }
-        let Some(epoch) = targets.first().map(|it| it.state(role).epoch) else {
+
+        let Some(epoch) = targets.first().map(|target| target.state(role).epoch) else {
             return Ok(());
         };
         let probe = async || {
@@ -268,6 +297,7 @@ impl Restore {
             .map(|led| led.name.clone())
             .zip(0..)
             .collect();
+
         for (name, described) in self
             .admin
             .describe_producers(&numbers.keys().cloned().collect::<Vec<_>>())
@@ -277,18 +307,20 @@ impl Restore {
                 ClusterError::from(refusal).after(format!("the producers of {name}: "))
             })?;
             described.retain(|producer| producer.producer_epoch >= 0);
+
             let open = described
                 .iter()
-                .filter_map(|it| it.current_transaction_start_offset);
+                .filter_map(|producer| producer.current_transaction_start_offset);
             outcome
                 .aborted
                 .extend(open.map(|offset| format!("{name} from offset {offset}")));
+
             let Some(&at) = numbers.get(&name) else {
                 continue;
             };
-            let states = described.iter().map(|it| ProducerState {
-                producer_id: it.producer_id,
-                last_timestamp: it.last_timestamp_ms,
+            let states = described.iter().map(|producer| ProducerState {
+                producer_id: producer.producer_id,
+                last_timestamp: producer.last_timestamp_ms,
                 ..Default::default()
             });
             let mut end_offset = appends.ends[at];

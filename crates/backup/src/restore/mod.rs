@@ -1,4 +1,4 @@
-//! Plans a restore. Planning reads the place and the cluster, and changes neither.
+//! Plans a restore. Planning reads the backup location and the cluster, and changes neither.
 
 mod appends;
 mod batches;
@@ -42,9 +42,9 @@ pub struct RestoreOptions {
     pub renames: BTreeMap<String, String>,
     /// The state to bring back.
     pub moment: Moment,
-    /// Settings for every topic, over those of the backup.
+    /// Settings for every topic, which override those of the backup.
     pub settings: Settings,
-    /// `None` takes the backup's, as far as the cluster has the brokers.
+    /// `None` takes the backup's, but at most the number of brokers in the cluster.
     pub replication_factor: Option<i16>,
     /// Whether partitions are restored although they lack records.
     pub is_partial: bool,
@@ -54,7 +54,7 @@ pub struct RestoreOptions {
     pub is_only_topics: bool,
     /// Whether a transaction may be restored in only some of its partitions.
     pub allows_torn_transactions: bool,
-    /// Whether users and ACLs come back that the cluster has deleted since the backup.
+    /// Whether users and ACLs that the cluster has deleted since the backup are restored.
     pub revives_rights: bool,
     /// Whether the ids of schemas are neither compared nor imported.
     pub skips_schemas: bool,
@@ -96,7 +96,7 @@ pub struct TopicPlan {
     pub partitions: usize,
     /// Its bytes; for a time, an upper bound.
     pub bytes: u64,
-    /// How far it is.
+    /// Its progress.
     pub step: Step,
 }
 
@@ -163,6 +163,7 @@ impl Restore {
             .await?;
             let (mut source, moment) = open(&store, options, &states).await?;
             let cut = Cut::of(&source, moment, options);
+
             let life = Life::of_cluster(&admin).await?;
             let goes_on = source
                 .life
@@ -203,6 +204,7 @@ impl Restore {
                 Arrival::WithTopic => (options.selection.clone().with_schemas(), Vec::new()),
                 Arrival::Imports(imports) => (options.selection.clone(), imports),
             };
+
             choose_topics(&store, &mut source, &selection, cut).await?;
             let unmatched = selection.unmatched(source.topics.keys().map(String::as_str));
             plan.obstacles.extend(
@@ -233,10 +235,11 @@ impl Restore {
                 changes,
                 plan,
             };
+
             let brokers = restore.admin.describe_cluster(false).await?.brokers.len() as i16;
             let restored = states
                 .values()
-                .filter(|it| it.peer_cluster_id == RESTORE_PEER && it.role.is_writable());
+                .filter(|state| state.peer_cluster_id == RESTORE_PEER && state.role.is_writable());
             let restored: BTreeSet<_> = restored
                 .map(|state| state.peer_topic_id.to_string())
                 .collect();
@@ -253,6 +256,7 @@ impl Restore {
                         .to_owned(),
                 );
             }
+
             for (name, (state, spans)) in topics {
                 let target = restore.target(&name, state, spans, moment, brokers, options);
                 let state = states.get(&target.topic.name);
@@ -263,11 +267,13 @@ impl Restore {
                 .validate_topics(|name| present.contains_key(name))
                 .await?;
             restore.plan_groups(&mut manifest, options).await?;
+
             restore
                 .plan
                 .changes
                 .extend(imports.iter().map(ToString::to_string));
             restore.changes[0].changes.extend(imports);
+
             let is_whole = selection.is_whole_cluster();
             let keeps_rights = goes_on && !options.revives_rights;
             if is_whole && !options.is_only_topics {
@@ -282,7 +288,8 @@ impl Restore {
         })
     }
 
-    /// `state` is that of the cluster's topic with the target's name, which tells how far an earlier run has come.
+    /// `state` is that of the cluster's topic with the target's name, which tells how far an
+    /// earlier run got.
     fn add_target(
         &mut self,
         source: String,
@@ -292,8 +299,14 @@ impl Restore {
     ) {
         let name = target.topic.name.clone();
         match state.filter(|state| target.state(state.role) == **state) {
-            Some(state) if state.role.is_writable() => (target.role, target.step) = (state.role, Step::Done),
-            Some(state) => (target.role, target.step) = (state.role, Step::Continue),
+            Some(state) if state.role.is_writable() => {
+                target.role = state.role;
+                target.step = Step::Done;
+            }
+            Some(state) => {
+                target.role = state.role;
+                target.step = Step::Continue;
+            }
             None if exists && name == SCHEMAS_TOPIC => self.plan.obstacles.push(format!(
                 "topic {name} exists, and is never overwritten; add --exclude {name}, which compares the ids of the schemas"
             )),
@@ -302,6 +315,7 @@ impl Restore {
             )),
             None => {}
         }
+
         let partitions = target.spans.len();
         let bytes = target.spans.iter().map(|span| span.bytes).sum();
         self.plan.topics.push(TopicPlan {
@@ -319,6 +333,8 @@ impl Restore {
         &self.plan
     }
 
+    /// Returns the topic to create for a topic of the backup, and adds its warnings and obstacles
+    /// to the plan.
     fn target(
         &mut self,
         name: &str,
@@ -342,19 +358,21 @@ impl Restore {
                 ))
             }
         }
+
         let mut configs = state.settings;
         let mut inherited = state.inherited;
         configs.extend(options.settings.clone());
         inherited.retain(|name, _| !configs.contains_key(name));
-        let is_unknown = |it: &String| {
-            klamm_config::table::find(Scope::Topic, it).is_none()
-                && !options.settings.contains_key(it)
+        let is_unknown = |key: &String| {
+            klamm_config::table::find(Scope::Topic, key).is_none()
+                && !options.settings.contains_key(key)
         };
         warnings.extend(
             configs
-                .extract_if(.., |it, _| is_unknown(it))
-                .map(|(it, _)| format!("topic {name} loses {it}, which Klamm does not have")),
+                .extract_if(.., |key, _| is_unknown(key))
+                .map(|(key, _)| format!("topic {name} loses {key}, which Klamm does not have")),
         );
+
         let setting = |name: &str| configs.get(name).or(inherited.get(name));
         let retention_ms = setting("retention.ms")
             .and_then(|ms| ms.parse::<i64>().ok())
@@ -362,16 +380,17 @@ impl Restore {
         let is_old = |ms| {
             spans
                 .iter()
-                .filter_map(|it| it.oldest_ms)
+                .filter_map(|span| span.oldest_ms)
                 .any(|oldest| (0..now_ms().saturating_sub(ms)).contains(&oldest))
         };
-        if setting("cleanup.policy").is_some_and(|it| it.contains("delete"))
+        if setting("cleanup.policy").is_some_and(|policy| policy.contains("delete"))
             && retention_ms.is_some_and(is_old)
         {
             warnings.push(format!(
                 "retention will delete old records of {name} at once; --set retention.ms=-1 keeps them"
             ));
         }
+
         if options.replication_factor.is_none() && state.replicas > brokers {
             warnings.push(format!(
                 "topic {name} gets {brokers} of its {} replicas",
@@ -380,7 +399,8 @@ impl Restore {
         }
         let replication_factor = options
             .replication_factor
-            .or(Some(state.replicas.min(brokers)).filter(|it| *it > 0));
+            .or(Some(state.replicas.min(brokers)).filter(|replicas| *replicas > 0));
+
         let peer_topic_id = state.id.parse().unwrap_or_default();
         let peer_alias = format!("backup-{moment}");
         let copy = MirrorState {
@@ -391,6 +411,7 @@ impl Restore {
             peer_alias,
         };
         configs.insert(MIRROR_STATE.to_owned(), copy.to_string());
+
         let name = options.renames.get(name).map_or(name, String::as_str);
         let topic = NewTopic {
             partitions: Some(spans.len() as i32),
@@ -412,9 +433,10 @@ impl Restore {
         let new: Vec<_> = self
             .targets
             .iter()
-            .map(|it| it.topic.clone())
-            .filter(|it| !exists(&it.name))
+            .map(|target| target.topic.clone())
+            .filter(|topic| !exists(&topic.name))
             .collect();
+
         for topics in new.chunks(TOPICS_PER_REQUEST_MAX) {
             for (name, outcome) in self.admin.create_topics(topics, true).await? {
                 let Err(refusal) = outcome else {
@@ -436,10 +458,11 @@ impl Restore {
 }
 
 impl Target {
+    /// Returns the topic's mirror state in a role. Each later role has the next epoch.
     fn state(&self, role: MirrorRole) -> MirrorState {
         let epoch = [MirrorRole::Copy, MirrorRole::Promoting]
             .iter()
-            .position(|it| *it == role)
+            .position(|earlier| *earlier == role)
             .unwrap_or(2);
         MirrorState {
             role,
@@ -449,7 +472,7 @@ impl Target {
     }
 }
 
-/// Leaves the selected topics that existed at the chosen time in the source, and measures them.
+/// Keeps only the selected topics that existed at the chosen time in the source, and measures them.
 async fn choose_topics(
     store: &Store,
     source: &mut Source,
@@ -457,12 +480,14 @@ async fn choose_topics(
     cut: Cut,
 ) -> Result<(), Error> {
     source.topics.retain(|name, _| selection.has(name));
+
     let mut spans: Vec<_> = source
         .topics
         .values_mut()
         .flat_map(|(_, spans)| spans)
         .collect();
     source::measure(store, &source.stages, source.manifest.number, &mut spans).await?;
+
     // A topic that only a later point has did not exist at the time, unless a record says so.
     let existed = |span: &Span| {
         span.is_past
@@ -503,19 +528,22 @@ async fn open(
             options.moment,
         ));
     }
+
     points::required_cluster_id(store).await?;
     // An interrupted restore stays with its point, although the backup may have newer ones by now.
     let is_chosen = |name: &String| {
-        options.selection.has(name) || options.renames.values().any(|it| it == name)
+        options.selection.has(name) || options.renames.values().any(|renamed| renamed == name)
     };
-    let begun = states.iter().filter(|(name, it)| {
-        it.peer_cluster_id == RESTORE_PEER && it.role.is_mirrored() && is_chosen(name)
+    let begun = states.iter().filter(|(name, state)| {
+        state.peer_cluster_id == RESTORE_PEER && state.role.is_mirrored() && is_chosen(name)
     });
-    let mut begun = begun.filter_map(|(_, it)| it.peer_alias.strip_prefix("backup-")?.parse().ok());
+    let mut begun =
+        begun.filter_map(|(_, state)| state.peer_alias.strip_prefix("backup-")?.parse().ok());
     let moment = begun
-        .find(|it| matches!(it, Moment::Point(_)))
+        .find(|begun_moment| matches!(begun_moment, Moment::Point(_)))
         .filter(|_| options.moment == Moment::Newest)
         .unwrap_or(options.moment);
+
     let source = Source::of_backup(store, moment).await?;
     let moment = if moment == Moment::Newest {
         Moment::Point(source.manifest.number)
@@ -530,7 +558,7 @@ async fn states(admin: &Admin, topics: &[&str]) -> Result<BTreeMap<String, Mirro
     let state = |configs: cluster::Configs| {
         configs
             .into_iter()
-            .find(|it| it.name == MIRROR_STATE)?
+            .find(|config| config.name == MIRROR_STATE)?
             .value?
             .parse()
             .ok()

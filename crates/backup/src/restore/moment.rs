@@ -52,6 +52,7 @@ impl Plan {
                 "an earlier topic {name}{size} was deleted by {time}; --point {point} has it"
             ));
         }
+
         let faults = manifest
             .problems
             .iter()
@@ -59,8 +60,10 @@ impl Plan {
             .chain(&manifest.unread);
         self.warnings
             .extend(faults.map(|fault| format!("in the backup, {fault}")));
+
         for gap in &manifest.gaps {
-            // Nobody who has lost a cluster wants the empty one that took its place.
+            // The newest point then shows an empty cluster, which is not the one that the user has
+            // lost.
             let is_obstacle = gap.is_total && options.moment == Moment::Newest;
             let list = if is_obstacle {
                 &mut self.obstacles
@@ -69,12 +72,15 @@ impl Plan {
             };
             list.push(format!("in the backup, {}", gap.text));
         }
+
         let Some(torn) = manifest.torn_transactions() else {
             return;
         };
         if options.allows_torn_transactions || manifest.allows_torn_transactions() {
-            return self.warnings.push(torn);
+            self.warnings.push(torn);
+            return;
         }
+
         let whole = manifest
             .earlier_whole_point
             .map(|(point, _)| format!("take --point {point}, or "));
@@ -97,6 +103,7 @@ impl Plan {
             let torn = "a transaction that was committing at this time may be committed in only some partitions";
             self.warnings.push(torn.to_owned());
         }
+
         let Some(next_ms) = source.next_ms else {
             return;
         };
@@ -110,6 +117,7 @@ impl Plan {
             Some(abridged(topics.map(|(name, _)| name.clone()).collect()).join(", "))
                 .filter(|names| !names.is_empty())
         };
+
         if let Some(names) = topics_that(&|oldest_ms, _| oldest_ms < taken_ms - TIMESTAMP_SLACK_MS)
         {
             self.warnings.push(format!(

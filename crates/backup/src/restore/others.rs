@@ -1,4 +1,5 @@
-//! Plans the parts other than topics. A restore only adds: what the cluster has already stays as it is.
+//! Plans the parts other than topics. A restore only adds, and changes nothing that the cluster
+//! already has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,15 +15,21 @@ impl Restore {
         manifest: &mut Manifest,
         options: &RestoreOptions,
     ) -> Result<(), Error> {
-        let open = self.plan.topics.iter().filter(|it| it.step != Step::Done);
+        let open = self
+            .plan
+            .topics
+            .iter()
+            .filter(|topic| topic.step != Step::Done);
         let names: BTreeMap<_, _> = open
-            .map(|it| (it.source.clone(), it.name.clone()))
+            .map(|topic| (topic.source.clone(), topic.name.clone()))
             .collect();
+
         let listed = self.admin.list_groups(&[], &[]).await?.into_iter();
         let active: BTreeSet<_> = listed
-            .filter(|it| !matches!(&*it.state, "Empty" | "Dead"))
-            .map(|it| it.id)
+            .filter(|group| !matches!(&*group.state, "Empty" | "Dead"))
+            .map(|group| group.id)
             .collect();
+
         for (name, mut group) in std::mem::take(&mut manifest.groups)
             .into_iter()
             .filter(|_| !options.skips_groups)
@@ -34,8 +41,9 @@ impl Restore {
             group.offsets = group
                 .offsets
                 .into_iter()
-                .filter_map(|(topic, it)| Some((names.get(&topic)?.clone(), it)))
+                .filter_map(|(topic, offsets)| Some((names.get(&topic)?.clone(), offsets)))
                 .collect();
+
             match (group.offsets.is_empty(), active.contains(&name)) {
                 (true, _) => {}
                 (_, true) if keeps_a_name => self.plan.obstacles.push(format!(
@@ -45,9 +53,12 @@ impl Restore {
                     .plan
                     .warnings
                     .push(format!("group {name} has members, and gets no offsets")),
-                _ => drop(self.groups.insert(name, group)),
+                _ => {
+                    self.groups.insert(name, group);
+                }
             }
         }
+
         self.plan.groups = self.groups.keys().cloned().collect();
         Ok(())
     }
@@ -63,13 +74,15 @@ impl Restore {
             users::read(&self.admin).await?.0
         };
         // A user with another password must not get the old one back through another mechanism.
-        let is_restored = |it: &users::Credential| manifest.users.contains(it);
+        let is_restored = |credential: &users::Credential| manifest.users.contains(credential);
+
         // A user has a credential for each mechanism.
         let mut warnings = BTreeSet::new();
         for credential in &manifest.users {
             let user = &credential.user;
-            if present.iter().any(|it| {
-                it.user == *user && (it.mechanism == credential.mechanism || !is_restored(it))
+            if present.iter().any(|existing| {
+                existing.user == *user
+                    && (existing.mechanism == credential.mechanism || !is_restored(existing))
             }) {
                 warnings.insert(format!("user {user} exists, and keeps its password"));
             } else if keeps_rights {
@@ -85,13 +98,15 @@ impl Restore {
                 self.users.push(credential.clone());
             }
         }
+
         self.plan.warnings.extend(warnings);
         self.plan.users.sort();
         self.plan.users.dedup();
         Ok(())
     }
 
-    /// Some topics bring only their ACLs. With `keeps_rights` the cluster's own rights count, and not the backup's.
+    /// A restore of selected topics brings only their ACLs. With `keeps_rights` the cluster's own
+    /// rights apply, and not the backup's.
     pub(super) async fn plan_definitions(
         &mut self,
         mut want: Definitions,
@@ -102,28 +117,24 @@ impl Restore {
         if !is_whole {
             want = Definitions::default();
         }
+
         let present = if keeps_rights {
             let like = Definitions {
                 acls: Some(BTreeSet::new()),
                 ..Definitions::default()
             };
-            Some(
-                Definitions::read_like(
-                    Cluster {
-                        admin: &self.admin,
-                        registry: None,
-                    },
-                    &like,
-                )
-                .await?
-                .acls
-                .unwrap_or_default(),
-            )
+            let cluster = Cluster {
+                admin: &self.admin,
+                registry: None,
+            };
+            let read = Definitions::read_like(cluster, &like).await?;
+            Some(read.acls.unwrap_or_default())
         } else {
             None
         };
         let wanted = rights::wanted(&stored, present.as_ref(), is_whole, &mut self.plan);
         want.acls = Some(wanted).filter(|acls| !acls.is_empty());
+
         let have = Definitions::read_like(
             Cluster {
                 admin: &self.admin,
@@ -132,35 +143,40 @@ impl Restore {
             &want,
         )
         .await?;
+
         // A single broker's settings name its listeners and files, which another broker need not have.
         let of_one = want
             .brokers
             .iter_mut()
-            .flat_map(|it| it.extract_if(.., |name, _| name != definitions::ALL_BROKERS));
+            .flat_map(|brokers| brokers.extract_if(.., |name, _| name != definitions::ALL_BROKERS));
         for (id, settings) in of_one.filter(|(_, settings)| !settings.is_empty()) {
             self.plan.warnings.push(format!(
                 "the own settings of broker {id} are left out: {settings:?}"
             ));
         }
+
         let plan = definitions::Plan::between(&have, &want, &definitions::Options::default());
         self.plan.obstacles.extend(
             plan.obstacles
                 .iter()
-                .map(|it| format!("{it}, or add --only-topics")),
+                .map(|obstacle| format!("{obstacle}, or add --only-topics")),
         );
+
         for mut change in plan.changes {
             if let Change::Settings(_, differences) | Change::Quotas(_, differences) = &mut change {
                 let kept = differences
-                    .extract_if(.., |it| it.old.is_some())
-                    .filter(|it| it.new.is_some());
-                self.plan.warnings.extend(kept.map(|it| {
-                    format!("the cluster keeps its own value, and not the backup's: {it}")
+                    .extract_if(.., |difference| difference.old.is_some())
+                    .filter(|difference| difference.new.is_some());
+                self.plan.warnings.extend(kept.map(|difference| {
+                    format!("the cluster keeps its own value, and not the backup's: {difference}")
                 }));
                 if differences.is_empty() {
                     continue;
                 }
             }
+
             self.plan.changes.push(change.to_string());
+            // Quotas come after the records, because they could slow the restore.
             self.changes[usize::from(matches!(change, Change::Quotas(..)))]
                 .changes
                 .push(change);

@@ -1,7 +1,7 @@
 //! The ACLs that restored topics get: sans-IO.
 //!
-//! A cluster that has gone on since the backup knows better who has which right, so no right that it has revoked comes
-//! back. And the restore of some topics never grants anything on other topics.
+//! A cluster that has kept running since the backup has the newer rights, so no right that it has
+//! revoked is restored. The restore of selected topics never grants anything on other topics.
 
 use std::collections::BTreeSet;
 
@@ -24,6 +24,7 @@ pub(super) fn wanted(
     } else {
         Acls::new()
     };
+
     let mut widening = Vec::new();
     for topic in &plan.topics {
         for acl in present
@@ -31,18 +32,20 @@ pub(super) fn wanted(
             .iter()
             .filter(|acl| applies(acl, &topic.source))
         {
-            // Where the ACL itself is in force for the new name too, the topic needs none of its own.
+            // If the ACL itself also covers the new name, the topic needs no copy of it.
             if !(applies(acl, &topic.name) && (is_whole || present.is_some())) {
                 wanted.insert(on_topic(acl, &topic.name));
             }
         }
+
         // Denials are often deleted with their topic, and its records must not return without them.
         let deleted = present
             .filter(|_| topic.step != Step::Done)
             .into_iter()
-            .flat_map(|it| stored.difference(it));
+            .flat_map(|present_acls| stored.difference(present_acls));
         let denials = deleted.filter(|acl| acl.permission == "DENY" && applies(acl, &topic.source));
         wanted.extend(denials.map(|acl| on_topic(acl, &topic.name)));
+
         let only_new = present
             .into_iter()
             .flatten()
@@ -57,6 +60,7 @@ pub(super) fn wanted(
         }));
     }
     plan.warnings.extend(abridged(widening));
+
     let is_concerned =
         |acl: &&AclEntry| is_whole || plan.topics.iter().any(|topic| applies(acl, &topic.source));
     let removed = present

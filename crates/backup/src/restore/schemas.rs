@@ -42,9 +42,12 @@ pub(super) async fn plan(
         let warning = format!(
             "the backup has no topic {SCHEMAS_TOPIC}, so schema ids are not compared with this cluster's"
         );
-        plan.warnings.extend(present.map(|_| warning));
+        if present.is_some() {
+            plan.warnings.push(warning);
+        }
         return Ok(nothing);
     }
+
     let left_out: BTreeSet<&str> = source
         .topics
         .keys()
@@ -55,22 +58,19 @@ pub(super) async fn plan(
     if needed.is_empty() {
         return Ok(nothing);
     }
+
     let have = match (&options.registry, present) {
         (Some(registry), _) => {
             let like = Definitions {
                 schemas: Some(as_schemas(&needed)),
                 ..Definitions::default()
             };
-            Definitions::read_like(
-                Cluster {
-                    admin,
-                    registry: Some(registry),
-                },
-                &like,
-            )
-            .await?
-            .schemas
-            .unwrap_or_default()
+            let cluster = Cluster {
+                admin,
+                registry: Some(registry),
+            };
+            let read = Definitions::read_like(cluster, &like).await?;
+            read.schemas.unwrap_or_default()
         }
         (None, Some(partitions)) => {
             const ADVICE: &str =
@@ -94,6 +94,7 @@ pub(super) async fn plan(
             return Ok(nothing);
         }
     };
+
     let (changes, obstacles) = imports(&needed, have);
     plan.obstacles.extend(abridged(obstacles));
     if options.registry.is_none() && !changes.is_empty() {
@@ -107,11 +108,12 @@ pub(super) async fn plan(
     Ok(Arrival::Imports(changes))
 }
 
-/// Returns the versions that the restored records may name, with those that they refer to. Subjects can have any name,
-/// so only those that are named after a topic which is left out count as another's.
+/// Returns the versions that the restored records may name, with the versions that those refer to.
+/// Subjects can have any name, so a subject is skipped only if it is named after a topic that is
+/// left out.
 fn needed(versions: Vec<StoredVersion>, left_out: &BTreeSet<&str>) -> Vec<StoredVersion> {
     let is_anothers = |version: &StoredVersion| {
-        let name = subject::split(&version.subject).1;
+        let (_, name) = subject::split(&version.subject);
         name.strip_suffix("-value")
             .or(name.strip_suffix("-key"))
             .is_some_and(|topic| left_out.contains(topic))
@@ -131,6 +133,7 @@ fn with_references<'v>(
         .iter()
         .map(|version| ((version.subject.clone(), version.number), version))
         .collect();
+
     let mut found = BTreeMap::new();
     while let Some(version) = due.pop() {
         if found
@@ -158,6 +161,7 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
             ))
         }));
     }
+
     let mut missing = Vec::new();
     let mut obstacles = Vec::new();
     for version in needed {
@@ -174,8 +178,9 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
     if !obstacles.is_empty() {
         return (Vec::new(), obstacles);
     }
+
     let mut want = as_schemas(with_references(missing, needed));
-    // A restore only adds, so what the registry has stays as it is.
+    // A restore only adds, so the registry's settings and deletion marks stay as they are.
     for (name, wanted) in &mut want.subjects {
         let Some(present) = have.subjects.get(name) else {
             continue;
@@ -189,6 +194,7 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
             version.is_deleted = same.map_or(version.is_deleted, |same| same.is_deleted);
         }
     }
+
     let [have, want] = [have, want].map(|schemas| Definitions {
         schemas: Some(schemas),
         ..Definitions::default()
@@ -228,19 +234,23 @@ fn as_schemas<'v>(versions: impl IntoIterator<Item = &'v StoredVersion>) -> Sche
 }
 
 async fn of_backup(store: &Store, source: &Source) -> Result<Vec<StoredVersion>, Error> {
-    let spans: Vec<_> = source.topics[SCHEMAS_TOPIC].1.iter().collect();
+    let (_, spans) = &source.topics[SCHEMAS_TOPIC];
+    let spans: Vec<_> = spans.iter().collect();
     let needed: Vec<_> = spans
         .iter()
         .map(|span| Cell::new(span.offsets.start))
         .collect();
+
     let mut pieces = source::pieces(store, &source.stages, &spans, &needed);
     let mut replayed = Replayed::default();
     while let Some(pieces) = pieces.try_next().await? {
         for piece in pieces {
-            let mut batches = any_batches(&piece.bytes)
+            let batches = any_batches(&piece.bytes)
                 .flatten()
                 .filter(|batch| batch.last_offset() < piece.end);
-            batches.try_for_each(|batch| replay(&mut replayed, &batch))?;
+            for batch in batches {
+                replay(&mut replayed, &batch)?;
+            }
         }
     }
     Ok(replayed.versions())
@@ -265,6 +275,7 @@ fn replay(replayed: &mut Replayed, batch: &AnyBatch<'_>) -> Result<(), Error> {
     if matches!(batch, AnyBatch::V2(batch) if batch.header().attributes.is_control()) {
         return Ok(());
     }
+
     let mut records = batch
         .records(DecompressLimits::default())
         .map_err(|error| unreadable(&error))?;

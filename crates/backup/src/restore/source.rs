@@ -1,4 +1,4 @@
-//! The topics that a place holds at a moment, and the reading of their batches.
+//! The topics that a backup location holds at a moment, and the reading of their batches.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -51,7 +51,7 @@ pub(super) struct Span {
     pub(super) oldest_ms: Option<i64>,
     /// The oldest and the newest timestamp of the records that were written between the two points.
     pub(super) between_ms: Option<(i64, i64)>,
-    /// A sentence that names the object by which it is incomplete.
+    /// A sentence that says what is missing, and names the object, if the span is incomplete.
     pub(super) lack: Option<String>,
 }
 
@@ -71,6 +71,7 @@ impl Source {
             }
             Moment::Time(ms) => ms,
         };
+
         let (mut source, warning) = match points::around(store, time_ms).await? {
             (Some(before), Some(after)) => (Self::of_point(before, true).extended(after), None),
             (Some(before), None) => (Self::of_point(before, true), Some("has nothing later than")),
@@ -82,10 +83,13 @@ impl Source {
             ),
             (None, None) => (Self::of_point(points::newest(store).await?, true), None),
         };
+
         let taken = format_time(source.manifest.taken_ms);
-        source
-            .warnings
-            .extend(warning.map(|it| format!("the backup {it} {taken}")));
+        if let Some(warning) = warning {
+            source
+                .warnings
+                .push(format!("the backup {warning} {taken}"));
+        }
         Ok(source)
     }
 
@@ -94,6 +98,7 @@ impl Source {
         let life = Some(Life::of_manifest(&manifest));
         let is_whole = manifest.is_whole_point();
         let key = format::manifest_key(manifest.number);
+
         let mut topics = BTreeMap::new();
         for (name, mut state) in std::mem::take(&mut manifest.topics) {
             let spans = state
@@ -113,6 +118,7 @@ impl Source {
             let spans = spans.collect();
             topics.insert(name, (state, spans));
         }
+
         Self {
             topics,
             stages: vec![std::mem::take(&mut manifest.catalogs)],
@@ -129,10 +135,11 @@ impl Source {
         let next = Self::of_point(next, false);
         self.next_ms = Some(next.manifest.taken_ms);
         self.stages.extend(next.stages);
+
         let mut ending: Vec<_> = self
             .topics
             .keys()
-            .filter(|it| !next.topics.contains_key(*it))
+            .filter(|name| !next.topics.contains_key(*name))
             .cloned()
             .collect();
         for (name, (state, later)) in next.topics {
@@ -145,9 +152,11 @@ impl Source {
                 continue;
             }
             if state.holds_positions(&name) {
-                // As the offsets of groups, positions stay those of the earlier point, behind all data.
+                // Like the offsets of groups, positions stay those of the earlier point, so they
+                // are never ahead of the data.
                 continue;
             }
+
             for (index, mut later) in later.into_iter().enumerate() {
                 let Some((_, (log, offsets))) = later.logs.pop_first() else {
                     continue;
@@ -161,12 +170,14 @@ impl Source {
                     }),
                     Some(span) if is_next(span) => {
                         span.logs.insert(1, (log, span.offsets.end..offsets.end));
-                        (span.offsets.end, span.lack) = (offsets.end, later.lack);
+                        span.offsets.end = offsets.end;
+                        span.lack = later.lack;
                     }
                     Some(_) => ending.push(format!("{name}-{index}")),
                 }
             }
         }
+
         if !ending.is_empty() {
             let taken = format_time(self.manifest.taken_ms);
             let names = crate::cluster::abridged(ending).join(", ");
@@ -189,7 +200,7 @@ pub(crate) async fn check_coverage(store: &Store, manifest: &Manifest) -> Result
     measure(store, &source.stages, manifest.number, &mut spans).await
 }
 
-/// The same for some spans, which get their sizes.
+/// Does the check of [`check_coverage`] for some spans, and fills in their sizes and timestamps.
 pub(super) async fn measure(
     store: &Store,
     stages: &[Vec<CatalogRef>],
@@ -202,6 +213,7 @@ pub(super) async fn measure(
             format!("has no object for offset {offset} of a partition"),
         )
     };
+
     for (stage, catalogs) in stages.iter().enumerate() {
         let mut left = logs_of(stage, spans.iter().map(|span| &**span));
         for catalog in catalogs {
@@ -211,36 +223,39 @@ pub(super) async fn measure(
                 for extent in &pack.extents {
                     let Some((at, offsets)) = left
                         .get_mut(&extent.log)
-                        .filter(|it| extent.overlaps(&it.1))
+                        .filter(|(_, offsets)| extent.overlaps(offsets))
                     else {
                         continue;
                     };
                     if extent.start > offsets.start {
                         return Err(gap(offsets.start));
                     }
-                    (offsets.start, is_needed) = (extent.end, true);
-                    spans[*at].bytes += u64::from(extent.bytes);
-                    spans[*at].oldest_ms = Some(
-                        spans[*at]
-                            .oldest_ms
-                            .unwrap_or(i64::MAX)
-                            .min(extent.oldest_ms),
-                    );
+
+                    offsets.start = extent.end;
+                    is_needed = true;
+
+                    let span = &mut *spans[*at];
+                    span.bytes += u64::from(extent.bytes);
+                    span.oldest_ms = Some(span.oldest_ms.unwrap_or(i64::MAX).min(extent.oldest_ms));
                     if stage > 0 && extent.bytes > 0 {
                         let (oldest_ms, newest_ms) =
-                            spans[*at].between_ms.unwrap_or((i64::MAX, i64::MIN));
-                        spans[*at].between_ms = Some((
+                            span.between_ms.unwrap_or((i64::MAX, i64::MIN));
+                        span.between_ms = Some((
                             oldest_ms.min(extent.oldest_ms),
                             newest_ms.max(extent.newest_ms),
                         ));
                     }
                 }
-                needed.extend(is_needed.then_some(pack));
+                if is_needed {
+                    needed.push(pack);
+                }
             }
+
             let checks =
                 stream::iter(&needed).map(|pack| store.check_size(&pack.key, pack.bytes()));
             checks.buffered(CONCURRENCY_MAX).try_collect::<()>().await?;
         }
+
         if let Some((_, offsets)) = left.values().find(|(_, offsets)| !offsets.is_empty()) {
             return Err(gap(offsets.start));
         }
@@ -271,8 +286,9 @@ pub(super) fn pieces<'a>(
         let logs = logs_of(stage, spans.iter().copied());
         let catalogs = stream::iter(catalogs).then(|catalog| store.catalog(catalog));
         let packs = catalogs
-            .map_ok(|it| stream::iter(interleaved(it.packs)).map(Ok::<Pack, Error>))
+            .map_ok(|catalog| stream::iter(interleaved(catalog.packs)).map(Ok::<Pack, Error>))
             .try_flatten();
+
         packs.map_ok(move |pack| {
             let wanted = pack.positions().filter_map(|(extent, position)| {
                 let (span, offsets) = logs.get(&extent.log)?;
@@ -291,6 +307,7 @@ pub(super) fn pieces<'a>(
             async move { joined(read.await) }
         })
     });
+
     let ahead = if store.place.folder().is_some() {
         FILES_AHEAD_MAX
     } else {
@@ -307,10 +324,10 @@ fn interleaved(packs: Vec<Pack>) -> Vec<Pack> {
         let turn = pack
             .extents
             .iter()
-            .filter_map(|it| next_turns.get(&it.log))
+            .filter_map(|extent| next_turns.get(&extent.log))
             .max()
-            .map_or(0, |it| *it);
-        next_turns.extend(pack.extents.iter().map(|it| (it.log, turn + 1)));
+            .map_or(0, |turn| *turn);
+        next_turns.extend(pack.extents.iter().map(|extent| (extent.log, turn + 1)));
         turn
     });
     let turns: Vec<_> = turns.collect();
@@ -332,25 +349,27 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
     let Some((first, last)) = wanted.first().zip(wanted.last()) else {
         return Ok(Vec::new());
     };
+
     let from = first.position.start;
     let file = store.file(&key).await?;
     let fetched = match file {
         Some(_) => Bytes::new(),
         None => store.get_range(&key, from..last.position.end).await?,
     };
+
     let check = move || {
         let mut pieces = Vec::new();
-        for it in &wanted {
+        for extent in &wanted {
             pieces.extend(match file.as_ref() {
                 Some(mut file) => {
-                    file.seek(SeekFrom::Start(it.position.start))
+                    file.seek(SeekFrom::Start(extent.position.start))
                         .map_err(|error| unreadable(&store, &key, &error))?;
-                    it.read(&store, &key, file)?
+                    extent.read(&store, &key, file)?
                 }
-                None => it.read(
+                None => extent.read(
                     &store,
                     &key,
-                    &fetched[(it.position.start - from) as usize..],
+                    &fetched[(extent.position.start - from) as usize..],
                 )?,
             });
         }
@@ -373,6 +392,7 @@ impl Wanted {
                 bytes,
             });
         }
+
         if pieces.iter().map(|piece| piece.bytes.len()).sum::<usize>() < self.extent.bytes as usize
         {
             return Err(Error::damaged(

@@ -23,6 +23,8 @@ use crate::limits::{CONCURRENCY_MAX, READS_AHEAD_MAX};
 use crate::store::Store;
 use crate::{Error, Selection};
 
+/// A folder with a higher partition number is ignored, because the number sizes a vector.
+const PARTITIONS_MAX: i32 = 1 << 20;
 const CAVEAT: &str = "a tier has only closed segments, and no settings, groups or partitions without one. The topics \
                       get retention.ms=-1, and a transaction whose marker was not tiered is aborted";
 
@@ -34,14 +36,17 @@ pub(super) struct Segment {
     epochs: Vec<EpochStart>,
 }
 
-/// Returns the folder of the one cluster in a tier; `None` if the place is no tier.
+/// Returns the folder of the one cluster in a tier; `None` if the location is no tier.
 pub(super) async fn cluster_folder(store: &Store) -> Result<Option<String>, Error> {
     if store.size("klamm-store").await?.is_some() {
         return Ok(Some(String::new()));
     }
+
     let mut clusters = Vec::new();
     for folder in store.folders("").await? {
-        clusters.extend(store.size(&marker_key(&folder)).await?.map(|_| folder));
+        if store.size(&marker_key(&folder)).await?.is_some() {
+            clusters.push(folder);
+        }
     }
     match &clusters[..] {
         [_, _, ..] => Err(Error::Refused(format!(
@@ -53,6 +58,7 @@ pub(super) async fn cluster_folder(store: &Store) -> Result<Option<String>, Erro
     }
 }
 
+/// Returns the selected topics of the tier in the folder `cluster`.
 pub(super) async fn read(
     store: &Store,
     cluster: &str,
@@ -62,9 +68,12 @@ pub(super) async fn read(
         warnings: vec![CAVEAT.to_owned()],
         ..Source::default()
     };
+
+    // The partitions' folders, by the name and then the id of their topic.
     let mut topics: BTreeMap<String, BTreeMap<String, Vec<(usize, String)>>> = BTreeMap::new();
     for folder in store.folders(cluster).await? {
-        let Some((index, id)) = parse_partition_folder(&folder).filter(|it| it.0 < 1 << 20) else {
+        let parsed = parse_partition_folder(&folder);
+        let Some((index, id)) = parsed.filter(|(index, _)| *index < PARTITIONS_MAX) else {
             continue;
         };
         let Some(name) = folder.strip_suffix(&format!("-{index}-{id}")) else {
@@ -77,6 +86,7 @@ pub(super) async fn read(
             .or_default()
             .push((index as usize, folder));
     }
+
     for (name, ids) in topics {
         let is_ambiguous = ids.len() > 1;
         for (id, folders) in ids {
@@ -88,16 +98,23 @@ pub(super) async fn read(
             if !selection.has(&name) {
                 continue;
             }
-            source.warnings.extend(
-                is_ambiguous
-                    .then(|| format!("{name} has its id, because several topics had its name")),
-            );
-            let mut spans =
-                vec![Span::default(); folders.iter().map(|it| it.0 + 1).max().unwrap_or(0)];
+            if is_ambiguous {
+                source.warnings.push(format!(
+                    "{name} has its id, because several topics had its name"
+                ));
+            }
+
+            let count = folders
+                .iter()
+                .map(|(index, _)| index + 1)
+                .max()
+                .unwrap_or(0);
+            let mut spans = vec![Span::default(); count];
             for (index, folder) in folders {
                 spans[index] =
                     span(store, &format!("{cluster}{folder}"), &mut source.warnings).await?;
             }
+
             let settings = [
                 ("retention.ms", "-1"),
                 ("retention.bytes", "-1"),
@@ -122,6 +139,7 @@ pub(super) async fn read(
     Ok(source)
 }
 
+/// Returns the records of one partition's folder.
 async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result<Span, Error> {
     let mut listed: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
     for object in store.list(folder).await? {
@@ -133,30 +151,39 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
             .or_default()
             .insert(object.location.to_string(), object.size);
     }
+
     let read = stream::iter(&listed).map(|(folder, objects)| segment(store, folder, objects));
     let found: Vec<_> = read.buffered(CONCURRENCY_MAX).try_collect().await?;
     let mut whole: Vec<_> = found.iter().flatten().cloned().collect();
-    let newest = whole
-        .iter()
-        .max_by_key(|it| (it.epochs.last().map(|last| last.epoch), it.offsets.end));
-    let (history, end) =
-        newest.map_or_else(Default::default, |it| (it.epochs.clone(), it.offsets.end));
+
+    // Cut each segment at the first offset where its epochs differ from those of the newest
+    // segment.
+    let newest = whole.iter().max_by_key(|segment| {
+        (
+            segment.epochs.last().map(|last| last.epoch),
+            segment.offsets.end,
+        )
+    });
+    let (history, end) = newest.map_or_else(Default::default, |segment| {
+        (segment.epochs.clone(), segment.offsets.end)
+    });
     for segment in &mut whole {
         let from = segment
             .offsets
             .start
-            .max(history.first().map_or(0, |it| it.start_offset));
+            .max(history.first().map_or(0, |first| first.start_offset));
         let changes = segment
             .epochs
             .iter()
             .chain(&history)
-            .map(|it| it.start_offset.max(from));
+            .map(|epoch| epoch.start_offset.max(from));
         let diverging = changes
             .filter(|at| epoch_at(&segment.epochs, *at) != epoch_at(&history, *at))
             .min();
         segment.offsets = from..segment.offsets.end.min(end).min(diverging.unwrap_or(end));
     }
     whole.retain(|segment| !segment.offsets.is_empty());
+
     let start = whole.first().map_or(0, |first| first.offsets.start);
     let mut span = Span {
         offsets: start..start,
@@ -173,15 +200,16 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
         }
         if segment.offsets.end > span.offsets.end {
             span.offsets.end = segment.offsets.end;
-            span.bytes += segment.parts.iter().map(|part| part.1).sum::<u64>();
+            span.bytes += segment.parts.iter().map(|(_, size)| size).sum::<u64>();
             span.segments.push(segment);
         }
     }
+
     let unfinished = listed
         .keys()
         .zip(found)
         .filter(|(_, segment)| segment.is_none())
-        .map(|it| it.0);
+        .map(|(folder, _)| folder);
     let is_outside =
         |offsets: Range<i64>| offsets.start < span.offsets.start || offsets.end > span.offsets.end;
     let lost = unfinished.filter(|folder| offsets_of(folder).is_some_and(is_outside));
@@ -197,8 +225,8 @@ fn offsets_of(folder: &str) -> Option<Range<i64>> {
 fn epoch_at(epochs: &[EpochStart], offset: i64) -> Option<i32> {
     epochs
         .iter()
-        .rfind(|it| it.start_offset <= offset)
-        .map(|it| it.epoch)
+        .rfind(|start| start.start_offset <= offset)
+        .map(|start| start.epoch)
 }
 
 /// `None` if objects are missing, as after a copy or a removal that was interrupted.
@@ -210,6 +238,7 @@ async fn segment(
     let Some(offsets) = offsets_of(folder) else {
         return Ok(None);
     };
+
     let file = |name: String| -> Vec<(String, u64)> {
         let first = format!("{folder}/{name}");
         let count = objects.keys().filter(|key| key.starts_with(&first)).count();
@@ -224,6 +253,7 @@ async fn segment(
             .collect::<Option<_>>()
             .unwrap_or_default()
     };
+
     let parts = file(format!("{:020}.log", offsets.start));
     let mut small = [Vec::new(), Vec::new()];
     let names = [
@@ -235,8 +265,9 @@ async fn segment(
             content.extend(store.get_range(&key, 0..size).await?);
         }
     }
+
     let [epoch_bytes, snapshot_bytes] = &small;
-    let Some(last) = parts.last() else {
+    let Some(&(_, last_size)) = parts.last() else {
         return Ok(None);
     };
     let Ok(epochs) = checkpoint::parse(&String::from_utf8_lossy(epoch_bytes)) else {
@@ -247,7 +278,8 @@ async fn segment(
     }
 
     // A last object of the full size may have a successor that is missing.
-    let is_doubtful = last.1.is_power_of_two() && last.1 == parts[0].1;
+    let (_, first_size) = parts[0];
+    let is_doubtful = last_size.is_power_of_two() && last_size == first_size;
     let segment = Segment {
         offsets,
         parts,
@@ -264,7 +296,7 @@ async fn segment(
                     let batches = read
                         .iter()
                         .flat_map(|piece| any_batches(&piece.bytes).flatten());
-                    last = batches.last().map(|it| it.last_offset()).or(last);
+                    last = batches.last().map(|batch| batch.last_offset()).or(last);
                 }
             }
         }
@@ -295,9 +327,11 @@ impl Segment {
                             .sum(),
                     );
                 }
+
                 checksum(&bytes).map_err(|error| {
                     Error::damaged(&self.parts[at].0, format!("has a wrong batch: {error}"))
                 })?;
+
                 let parts = Batches::parts((&bytes[..]).take(bytes.len() as u64));
                 let pieces = parts.map(|part| {
                     part.map(|bytes| Piece {
@@ -323,7 +357,7 @@ pub(super) fn pieces<'a>(
     let segments = spans
         .iter()
         .enumerate()
-        .flat_map(|(at, span)| span.segments.iter().map(move |it| (at, it)));
+        .flat_map(|(at, span)| span.segments.iter().map(move |segment| (at, segment)));
     let segments = segments.filter(|(at, segment)| needed[*at].get() < segment.offsets.end);
     stream::iter(segments)
         .flat_map(|(at, segment)| segment.pieces(store, at))

@@ -1,7 +1,8 @@
 //! The copy of one partition during a round: sans-IO.
 //!
-//! A round fetches the last copied batch again. If the partition has another one there, it has lost records
-//! that the backup has. It is then copied anew into another log, and earlier restore points keep the old one.
+//! A round fetches the last copied batch again. If the partition has another batch there, it has
+//! lost records that the backup has. It is then copied again into a new log, and earlier restore
+//! points keep the old one.
 
 use std::ops::Range;
 
@@ -14,7 +15,7 @@ pub(super) struct Cursor {
     pub(super) led: Led,
     pub(super) log: Log,
     pub(super) is_compacted: bool,
-    /// Whether the last copied batch is still to be compared.
+    /// Whether the last copied batch still has to be compared with the partition's.
     must_compare: bool,
     /// Whether the log has just begun, so that offsets below the start are no loss.
     is_fresh: bool,
@@ -27,7 +28,7 @@ pub(super) struct Cursor {
 /// The result of one fetch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Taken {
-    /// The answer had nothing that helps.
+    /// The answer had nothing new.
     Nothing,
     /// The cursor has moved, without new batches.
     Moved,
@@ -39,8 +40,9 @@ pub(super) enum Taken {
 pub(super) type Ids = std::cell::Cell<u64>;
 
 impl Cursor {
-    /// `log` is the partition's in the last manifest. `is_first` says that the backup cannot have missed its first
-    /// offsets, and `is_known` that this process has compared the log already.
+    /// `log` is the partition's log in the last manifest. `is_first` says that the backup cannot
+    /// have missed its first offsets. `is_known` says that this process has already compared the
+    /// log with the partition.
     pub(super) fn new(
         led: Led,
         log: Option<Log>,
@@ -56,6 +58,7 @@ impl Cursor {
                 ..log
             },
         );
+
         let must_compare = !is_known || log.leader_epoch != led.leader_epoch;
         Self {
             led,
@@ -68,7 +71,7 @@ impl Cursor {
         }
     }
 
-    /// Aims at the end of the offsets that the partition has.
+    /// Sets the round's target to the end of `offsets`, which are those that the partition has.
     pub(super) fn aim(&mut self, offsets: Range<i64>, ids: &Ids) {
         self.must_compare |= offsets.end != self.log.end;
         self.log.target = offsets.end;
@@ -76,18 +79,20 @@ impl Cursor {
         self.log.start = self.log.start.max(offsets.start);
     }
 
-    /// Follows a partition whose offsets have changed since the aim was taken.
+    /// Adjusts the log and its target to the offsets that the partition has now.
     pub(super) fn align(&mut self, offsets: Range<i64>, ids: &Ids) {
         if offsets.end < self.log.end {
             self.log.start = offsets.start;
             self.diverge(&format!("it ends at offset {}", offsets.end), ids);
         }
+
         self.log.target = self
             .log
             .target
             .min(offsets.end)
             .max(self.log.end)
             .max(offsets.start);
+
         if offsets.start > self.log.end {
             if !self.is_fresh {
                 let name = &self.led.name;
@@ -103,8 +108,11 @@ impl Cursor {
                     "{name}: offsets {first} to {last} were deleted before they were copied"
                 ));
             }
-            (self.log.start, self.log.end) = (offsets.start, offsets.start);
+            self.log.start = offsets.start;
+            self.log.end = offsets.start;
         }
+
+        // A batch that the cluster has deleted cannot be compared.
         self.must_compare &= self
             .log
             .last
@@ -112,7 +120,7 @@ impl Cursor {
         self.is_fresh = false;
     }
 
-    /// Begins another log, without a notice.
+    /// Starts a new log, without a notice.
     pub(super) fn begin_anew(&mut self, ids: &Ids) {
         self.log = Log {
             target: self.log.target,
@@ -140,23 +148,27 @@ impl Cursor {
 
     /// Takes the answer to a fetch from [`Self::fetch_offset`].
     pub(super) fn take(&mut self, bytes: &[u8], ids: &Ids) -> Result<Taken, BatchError> {
-        let mut new = 0..0;
-        let mut moved = false;
+        let mut new_bytes = 0..0;
+        let mut has_compared = false;
         let mut oldest_ms = i64::MAX;
         let mut newest_ms = 0;
         let mut end = self.log.end;
         let mut last = self.log.last;
+
         for batch in any_batches(bytes) {
             let batch = batch?;
             let (base_offset, first_ms, mark) = describe(&batch);
             if self.must_compare && last.is_some_and(|last| mark.offset >= last.offset) {
-                moved = true;
+                has_compared = true;
                 if !self.compare(base_offset, mark, ids) {
                     return Ok(Taken::Moved);
                 }
             }
-            if mark.offset < end && new.is_empty() {
-                new = new.end + batch.bytes().len()..new.end + batch.bytes().len();
+
+            if mark.offset < end && new_bytes.is_empty() {
+                // The backup already has this batch.
+                let skipped_end = new_bytes.end + batch.bytes().len();
+                new_bytes = skipped_end..skipped_end;
             } else if end >= self.log.target
                 || base_offset.is_some_and(|base| base >= self.log.target)
             {
@@ -164,42 +176,47 @@ impl Cursor {
                 end = end.max(self.log.target);
                 break;
             } else {
-                new.end += batch.bytes().len();
-                (end, last, oldest_ms) = (
-                    mark.offset.saturating_add(1),
-                    Some(mark),
-                    oldest_ms.min(first_ms),
-                );
+                new_bytes.end += batch.bytes().len();
+                end = mark.offset.saturating_add(1);
+                last = Some(mark);
+                oldest_ms = oldest_ms.min(first_ms);
                 newest_ms = newest_ms.max(batch.max_timestamp());
             }
         }
-        if new.is_empty() && end == self.log.end {
-            return Ok(if moved { Taken::Moved } else { Taken::Nothing });
+
+        if new_bytes.is_empty() && end == self.log.end {
+            return Ok(if has_compared {
+                Taken::Moved
+            } else {
+                Taken::Nothing
+            });
         }
-        let log = self.log.id;
-        let start = self.log.end;
-        let crc = checksum(&bytes[new.clone()])?;
-        self.log.bytes += new.len() as u64;
-        (self.log.end, self.log.last, self.log.leader_epoch) = (end, last, self.led.leader_epoch);
-        Ok(Taken::Extent(
-            Extent {
-                log,
-                start,
-                end,
-                bytes: new.len() as u32,
-                crc,
-                oldest_ms,
-                newest_ms,
-            },
-            new,
-        ))
+
+        let extent = Extent {
+            log: self.log.id,
+            start: self.log.end,
+            end,
+            bytes: new_bytes.len() as u32,
+            crc: checksum(&bytes[new_bytes.clone()])?,
+            oldest_ms,
+            newest_ms,
+        };
+
+        // The log advances only after the checksum has accepted every new batch.
+        self.log.bytes += new_bytes.len() as u64;
+        self.log.end = end;
+        self.log.last = last;
+        self.log.leader_epoch = self.led.leader_epoch;
+        Ok(Taken::Extent(extent, new_bytes))
     }
 
-    /// Whether the log goes on. `found` is the partition's first batch that reaches the last copied offset.
+    /// Returns whether the partition still has the log's history, and starts a new log if not.
+    /// `found` is the partition's first batch that reaches the last copied offset.
     fn compare(&mut self, base_offset: Option<i64>, found: LastBatch, ids: &Ids) -> bool {
         let Some(last) = self.log.last else {
             return true;
         };
+
         // Compaction keeps a batch's offsets and epoch, or removes it whole.
         let is_rewritten =
             self.is_compacted && (found.offset, found.epoch) == (last.offset, last.epoch);
@@ -208,9 +225,11 @@ impl Cursor {
             || is_rewritten
             || is_removed && self.log.leader_epoch == self.led.leader_epoch
         {
-            (self.must_compare, self.log.leader_epoch) = (false, self.led.leader_epoch);
+            self.must_compare = false;
+            self.log.leader_epoch = self.led.leader_epoch;
             return true;
         }
+
         if is_removed {
             // Nothing proves that the new leader has the same history.
             self.begin_anew(ids)
@@ -223,6 +242,7 @@ impl Cursor {
         false
     }
 
+    /// Notes that the partition has lost records that the backup has, and starts a new log.
     fn diverge(&mut self, evidence: &str, ids: &Ids) {
         let name = &self.led.name;
         let end = self.log.end;
@@ -246,7 +266,8 @@ fn new_log(ids: &Ids, start: i64) -> Log {
     }
 }
 
-/// Returns a batch's base offset if it has one, its first timestamp, and its mark.
+/// Returns a batch's base offset if it has one, its first timestamp, and the mark that identifies
+/// it.
 fn describe(batch: &AnyBatch<'_>) -> (Option<i64>, i64, LastBatch) {
     let offset = batch.last_offset();
     match batch {

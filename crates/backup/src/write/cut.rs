@@ -23,10 +23,17 @@ use crate::limits::{
 };
 use crate::{ClusterError, Error, cluster};
 
-/// The state, epoch and start time of each transactional id.
-type Transactions = BTreeMap<String, (String, i16, i64)>;
+/// The transactions by their transactional ids.
+type Transactions = BTreeMap<String, Transaction>;
 
-/// Only a right on all ids covers this one.
+#[derive(PartialEq)]
+struct Transaction {
+    state: String,
+    producer_epoch: i16,
+    started_ms: i64,
+}
+
+/// An id that nobody uses, so only a right on all transactional ids covers it.
 const UNUSED_TRANSACTIONAL_ID: &str = "~klamm-backup-asks-for-its-rights";
 
 /// The order in which the ends of topics are read.
@@ -54,6 +61,7 @@ pub(super) async fn read(
     } else {
         SETTLING_PATIENCE_IF_ALLOWED
     };
+
     let mut before = transactions(admin).await;
     let mut hold = None::<Hold>;
     loop {
@@ -63,6 +71,7 @@ pub(super) async fn read(
         };
         read_ends(admin, topics).await;
         let after = transactions(admin).await;
+
         let outcome = before
             .as_ref()
             .and_then(|before| Ok(committing(before, after.as_ref()?)));
@@ -70,16 +79,15 @@ pub(super) async fn read(
             if let Some(hold) = hold {
                 hold.end(admin).await;
             }
-            problems.extend(
-                outcome
-                    .as_ref()
-                    .err()
-                    .map(|error| format!("the transactions cannot be read: {error}")),
-            );
+            if let Err(error) = &outcome {
+                problems.push(format!("the transactions cannot be read: {error}"));
+            }
             draft.committing = cluster::abridged(outcome.unwrap_or_default());
             return problems;
         }
+
         hold = hold.filter(|hold| hold.began.elapsed() < HOLD_MAX);
+        // The next attempt reuses this reading only if it follows at once.
         before = if hold.is_some() || outcome.is_ok() && began.elapsed() < HOLD_AFTER {
             after
         } else {
@@ -106,27 +114,28 @@ async fn read_ends(admin: &Admin, topics: &mut BTreeMap<String, Surveyed>) {
         };
         turns.entry(turn).or_default().extend(&mut topic.partitions);
     }
+
     for partitions in turns.into_values() {
         let ranges = cluster::ranges(
             admin,
             &partitions.iter().map(|(led, _)| led).collect::<Vec<_>>(),
         )
         .await;
-        partitions
-            .into_iter()
-            .zip(ranges)
-            .for_each(|((_, offsets), range)| *offsets = range);
+        for ((_, offsets), range) in partitions.into_iter().zip(ranges) {
+            *offsets = range;
+        }
     }
 }
 
-/// Brokers that hold their commits. They go on by themselves after [`HOLD_MAX`].
+/// Brokers that hold their commits. They resume by themselves after [`HOLD_MAX`].
 struct Hold {
     brokers: Vec<i32>,
     began: Instant,
 }
 
 impl Hold {
-    /// `None` unless all brokers hold: the others would delay their producers for nothing.
+    /// `None` unless all brokers agree: a hold on only some would delay their producers for
+    /// nothing.
     async fn begin(admin: &Admin) -> Option<Self> {
         let all: Vec<_> = admin
             .describe_cluster(false)
@@ -136,6 +145,7 @@ impl Hold {
             .iter()
             .map(|node| node.broker.id)
             .collect();
+
         let began = Instant::now();
         let hold = Self {
             brokers: ask(admin, &all, HOLD_MAX.as_millis() as i32).await,
@@ -153,7 +163,7 @@ impl Hold {
     }
 }
 
-/// Returns the brokers that have agreed.
+/// Asks brokers to hold their commits for this time, and returns those that have agreed.
 async fn ask(admin: &Admin, brokers: &[i32], duration_ms: i32) -> Vec<i32> {
     let ask_one = async |broker: i32| {
         hold_commits(&admin.connection(Some(broker)).await.ok()?, duration_ms)
@@ -193,7 +203,7 @@ pub(super) async fn sees_all_transactions(admin: &Admin) -> Result<bool, Error> 
 fn committing(before: &Transactions, after: &Transactions) -> Vec<String> {
     let moving = after
         .iter()
-        .filter(|(id, now)| before.get(*id) != Some(now) || now.0 == "PrepareCommit");
+        .filter(|(id, now)| before.get(*id) != Some(now) || now.state == "PrepareCommit");
     moving.map(|(id, _)| id.clone()).collect()
 }
 
@@ -208,32 +218,33 @@ async fn transactions(admin: &Admin) -> Result<Transactions, Error> {
             .or_default()
             .push(listed.transactional_id.into());
     }
+
     let mut transactions = Transactions::new();
     for (coordinator, transactional_ids) in by_coordinator {
         let request = DescribeTransactionsRequest { transactional_ids };
-        for it in admin
-            .connection(Some(coordinator))
-            .await?
-            .call(&request)
-            .await?
-            .transaction_states
-        {
-            if it.error_code.is_error() && it.error_code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
-                let error = ClusterError::from(it.error_code);
-                return Err(error.after(format!("{}: ", it.transactional_id)).into());
+        let connection = admin.connection(Some(coordinator)).await?;
+        for described in connection.call(&request).await?.transaction_states {
+            let code = described.error_code;
+            if code.is_error() && code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
+                let error = ClusterError::from(code);
+                return Err(error
+                    .after(format!("{}: ", described.transactional_id))
+                    .into());
             }
-            let state = (
-                it.transaction_state.into_owned(),
-                it.producer_epoch,
-                it.transaction_start_time_ms,
-            );
-            transactions.insert(it.transactional_id.into_owned(), state);
+
+            let transaction = Transaction {
+                state: described.transaction_state.into_owned(),
+                producer_epoch: described.producer_epoch,
+                started_ms: described.transaction_start_time_ms,
+            };
+            transactions.insert(described.transactional_id.into_owned(), transaction);
         }
     }
     Ok(transactions)
 }
 
-/// Returns the problems. A group that fails keeps its earlier offsets.
+/// Reads the offsets of the groups, and returns the problems. A group that fails keeps its earlier
+/// offsets.
 async fn read_groups(
     admin: &Admin,
     listed: &[GroupListing],
@@ -243,11 +254,15 @@ async fn read_groups(
     let mut problems = Vec::new();
     let listed = stream::iter(listed.iter().filter(|group| !is_own(&group.id)));
     let mut read = listed
-        .map(async |it| (&it.id, read_group(admin, it).await))
+        .map(async |listing| (&listing.id, read_group(admin, listing).await))
         .buffered(CONCURRENCY_MAX);
+
     while let Some((name, group)) = read.next().await {
         match group {
-            Ok(group) => groups.extend((!group.offsets.is_empty()).then(|| (name.clone(), group))),
+            Ok(group) if group.offsets.is_empty() => {}
+            Ok(group) => {
+                groups.insert(name.clone(), group);
+            }
             Err(AdminError::Refused { refusal, .. })
                 if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => {}
             Err(error) => {
@@ -272,7 +287,7 @@ async fn read_group(admin: &Admin, listed: &GroupListing) -> Result<Group, Admin
             .await?
             .into_iter();
         offsets
-            .filter_map(|(name, it)| Some((name, (it.start_offset?, String::new()))))
+            .filter_map(|(name, share)| Some((name, (share.start_offset?, String::new()))))
             .collect()
     } else {
         let offsets = admin
@@ -280,9 +295,10 @@ async fn read_group(admin: &Admin, listed: &GroupListing) -> Result<Group, Admin
             .await?
             .into_iter();
         offsets
-            .map(|(name, it)| (name, (it.offset, it.metadata)))
+            .map(|(name, committed)| (name, (committed.offset, committed.metadata)))
             .collect()
     };
+
     for (name, offset) in offsets.into_iter().filter(|(_, (offset, _))| *offset >= 0) {
         group
             .offsets

@@ -17,7 +17,7 @@ pub(super) enum Trust {
     Known,
     /// They come from the store.
     Stored,
-    /// Everything is copied anew.
+    /// Everything is copied again.
     None,
 }
 
@@ -32,6 +32,7 @@ impl Manifest {
         watched: Option<&Selection>,
     ) -> Vec<Task> {
         self.taken_ms = self.taken_ms.max(survey.taken_ms);
+
         let is_gone =
             |name: &String, id: &String| survey.topics.get(name).is_none_or(|now| now.id != *id);
         let gone = self
@@ -41,18 +42,16 @@ impl Manifest {
         for name in gone.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.remove_topic(&name, survey.topics.contains_key(&name));
         }
+
         let mut tasks = Vec::new();
         let mut classes = BTreeMap::new();
-        for (
-            name,
-            Surveyed {
+        for (name, surveyed) in survey.topics {
+            let Surveyed {
                 id,
                 state,
                 is_copy,
                 partitions,
-            },
-        ) in survey.topics
-        {
+            } = surveyed;
             let new = || TopicState {
                 since_number: self.number,
                 ..TopicState::default()
@@ -64,6 +63,7 @@ impl Manifest {
                 since_number: earlier.since_number,
                 ..state.unwrap_or(earlier)
             };
+
             let is_compacted = topic.is_compacted();
             let count = classes.len() + 1;
             let class = *classes
@@ -72,6 +72,7 @@ impl Manifest {
             // A restore or a mirror begins a topic at the first offset that its source still has.
             let is_unwatched = logs.len() == 0 && watched.is_none_or(|watched| !watched.has(&name));
             let is_first = is_unwatched || is_copy;
+
             for (led, offsets) in partitions {
                 let mut cursor =
                     Cursor::new(led, logs.next(), ids, is_first, trust == Trust::Known);
@@ -80,19 +81,23 @@ impl Manifest {
                     Ok(offsets) => cursor.aim(offsets, ids),
                     Err(error) => cursor.log.problem = Some(error.to_string()),
                 }
+
                 let is_stale =
                     trust == Trust::None || is_compacted && self.is_stale(&topic, &cursor.log);
                 if is_stale && cursor.log.problem.is_none() {
                     cursor.begin_anew(ids);
                 }
+
                 topic.partitions.push(cursor.log.clone());
                 // Compacted topics go first: they change even below the target.
                 tasks.push(Task::new(cursor, if is_compacted { 0 } else { class }));
             }
+
             // A broker that is behind may not show the newest partitions.
             topic.partitions.extend(logs);
             self.topics.insert(name, topic);
         }
+
         tasks.sort_by_key(|task| task.class);
         tasks
     }
@@ -111,6 +116,7 @@ impl Manifest {
                 is_total: true,
             });
         }
+
         self.metadata_offset = now.metadata_offset.unwrap_or(self.metadata_offset);
         self.own_topic_ids.clone_from(&now.own_topic_ids);
     }
@@ -121,11 +127,13 @@ impl Manifest {
         let Some(first_bytes) = log.first_bytes else {
             return false;
         };
+
         let kept_ms = topic
             .setting("delete.retention.ms")
             .and_then(|ms| ms.parse().ok())
             .unwrap_or(0);
-        log.end < log.target && self.taken_ms - log.copied_ms > kept_ms
+        let may_miss_tombstones = log.end < log.target && self.taken_ms - log.copied_ms > kept_ms;
+        may_miss_tombstones
             || log.bytes > 2 * first_bytes + REGROWTH_BYTES_MIN
             || log.bytes > 0
                 && log
@@ -137,10 +145,13 @@ impl Manifest {
         let Some(topic) = self.topics.remove(name) else {
             return;
         };
-        self.groups
-            .values_mut()
-            .filter(|_| !is_made_again)
-            .for_each(|group| drop(group.offsets.remove(name)));
+
+        if !is_made_again {
+            for group in self.groups.values_mut() {
+                group.offsets.remove(name);
+            }
+        }
+
         let what = if is_made_again {
             "was deleted and made again"
         } else {
@@ -152,10 +163,12 @@ impl Manifest {
         else {
             return self.notice(format!("topic {name} {what}"));
         };
+
         let offsets = Some(topic.partitions.iter().map(|log| log.end - log.start).sum());
         self.notice(format!(
             "topic {name} {what}; restore points up to {point} keep its records of their time"
         ));
+
         // Each life of a name stays listed, because the last one may be an accident of a producer.
         self.gone.push(Gone {
             topic: name.to_owned(),
@@ -182,8 +195,13 @@ impl Manifest {
                 cursor.log.began_ms.get_or_insert(self.taken_ms);
                 cursor.log.first_bytes.get_or_insert(cursor.log.bytes);
             }
-            cursor.notices.drain(..).for_each(|text| self.notice(text));
-            cursor.gaps.drain(..).for_each(|text| self.gap(text));
+
+            for text in cursor.notices.drain(..) {
+                self.notice(text);
+            }
+            for text in cursor.gaps.drain(..) {
+                self.gap(text);
+            }
             if let Some(topic) = self.topics.get_mut(&*cursor.led.name.topic) {
                 topic.partitions[cursor.led.name.partition as usize] = cursor.log.clone();
             }

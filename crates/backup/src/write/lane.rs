@@ -61,7 +61,7 @@ pub(super) struct Slice<'a> {
     pub(super) extents: Cell<usize>,
 }
 
-/// The memory of fetches. It is used again, because new memory would have to be mapped and zeroed.
+/// The memory of fetches. It is reused, because new memory would have to be mapped and zeroed.
 pub(super) struct Buffers {
     room: Arc<Semaphore>,
     free: Arc<Mutex<Vec<Vec<u8>>>>,
@@ -98,9 +98,11 @@ impl Task {
         }))
     }
 
-    /// Gives the partition up for this round once it has failed for long.
+    /// Notes a failure, and gives up on the partition for this round once it has failed for
+    /// [`LEADER_PATIENCE`].
     pub(super) fn fail(&mut self, reason: String) {
-        (self.has_failed, self.needs_leader) = (true, true);
+        self.has_failed = true;
+        self.needs_leader = true;
         if self
             .stalled_since
             .get_or_insert_with(Instant::now)
@@ -126,6 +128,7 @@ impl Slice<'_> {
         let mut packs = Vec::new();
         let mut uploads = JoinSet::new();
         let connection = self.admin.dedicated_connection(source.broker_id).await;
+
         // The first fetch is made in any case, so that every slice makes progress.
         let mut has_time = true;
         while has_time && !tasks.is_empty() {
@@ -134,6 +137,7 @@ impl Slice<'_> {
                 Ok(connection) => self.fetch(connection, &source, &mut listed).await,
                 Err(error) => Err(error.clone().into()),
             };
+
             match fetched {
                 Ok((extents, _)) if extents.is_empty() => {}
                 Ok((extents, parts)) => {
@@ -149,29 +153,33 @@ impl Slice<'_> {
                         .spawn(async move { store.put(&key, parts.into_iter().collect()).await });
                 }
                 Err(error) => {
-                    listed
-                        .iter_mut()
-                        .chain(&mut tasks)
-                        .for_each(|task| task.fail(error.to_string()));
+                    for task in listed.iter_mut().chain(&mut tasks) {
+                        task.fail(error.to_string());
+                    }
                     break;
                 }
             }
-            listed
-                .into_iter()
-                .rev()
-                .filter(|task| task.is_due())
-                .for_each(|task| tasks.push_front(task));
+
+            // Unfinished partitions return to the front, in their order.
+            for task in listed.into_iter().rev() {
+                if task.is_due() {
+                    tasks.push_front(task);
+                }
+            }
+
             while let Some(outcome) = uploads.try_join_next() {
                 joined(outcome)?;
             }
             has_time = Instant::now() < self.ends && self.extents.get() < CATALOG_EXTENTS_MAX;
         }
+
         while let Some(outcome) = uploads.join_next().await {
             joined(outcome)?;
         }
         Ok(packs)
     }
 
+    /// Fetches once, and returns the new extents with their bytes.
     async fn fetch(
         &self,
         connection: &BrokerConnection,
@@ -183,6 +191,7 @@ impl Slice<'_> {
         let room = room.map_err(|error| Error::Refused(error.to_string()))?;
         let buffer = self.buffers.free.lock().pop();
         let buffer = buffer.unwrap_or_else(|| Vec::with_capacity(FETCH_BYTES + FRAME_HEAD_BYTES));
+
         // A throttled fetch takes at most a second's worth, so that it is no burst.
         let bytes_max = self
             .bandwidth
@@ -199,6 +208,7 @@ impl Slice<'_> {
             ..fetch
         };
         let fetched = fetch.send(connection, buffer).await?;
+
         self.bandwidth.spend(
             fetched
                 .partitions
@@ -210,6 +220,7 @@ impl Slice<'_> {
             .error_code
             .check()
             .map_err(ClusterError::of_leader)?;
+
         let answers = fetched.in_order_of(&fetch);
         let (taken, has_moved) = self.take(&fetched, answers, tasks);
         if !has_moved {
@@ -225,6 +236,7 @@ impl Slice<'_> {
             }
             sleep(RETRY_PAUSE_MIN).await;
         }
+
         let frame = Bytes::from_owner(Lent {
             frame: fetched.into_frame(),
             free: self.buffers.free.clone(),
@@ -236,7 +248,8 @@ impl Slice<'_> {
             .unzip())
     }
 
-    /// Returns the new extents with their places in the frame, and whether any partition has had an answer.
+    /// Returns the new extents with their positions in the frame, and whether any partition got an
+    /// answer.
     fn take(
         &self,
         fetched: &Fetched,

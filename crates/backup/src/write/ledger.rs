@@ -1,4 +1,4 @@
-//! The chain of manifests in a place, as its one writer sees it.
+//! The chain of manifests in a backup location, as its one writer sees it.
 //!
 //! A manifest is created only if its number is free, which fences every other writer. A put that was given up
 //! may still arrive, so each attempt after a failure has a name of its own, and objects never change.
@@ -14,7 +14,7 @@ use crate::store::Store;
 
 pub(super) struct Ledger {
     pub(super) store: Store,
-    /// The newest manifest; number 0 in an empty place.
+    /// The newest manifest; number 0 in an empty location.
     pub(super) last: Manifest,
     /// The random beginning of this process's writer names.
     process: String,
@@ -23,11 +23,12 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Marks an empty place as this cluster's, or goes on with the backup that it holds. Only a backup that
-    /// copies everything again goes on after its newest manifest was lost.
+    /// Marks an empty location as this cluster's, or continues the backup that it holds. Only a
+    /// backup that copies everything again continues after its newest manifest was lost.
     pub(super) async fn open(store: Store, cluster_id: &str, is_anew: bool) -> Result<Self, Error> {
         let place = &store.place;
         let marker = store.marker(cluster_id);
+
         // The marker goes first, so that a wrong key is named as such and not as damage.
         let owner = store.cluster_id().await?;
         let numbers = if is_anew {
@@ -42,6 +43,7 @@ impl Ledger {
                 ..Manifest::default()
             },
         };
+
         if last.cluster_id == cluster_id && owner.is_none() {
             store.create(format::MARKER, marker.clone()).await?;
         }
@@ -55,12 +57,15 @@ impl Ledger {
                 "{place} holds the backup of cluster {other}, and this is cluster {cluster_id}; choose another location"
             )));
         }
+
+        // The marker exists by now, so a store that honours conditional writes refuses this one.
         if store.create(format::MARKER, marker).await? {
             return Err(Error::Refused(format!(
                 "{place} ignores conditional writes (If-None-Match), so two backups could overwrite each other; \
                  choose another store"
             )));
         }
+
         let random = getrandom::u64()
             .map_err(|error| Error::Refused(format!("no random numbers: {error}")))?;
         Ok(Self {
@@ -72,7 +77,7 @@ impl Ledger {
         })
     }
 
-    /// Takes a new name, after a failure that may have left requests on their way.
+    /// Takes a new writer name, after a failure that may have left requests in flight.
     pub(super) fn rename(&mut self) {
         self.attempts += 1;
     }
@@ -81,8 +86,8 @@ impl Ledger {
         format!("{}-{}", self.process, self.attempts)
     }
 
-    /// Fails if the place has changed, except by a commit of this process whose answer was lost. Returns the
-    /// numbers of the manifests.
+    /// Fails if the location has changed, except by a commit of this process whose answer was lost.
+    /// Returns the numbers of the manifests.
     pub(super) async fn check_alone(&mut self) -> Result<Vec<u64>, Error> {
         let numbers = self.store.numbers().await?;
         let newest = numbers.last().copied().unwrap_or(0);
@@ -93,6 +98,7 @@ impl Ledger {
                 self.store.place
             )));
         }
+
         if newest > self.last.number {
             let manifest = self.store.manifest(newest).await?;
             self.check_own(&manifest)?;
@@ -149,8 +155,10 @@ impl Ledger {
                 .catalogs
                 .push(self.write_catalog(Catalog { packs }, 0).await?);
         }
+
         let key = format::manifest_key(draft.number);
         let bytes = Bytes::from(format::encode(&draft)?);
+
         // An empty mount point takes writes too, and retention frees the numbers of old manifests.
         if self.last.number > 0
             && self
@@ -161,6 +169,9 @@ impl Ledger {
         {
             self.check_alone().await?;
         }
+
+        // If the existing object has these bytes, this write has arrived and only its answer was
+        // lost.
         if !self.store.create(&key, bytes.clone()).await? && self.occupant(&key).await? != bytes {
             let winner = self.store.manifest(draft.number).await?;
             self.store
@@ -175,6 +186,7 @@ impl Ledger {
                 "an earlier attempt has written {key} after all"
             )));
         }
+
         let is_new_writer = draft.writer != self.last.writer;
         self.last = draft;
         self.store
@@ -187,7 +199,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns the object for which a write was refused. S3 also refuses while another write is on its way.
+    /// Returns the object for which a write was refused. S3 also refuses while another write is in
+    /// flight.
     async fn occupant(&self, key: &str) -> Result<Bytes, Error> {
         let pending = || {
             Error::Store(format!(
@@ -237,9 +250,10 @@ impl Ledger {
     /// Merges neighbouring catalogs of one level, so that a manifest names few of them however many rounds it spans.
     async fn merge_catalogs(&self, draft: &mut Manifest) -> Result<(), Error> {
         let is_due = |run: &[CatalogRef]| {
-            run.iter().all(|it| it.level == run[0].level)
-                && run.iter().map(|it| it.extents).sum::<usize>() <= CATALOG_EXTENTS_MAX
+            run.iter().all(|catalog| catalog.level == run[0].level)
+                && run.iter().map(|catalog| catalog.extents).sum::<usize>() <= CATALOG_EXTENTS_MAX
         };
+
         while let Some(at) = draft.catalogs.windows(CATALOGS_MERGED).position(is_due) {
             let run = at..at + CATALOGS_MERGED;
             let mut merged = Catalog::default();
@@ -248,6 +262,7 @@ impl Ledger {
                     .packs
                     .append(&mut self.store.catalog(catalog).await?.packs);
             }
+
             let merged = self
                 .write_catalog(merged, draft.catalogs[at].level.saturating_add(1))
                 .await?;

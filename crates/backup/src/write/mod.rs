@@ -76,7 +76,7 @@ pub struct Round {
     pub problems: Vec<String>,
 }
 
-/// The writer of one cluster's backup in one place.
+/// The writer of one cluster's backup in one location.
 pub struct Backup {
     admin: Admin,
     options: BackupOptions,
@@ -95,17 +95,18 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Contacts the cluster and the place, and marks an empty place as this cluster's.
+    /// Contacts the cluster and the location, and marks an empty location as this cluster's.
     ///
     /// # Errors
-    /// The place holds another cluster's backup, its newest manifest is damaged, it has lost the backup that it held, or
-    /// either cannot be reached.
+    /// The location holds another cluster's backup, its newest manifest is damaged, or it has lost
+    /// the backup that it held. It also fails if the cluster or the location cannot be reached.
     pub fn open(admin: Admin, store: Store, options: BackupOptions) -> Work<'static, Self> {
         Box::pin(async move {
             let cluster_id = admin.describe_cluster(false).await?.cluster_id;
             if options.reports && !options.is_anew {
                 report::check_history(&admin, &store).await?;
             }
+
             let ledger = Ledger::open(store, &cluster_id, options.is_anew).await?;
             let trust = if options.is_anew {
                 Trust::None
@@ -114,6 +115,7 @@ impl Backup {
             };
             let stored = ledger.policy().await?;
             let policy = stored.clone().with(&options);
+
             Ok(Self {
                 selection: policy.selection()?,
                 bandwidth: Bandwidth::new(options.throttle.unwrap_or(0)),
@@ -130,8 +132,8 @@ impl Backup {
         })
     }
 
-    /// Returns a sentence for each loss that follows because the options are narrower than the location's policy, and
-    /// for the exclusions that they lift.
+    /// Returns a sentence for each loss that options narrower than the location's policy would
+    /// cause, and for the exclusions that the options lift.
     pub fn narrowing(&self) -> Result<Vec<String>, Error> {
         policy::narrowing(&self.ledger.last, &self.stored, &self.policy)
     }
@@ -143,11 +145,14 @@ impl Backup {
                 // The first round may be long, and the topic of the reports is a sign of the cluster's life.
                 self.report(None).await;
             }
+
             let outcome = self.round(progress).await;
             if outcome.is_err() {
                 self.ledger.rename();
             }
-            // The report of a backup that has lost the place would hide that of the one that has it.
+
+            // The report of a writer that was fenced would hide that of the writer that now has the
+            // location.
             if !matches!(outcome, Err(Error::Refused(_))) {
                 self.report(outcome.as_ref().err()).await;
             }
@@ -155,13 +160,15 @@ impl Backup {
         })
     }
 
-    /// Begins a round in every interval. Failures of the store and outages of the cluster are logged and outlasted.
+    /// Begins a round in every interval. Failures of the store and outages of the cluster are
+    /// logged and retried.
     /// A failure of the cluster that no retry fixes, such as a refused login, ends it.
     pub fn run<'a>(&'a mut self, done: &'a mut dyn FnMut(&Round)) -> Work<'a, Infallible> {
         Box::pin(async move {
             let interval_ms = *self.policy.interval_ms.get_or_insert(INTERVAL_MS_DEFAULT);
             let interval = Duration::from_millis(interval_ms.max(1).unsigned_abs());
             self.is_continuous = true;
+
             loop {
                 let began = Instant::now();
                 match self.once(&|_| {}).await {
@@ -187,12 +194,14 @@ impl Backup {
         let life = Life::of_cluster(&self.admin).await?;
         self.check_cluster_id(&life.cluster_id)?;
         draft.check_clock(now_ms(), life.controller_ms)?;
+
         // The gaps of an unfinished round belong to the point that this round makes, even if they are accepted.
         let open = gaps::open(&self.ledger.store, &draft).await?;
         let last_point = draft.earlier_point.map_or(0, |(number, _)| number);
         draft
             .gaps
             .retain(|gap| gap.number > last_point || open.contains(gap));
+
         let watched = draft
             .policy
             .replace(self.policy.clone())
@@ -200,11 +209,13 @@ impl Backup {
             .transpose()?;
         let survey = survey::take(&self.admin, &self.selection, &mut draft).await?;
         self.check_cluster().await?;
+
         let ids = Ids::new(draft.last_log_id);
         let before_ms = draft.taken_ms;
         let surveyed_ms = survey.taken_ms;
         draft.check_life(&life, surveyed_ms);
         let mut tasks = draft.adopt(survey, &ids, self.trust, watched.as_ref());
+
         let is_intact = self.check_objects(&mut draft).await?;
         let horizon_ms = self
             .due_horizon(&mut draft, before_ms, surveyed_ms)
@@ -219,6 +230,7 @@ impl Backup {
             draft.notices.retain(|notice| notice.at_ms >= horizon_ms);
             draft.gone.retain(|gone| gone.at_ms >= horizon_ms);
         }
+
         let buffers = Buffers::new();
         let mut length = SLICE_MIN;
         let mut copied_bytes = 0;
@@ -228,31 +240,38 @@ impl Backup {
                 .copy_slice(&mut tasks, &ids, &buffers, began + length)
                 .await?;
             copied_bytes += packs.iter().map(Pack::bytes).sum::<u64>();
+
             let refreshed = self.refresh(&mut tasks, &mut draft, &ids).await;
             draft.record(&mut tasks, &ids);
             draft.is_point = refreshed.is_ok() && !tasks.iter().any(|task| task.cursor.has_work());
             if draft.is_point || !packs.is_empty() {
                 self.ledger.commit(draft, packs).await?;
-                (draft, self.trust) = (self.ledger.draft(), Trust::Stored);
+                draft = self.ledger.draft();
+                self.trust = Trust::Stored;
             } else {
                 cluster::pause_after(began - length).await;
             }
+
+            // The failure is returned only after the commit, so that the slice's batches are kept.
             refreshed?;
             if self.ledger.last.is_point && !tasks.iter().any(|task| task.cursor.has_work()) {
                 break;
             }
+
             progress(copied_bytes);
             if self.ledger.last.writer == draft.writer && !self.ledger.last.is_point {
                 self.report(None).await;
             }
             length = (length * 2).min(SLICE_MAX);
         }
+
         if self.ledger.last.lacks().is_empty() {
             self.trust = Trust::Known;
         }
         if let Some(horizon_ms) = horizon_ms {
             self.ledger.expire(horizon_ms).await?;
         }
+
         let last = &self.ledger.last;
         let problems = report::problems(&self.ledger.store, last);
         Ok(Round {
@@ -271,6 +290,7 @@ impl Backup {
         if is_recent || self.trust == Trust::None {
             return Ok(true);
         }
+
         let lost = self.ledger.lost_objects(draft).await?;
         self.objects_found_at = lost.is_empty().then(Instant::now);
         draft.problems.extend(lost);
@@ -297,6 +317,7 @@ impl Backup {
         let retention_ms = self.policy.retention_ms?;
         let horizon_ms = draft.horizon_ms(retention_ms, before_ms, now_ms);
         let is_due = draft.taken_ms - draft.swept_ms >= SWEEP_INTERVAL_MS_MAX.min(retention_ms / 8);
+        // After a total loss, the earlier points are the only copy of the topics.
         let is_only_copy = draft.gaps.iter().any(|gap| gap.is_total);
         ((is_due || !self.is_continuous) && !is_only_copy).then_some(horizon_ms)
     }
@@ -315,6 +336,7 @@ impl Backup {
                 None => task.fail("it has no leader".to_owned()),
             }
         }
+
         let admin = &self.admin;
         let store = &self.ledger.store;
         let next_key = &|suffix: &str| self.ledger.next_key(suffix);
@@ -328,6 +350,7 @@ impl Backup {
             ends,
             extents: Cell::new(0),
         };
+
         let packs = try_join_all(
             lanes
                 .into_iter()
@@ -351,6 +374,7 @@ impl Backup {
         let topics =
             cluster::retry(LEADER_PATIENCE, async || cluster::topics(&self.admin).await).await?;
         self.check_cluster().await?;
+
         let mut leaders = BTreeMap::new();
         for name in tasks
             .iter()
@@ -362,15 +386,16 @@ impl Backup {
                 .get(name)
                 .filter(|now| Some(&now.id.to_string()) == known)
             {
-                Some(now) => drop(
+                Some(now) => {
                     leaders
                         .entry(name.clone())
-                        .or_insert_with(|| cluster::partitions_of(now)),
-                ),
+                        .or_insert_with(|| cluster::partitions_of(now));
+                }
                 None if known.is_some() => draft.remove_topic(name, false),
                 None => {}
             }
         }
+
         tasks.retain(|task| draft.topics.contains_key(&*task.cursor.led.name.topic));
         let mut failed: Vec<_> = tasks.iter_mut().filter(|task| task.has_failed).collect();
         for task in &mut failed {
@@ -383,15 +408,19 @@ impl Backup {
             }
             task.has_failed = false;
         }
+
         let ranges = cluster::ranges(
             &self.admin,
-            &failed.iter().map(|it| &it.cursor.led).collect::<Vec<_>>(),
+            &failed
+                .iter()
+                .map(|task| &task.cursor.led)
+                .collect::<Vec<_>>(),
         )
         .await;
         for (task, range) in failed.into_iter().zip(ranges) {
-            range
-                .into_iter()
-                .for_each(|range| task.cursor.align(range, ids));
+            if let Ok(range) = range {
+                task.cursor.align(range, ids);
+            }
         }
         Ok(())
     }

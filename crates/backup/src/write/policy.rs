@@ -13,7 +13,7 @@ use crate::{Error, Selection};
 pub enum Retention {
     /// Nothing is deleted.
     Forever,
-    /// Every time within so many milliseconds stays restorable.
+    /// Every time within this many milliseconds stays restorable.
     Ms(i64),
 }
 
@@ -47,6 +47,7 @@ impl Ledger {
         if let Some(policy) = &self.last.policy {
             return Ok(policy.clone());
         }
+
         let retention_ms = match self.store.numbers().await?.get(..2) {
             _ if self.last.number > 0 && self.last.swept_ms == 0 => None,
             // The oldest manifest is kept although it is beyond the retention.
@@ -84,6 +85,7 @@ pub(super) fn narrowing(
             format_time(now_ms().saturating_sub(ms).max(0)),
         ));
     }
+
     let selection = next.selection()?;
     let dropped: Vec<&str> = last
         .topics
@@ -102,6 +104,7 @@ pub(super) fn narrowing(
             dropped[..dropped.len().min(SENTENCES_MAX)].join(", ")
         ));
     }
+
     let is_lifted = |name: &&String| !next.excluded.contains(name) && selection.has(name);
     let lifted: Vec<&str> = stored
         .excluded
@@ -119,15 +122,16 @@ pub(super) fn narrowing(
 }
 
 impl Manifest {
-    /// Whether records that the cluster may have erased since this time are to leave the newest point now. They then
-    /// stay for the retention in earlier points, so half of it keeps the whole below twice the retention.
+    /// Whether records that the cluster may have erased at `since_ms` must now leave the newest
+    /// point. Earlier points keep them for one more retention. Waiting only half a retention here
+    /// keeps the total below twice the retention.
     pub(super) fn is_erasure_due(&self, since_ms: i64) -> bool {
         let retention_ms = self.policy.as_ref().and_then(|policy| policy.retention_ms);
         retention_ms.is_some_and(|retention_ms| self.taken_ms - since_ms >= retention_ms / 2)
     }
 
-    /// Fails if this machine's clock would misdate the draft. If the manifests before it are the misdated ones, it
-    /// takes their times back.
+    /// Fails if this machine's clock would misdate the draft. If instead the earlier manifests are
+    /// dated in the future, it records a [`Setback`] and moves their times back.
     pub(super) fn check_clock(
         &mut self,
         now_ms: i64,
@@ -139,6 +143,7 @@ impl Manifest {
                 "the clock of this machine is {by} {relation}; correct the wrong clock"
             )))
         };
+
         let lead_ms = controller_ms.map_or(0, |controller_ms| now_ms - controller_ms);
         if lead_ms > CLOCK_LEAD_MS_MAX {
             return wrong(lead_ms, "ahead of the controller's");
@@ -150,24 +155,29 @@ impl Manifest {
                 "behind the controller's, and behind the last restore point",
             );
         }
+
         self.setbacks.push(Setback {
             number: self.number,
             to_ms: now_ms,
         });
-        (self.taken_ms, self.swept_ms, self.hold) = (now_ms, self.swept_ms.min(now_ms), None);
-        for point in [&mut self.earlier_point, &mut self.earlier_whole_point]
+        self.taken_ms = now_ms;
+        self.swept_ms = self.swept_ms.min(now_ms);
+        self.hold = None;
+
+        for (_, point_ms) in [&mut self.earlier_point, &mut self.earlier_whole_point]
             .into_iter()
             .flatten()
         {
-            point.1 = point.1.min(now_ms);
+            *point_ms = (*point_ms).min(now_ms);
         }
         for log in self
             .topics
             .values_mut()
             .flat_map(|topic| &mut topic.partitions)
         {
-            // Nobody knows how long ago these were, so a compacted partition is copied again.
-            (log.copied_ms, log.began_ms) = (0, log.began_ms.map(|_| 0));
+            // The true age of these is unknown, so a compacted partition is copied again.
+            log.copied_ms = 0;
+            log.began_ms = log.began_ms.map(|_| 0);
         }
         Ok(())
     }
@@ -187,6 +197,7 @@ impl Manifest {
                 until_ms: now_ms.saturating_add(retention_ms),
             });
         }
+
         self.hold
             .map_or(now_ms, |hold| hold.since_ms.min(now_ms))
             .saturating_sub(retention_ms)

@@ -12,7 +12,8 @@ use crate::limits::{REPORT_PATIENCE, RETRY_PAUSE_MIN, SENTENCES_MAX};
 use crate::store::Store;
 use crate::{Error, cluster, gaps};
 
-/// Returns the reasons why a backup whose newest manifest this is counts as failing, with what to do.
+/// Returns the reasons why the backup counts as failing, with what to do. `last` is its newest
+/// manifest.
 pub(super) fn problems(store: &Store, last: &Manifest) -> Vec<String> {
     let mut lacks = if last.is_point {
         last.lacks()
@@ -22,24 +23,28 @@ pub(super) fn problems(store: &Store, last: &Manifest) -> Vec<String> {
     let is_torn = last
         .torn_transactions()
         .is_some_and(|torn| lacks.contains(&torn));
-    // Gaps stand once, with their time.
+    // Gaps are listed only once, below, with their time.
     lacks.retain(|lack| last.gaps.iter().all(|gap| gap.text != *lack));
+
     let mut problems = cluster::abridged(lacks);
-    problems.extend(is_torn.then(|| {
-        "a moment between commits needs Describe on all transactional ids, and under load Klamm 0.2.0 and Alter on \
-         the cluster; --allow-torn-transactions does without one"
-            .to_owned()
-    }));
+    if is_torn {
+        problems.push(
+            "a moment between commits needs Describe on all transactional ids, and under load Klamm 0.2.0 and Alter on \
+             the cluster; --allow-torn-transactions does without one"
+                .to_owned(),
+        );
+    }
     problems.extend(gaps::sentences(store, &last.gaps));
     problems
 }
 
-/// Fails if the place is empty although its backup has reported a restore point, and says so in that report.
-/// Beginning again would hide the loss of the history, and forget the policy.
+/// Fails if the location is empty although its backup has reported a restore point, and says so in
+/// that report. Beginning again would hide the loss of the history, and forget the policy.
 pub(super) async fn check_history(admin: &Admin, store: &Store) -> Result<(), Error> {
     if !store.numbers().await?.is_empty() {
         return Ok(());
     }
+
     // A user who may not read the reports can still make a backup.
     let reports = timeout(REPORT_PATIENCE, backups::list(admin))
         .await
@@ -51,12 +56,14 @@ pub(super) async fn check_history(admin: &Admin, store: &Store) -> Result<(), Er
     let Some((point, mut report)) = own.find_map(|report| Some((report.point?, report))) else {
         return Ok(());
     };
+
     let problem = format!(
         "{place} is empty, and held restore point {point}; is it still mounted? To begin again, add --anew and give \
          the retention and the topics again"
     );
-    (report.problems, report.is_copying, report.reported_ms) =
-        (vec![problem.clone()], false, now_ms());
+    report.problems = vec![problem.clone()];
+    report.is_copying = false;
+    report.reported_ms = now_ms();
     // The caller gets the problem even if the cluster does not.
     let _ = timeout(REPORT_PATIENCE, publish(&report, admin)).await;
     Err(Error::Refused(problem))
@@ -68,24 +75,28 @@ impl Backup {
         if !self.options.reports {
             return;
         }
+
         let last = &self.ledger.last;
         let mut report = backups::Backup::default();
-        (report.place, report.reported_ms) = (self.ledger.store.place.to_string(), now_ms());
+        report.place = self.ledger.store.place.to_string();
+        report.reported_ms = now_ms();
         report.interval_ms = self.policy.interval_ms;
         report.whole_point_ms = last.newest_whole_point().map(|(_, taken_ms)| taken_ms);
         (report.point, report.point_ms) = last.newest_point().unzip();
-        (report.topics, report.bytes) = (last.topics.len() as u64, last.bytes());
+        report.topics = last.topics.len() as u64;
+        report.bytes = last.bytes();
         report.is_copying = !last.is_point && failure.is_none();
         report.problems = failure
             .iter()
             .map(ToString::to_string)
             .chain(problems(&self.ledger.store, last))
             .collect();
+
         let notices = last
             .notices
             .iter()
             .rev()
-            .map(|it| format!("{}: {}", format_time(it.at_ms), it.text));
+            .map(|notice| format!("{}: {}", format_time(notice.at_ms), notice.text));
         report.notices = last
             .unread
             .iter()
@@ -93,11 +104,14 @@ impl Backup {
             .chain(notices)
             .take(SENTENCES_MAX)
             .collect();
+
         let failure = match timeout(REPORT_PATIENCE, publish(&report, &self.admin)).await {
             Ok(outcome) => outcome.err().map(|error| error.to_string()),
             Err(_) => Some("the cluster does not answer".to_owned()),
         };
-        if let Some(reason) = failure.as_ref().filter(|_| failure != self.report_failure) {
+        if let Some(reason) = &failure
+            && failure != self.report_failure
+        {
             tracing::warn!(
                 "the backup cannot report its state, so `klamm backup status` is out of date: {reason}"
             );
@@ -106,7 +120,8 @@ impl Backup {
     }
 }
 
-/// The first report creates its topic, which the brokers learn of a moment later. A single run has no next report.
+/// Publishes a report, and retries while its topic is unknown. The first report creates that topic,
+/// which the brokers learn of a moment later, and a single run has no next report.
 async fn publish(report: &backups::Backup, admin: &Admin) -> Result<(), klamm_operations::Error> {
     loop {
         match report.publish(admin).await {

@@ -4,7 +4,8 @@
 //! once all manifests before it have expired. So every kept manifest can be restored, and no step has to read
 //! all of them.
 //!
-//! An object that has such records beside others is written again without them, once they have stayed for long.
+//! An object that has such records beside others is rewritten without them, once they have stayed
+//! for half the retention.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -45,9 +46,11 @@ impl Ledger {
     ) -> Result<(), Error> {
         let logs = offsets_of_logs(draft);
         draft.damage.clear();
+
         for entry in std::mem::take(&mut draft.catalogs) {
             let catalog = match self.store.catalog(&entry).await {
-                // A log that could not be begun anew still needs it.
+                // A log that could not be restarted still needs the catalog, so all logs must be
+                // empty.
                 Err(Error::Damaged { .. })
                     if is_anew && logs.values().all(|log| log.is_empty()) =>
                 {
@@ -55,20 +58,20 @@ impl Ledger {
                 }
                 catalog => catalog?,
             };
+
             let mut packs = Vec::new();
             for pack in &catalog.packs {
-                let kept = if is_needed(pack, &logs) {
-                    Some(self.without_erased(pack, &logs, draft).await?)
-                } else {
-                    None
-                };
-                draft.dropped.extend(
-                    kept.as_ref()
-                        .is_none_or(|kept| kept.key != pack.key)
-                        .then(|| pack.key.clone()),
-                );
-                packs.extend(kept);
+                if !is_needed(pack, &logs) {
+                    draft.dropped.push(pack.key.clone());
+                    continue;
+                }
+                let kept = self.without_erased(pack, &logs, draft).await?;
+                if kept.key != pack.key {
+                    draft.dropped.push(pack.key.clone());
+                }
+                packs.push(kept);
             }
+
             if packs == catalog.packs {
                 draft.catalogs.push(entry);
                 continue;
@@ -83,8 +86,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Returns the pack as the draft is to name it. One that has records which the cluster has erased gets the time of
-    /// that, and later a successor without them. Most packs lose all their records before, and are never rewritten.
+    /// Returns the pack that the draft names in place of this one. A pack with records that the
+    /// cluster has erased first gets the time of that finding, and is later rewritten without them.
+    /// Most packs lose all their records sooner, and are never rewritten.
     async fn without_erased(
         &self,
         pack: &Pack,
@@ -98,6 +102,7 @@ impl Ledger {
         if !pack.extents.iter().any(is_erased) {
             return Ok(pack.clone());
         }
+
         let outdated_ms = pack
             .outdated_ms
             .map_or(draft.taken_ms, |ms| ms.min(draft.taken_ms));
@@ -110,17 +115,19 @@ impl Ledger {
                 rewritten => return rewritten,
             }
         }
+
         Ok(Pack {
             outdated_ms: Some(outdated_ms),
             ..pack.clone()
         })
     }
 
-    /// Writes the batches of a pack that the logs still have as a new one.
+    /// Writes a new pack with those batches of `pack` that the logs still have.
     async fn rewrite(&self, pack: &Pack, logs: &Logs) -> Result<Pack, Error> {
         let object = self.store.get_range(&pack.key, 0..pack.bytes()).await?;
         let mut extents = Vec::new();
         let mut parts = Vec::new();
+
         for (extent, position) in pack.positions() {
             let Some(log) = logs.get(&extent.log).filter(|log| extent.overlaps(log)) else {
                 continue;
@@ -128,6 +135,7 @@ impl Ledger {
             let whole = object.slice(position.start as usize..position.end as usize);
             // The new checksum must not cover up damage.
             extent.check(&pack.key, &whole)?;
+
             let erased = any_batches(&whole)
                 .flatten()
                 .take_while(|batch| batch.last_offset() < log.start);
@@ -141,6 +149,7 @@ impl Ledger {
             });
             parts.push(kept);
         }
+
         let key = self.next_key(".batches");
         self.store.put(&key, parts.into_iter().collect()).await?;
         Ok(Pack {
@@ -156,6 +165,7 @@ impl Ledger {
         let logs = offsets_of_logs(draft);
         let mut sentences = Vec::new();
         let damaged = crate::damage::listed(&self.store).await?;
+
         let mut note = |outcome: Result<(), Error>| match outcome {
             Err(Error::Damaged { object, fault }) => {
                 sentences.push(lost(&object, &fault));
@@ -163,11 +173,13 @@ impl Ledger {
             }
             other => other,
         };
+
         for entry in &draft.catalogs {
             let packs = match self.store.catalog(entry).await {
                 Ok(catalog) => catalog.packs,
                 Err(error) => note(Err(error)).map(|()| Vec::new())?,
             };
+
             let needed = stream::iter(packs.iter().filter(|pack| is_needed(pack, &logs)));
             let checks = needed.map(async |pack| {
                 self.store.check_size(&pack.key, pack.bytes()).await?;
@@ -191,16 +203,20 @@ impl Ledger {
     /// Deletes the manifests before the last whole restore point up to `horizon_ms`, and their objects.
     pub(super) async fn expire(&mut self, horizon_ms: i64) -> Result<(), Error> {
         let numbers = self.check_alone().await?;
-        let mut kept = numbers.first().copied().unwrap_or(0);
+        let mut oldest_kept = numbers.first().copied().unwrap_or(0);
         for number in &numbers {
             match self.readable(*number).await? {
                 Some(manifest) if self.last.time_of(&manifest) > horizon_ms => break,
-                Some(manifest) if manifest.is_whole_point() => kept = *number,
+                Some(manifest) if manifest.is_whole_point() => oldest_kept = *number,
                 _ => {}
             }
         }
+
         // Each manifest is the oldest when its turn comes, and is deleted after the objects that it lists.
-        for number in numbers.into_iter().take_while(|number| *number <= kept) {
+        for number in numbers
+            .into_iter()
+            .take_while(|number| *number <= oldest_kept)
+        {
             if let Some(manifest) = self.of_chain(number).await? {
                 let dropped = manifest
                     .dropped
@@ -213,14 +229,14 @@ impl Ledger {
                     .await?;
                 self.delete_strays(&manifest).await?;
             }
-            if number < kept {
+            if number < oldest_kept {
                 self.store.delete(&format::manifest_key(number)).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns a manifest if its successor was built on it. Only then its lists can be trusted.
+    /// Returns a manifest if its successor was built on it. Only then can its lists be trusted.
     async fn of_chain(&self, number: u64) -> Result<Option<Manifest>, Error> {
         let manifest = self.readable(number).await?;
         let writer = if number == self.last.number {
@@ -233,6 +249,7 @@ impl Ledger {
         Ok(manifest.filter(|manifest| Some(&manifest.writer) == writer.as_ref()))
     }
 
+    /// `None` if the manifest is damaged or missing.
     async fn readable(&self, number: u64) -> Result<Option<Manifest>, Error> {
         match self.store.manifest(number).await {
             Err(Error::Damaged { .. }) => Ok(None),

@@ -51,7 +51,8 @@ pub(super) async fn take(
     selection: &Selection,
     draft: &mut Manifest,
 ) -> Result<Survey, Error> {
-    (draft.problems, draft.unread) = Default::default();
+    draft.problems = Vec::new();
+    draft.unread = Vec::new();
     read_definitions(admin, draft).await;
     match users::read(admin).await {
         Ok((users, unread)) => {
@@ -62,10 +63,12 @@ pub(super) async fn take(
             .problems
             .push(format!("the users cannot be read: {error}")),
     }
+
     let began = Instant::now();
     loop {
         let mut topics = read_topics(admin, selection).await?;
         let problems = cut::read(admin, &mut topics, draft).await;
+
         let mut partitions = topics.values().flat_map(|topic| &topic.partitions);
         let is_waiting =
             partitions.any(|(_, range)| range.as_ref().is_err_and(ClusterError::is_retriable));
@@ -77,6 +80,7 @@ pub(super) async fn take(
                     .map(|name| format!("the cluster has no topic {name}")),
             );
             draft.problems.extend(problems);
+
             let taken_ms = klamm_operations::time::now_ms();
             if let Err(error) = check_rights(admin, selection, &topics, draft).await {
                 draft.problems.push(format!("the lists of topics and groups cannot be checked, which needs Describe on the cluster: {error}"));
@@ -99,6 +103,7 @@ async fn read_definitions(admin: &Admin, draft: &mut Manifest) {
         ("ACLs", |to, from| to.acls = from.acls),
         ("quotas", |to, from| to.quotas = from.quotas),
     ];
+
     let all = Definitions {
         brokers: Some(Default::default()),
         groups: Some(Default::default()),
@@ -107,18 +112,15 @@ async fn read_definitions(admin: &Admin, draft: &mut Manifest) {
         quotas: Some(Default::default()),
         ..Definitions::default()
     };
+
     for (name, take) in parts {
         let mut like = Definitions::default();
         take(&mut like, all.clone());
-        match Definitions::read_like(
-            definitions::Cluster {
-                admin,
-                registry: None,
-            },
-            &like,
-        )
-        .await
-        {
+        let cluster = definitions::Cluster {
+            admin,
+            registry: None,
+        };
+        match Definitions::read_like(cluster, &like).await {
             Ok(mut read) => {
                 draft.unread.append(&mut read.unread);
                 take(&mut draft.definitions, read);
@@ -141,7 +143,8 @@ async fn read_topics(
         (is_copy(&configs), state_of(configs))
     })
     .await?;
-    // A partition that moves has the replicas of both places.
+
+    // A partition that is being reassigned lists its old and its new replicas.
     let moves = admin
         .list_partition_reassignments(None)
         .await
@@ -149,9 +152,12 @@ async fn read_topics(
     let surveyed = topics.values().map(|topic| {
         let replicas = topic.partitions.iter().map(|partition| {
             let moving = moves.get(&TopicPartition::new(&topic.name, partition.index));
-            moving.map_or(partition.replicas.len(), |it| it.target().len())
+            moving.map_or(partition.replicas.len(), |reassignment| {
+                reassignment.target().len()
+            })
         });
         let replicas = replicas.min().unwrap_or(1) as i16;
+
         let state = states
             .remove(&*topic.name)
             .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
@@ -163,6 +169,7 @@ async fn read_topics(
             .into_iter()
             .map(|led| (led, unread.clone()))
             .collect();
+
         let is_copy = state.as_ref().is_ok_and(|(is_copy, _)| *is_copy);
         let state = state.map(|(_, state)| TopicState { replicas, ..state });
         (
@@ -190,6 +197,7 @@ async fn check_rights(
     let asked = brokers
         .iter()
         .map(|node| timeout(LEADER_PATIENCE, admin.describe_log_dirs(node.broker.id)));
+
     let mut unlisted = BTreeSet::new();
     let mut has_answer = false;
     let mut failure = Error::not_ready("no broker answers");
@@ -208,20 +216,24 @@ async fn check_rights(
             Err(error) => failure = error.into(),
         }
     }
+
     if !has_answer {
         return Err(failure);
     }
+
     if unlisted.contains(TRANSACTIONS_TOPIC) && !cut::sees_all_transactions(admin).await? {
         draft
             .committing
             .push("each transactional id that this user may not describe".to_owned());
     }
+
     unlisted.retain(|name| {
         selection.has(name) && !is_own(name) && !INTERNAL_TOPICS.contains(&name.as_str())
     });
     if unlisted.is_empty() {
         return Ok(());
     }
+
     // Asking by name tells them from topics that were created or deleted in between.
     let outcomes = admin
         .describe_topics(Vec::from_iter(unlisted))
@@ -232,6 +244,7 @@ async fn check_rights(
             .as_ref()
             .is_err_and(|refusal| refusal.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
     });
+
     // The options of a run replace the whole stored selection, so the advice repeats it.
     let (included, excluded) = selection.names();
     let options = included
@@ -241,6 +254,7 @@ async fn check_rights(
     let stored: String = options
         .map(|(option, name)| format!(" --{option} {}", word(name)))
         .collect();
+
     let sentence = |(name, _)| {
         format!(
             "topic {name} is left out: this user may not describe it; allow that, or add --exclude {name}{stored}"
@@ -274,11 +288,9 @@ fn state_of(configs: Configs) -> TopicState {
             _ if PINNED.contains(&&*config.name) => &mut state.inherited,
             _ => continue,
         };
-        settings.extend(
-            config
-                .value
-                .map(|value| (config.name.into_owned(), value.into_owned())),
-        );
+        if let Some(value) = config.value {
+            settings.insert(config.name.into_owned(), value.into_owned());
+        }
     }
     state
 }
