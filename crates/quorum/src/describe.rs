@@ -20,7 +20,8 @@ pub struct QuorumDescription {
 }
 
 impl QuorumDescription {
-    /// The same on a clock that is `ms` ahead of the quorum's.
+    /// Returns the description with its timestamps moved to a clock that is `ms` ahead of the
+    /// quorum's.
     pub fn moved_by(mut self, ms: i64) -> Self {
         for replica in self.voters.iter_mut().chain(&mut self.observers) {
             for moment_ms in [&mut replica.last_fetch_ms, &mut replica.last_caught_up_ms] {
@@ -40,16 +41,17 @@ pub struct ReplicaDescription {
     pub log_end_offset: i64,
     /// Its last fetch in milliseconds, −1 if none.
     pub last_fetch_ms: i64,
-    /// When it last had everything, in milliseconds, −1 if never.
+    /// When it was last caught up, in milliseconds; −1 if never.
     pub last_caught_up_ms: i64,
 }
 
 impl Quorum {
-    /// The quorum's state; none where this node does not lead it.
+    /// Returns the quorum's state. `None` if this node is not the leader.
     pub fn describe(&self, now_ms: i64) -> Option<QuorumDescription> {
         let Role::Leader(leader) = &self.role else {
             return None;
         };
+
         let local = self.config.local.key;
         let own = ReplicaDescription {
             key: local,
@@ -67,11 +69,13 @@ impl Quorum {
                         ..own
                     },
                 });
-        // Where nobody fetches any more, nothing else forgets those that are gone.
+
+        // Only a fetch removes expired observers, so some remain if no replica fetches any more.
         let observers = leader
             .observers
             .iter()
             .filter(|(_, progress)| progress.is_in_session(now_ms));
+
         Some(QuorumDescription {
             leader_id: local.id,
             leader_epoch: self.epoch,

@@ -22,6 +22,7 @@ impl Quorum {
             info: self.info(error),
             granted: result == Ok(true),
         };
+
         self.send_due(now_ms, &mut outputs);
         (response, outputs)
     }
@@ -49,15 +50,18 @@ impl Quorum {
         if log_end.offset < 0 || log_end.epoch < 0 || candidate.id < 0 || !is_epoch_possible {
             return Err(ErrorCode::INVALID_REQUEST);
         }
+
         if epoch < self.epoch {
             return Err(ErrorCode::FENCED_LEADER_EPOCH);
         }
         if epoch > self.epoch {
             self.become_unattached(now_ms, epoch, None, outputs);
         }
+
         if request.voter.id >= 0 && !request.voter.matches(self.config.local.key) {
             return Err(ErrorCode::INVALID_VOTER_KEY);
         }
+
         let granted = self.would_vote(request);
         // A pre-vote binds nobody, so only a real vote is stored.
         if granted && !pre_vote {
@@ -70,11 +74,12 @@ impl Quorum {
         Ok(granted)
     }
 
-    /// Whether this replica gives its vote, in the request's epoch.
+    /// Returns whether this replica grants its vote in the request's epoch.
     fn would_vote(&self, request: &VoteRequest) -> bool {
         // A majority has every committed record. So a candidate whose log is at least as new as a
         // majority's has them too.
         let is_up_to_date = request.log_end >= self.log.end();
+
         if request.pre_vote {
             let follows_a_live_leader = match &self.role {
                 Role::Follower(follower) => follower.has_fetched,
@@ -83,6 +88,7 @@ impl Quorum {
             };
             return is_up_to_date && !follows_a_live_leader;
         }
+
         match (&self.role, self.voted()) {
             (Role::Candidate { .. } | Role::Leader(_) | Role::Resigned { .. }, _) => false,
             (_, Some(voted)) => voted.matches(request.candidate),
@@ -91,7 +97,7 @@ impl Quorum {
         }
     }
 
-    /// Takes the answer to a Vote.
+    /// Handles the response to a Vote request.
     pub fn handle_vote_response(
         &mut self,
         now_ms: i64,
@@ -100,6 +106,7 @@ impl Quorum {
     ) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
+
         let is_stale = response.info.epoch < self.epoch;
         if !is_stale
             && self.learn(
@@ -114,6 +121,7 @@ impl Quorum {
                 _ => outputs.extend(self.on_request_failed(now_ms, from)),
             }
         }
+
         self.send_due(now_ms, &mut outputs);
         outputs
     }
@@ -124,12 +132,14 @@ impl Quorum {
             return;
         };
         votes.answers.insert(from, granted);
+
         let agreed = votes
             .granted()
             .filter(|&id| voters.get(id).is_some())
             .count();
         let may_still_win =
             voters.len() - votes.rejected_count().min(voters.len()) >= voters.majority();
+
         if agreed >= voters.majority() {
             match self.role {
                 Role::Candidate { .. } => self.become_leader(now_ms, outputs),
@@ -167,6 +177,7 @@ impl Quorum {
             },
             outputs,
         );
+
         if self.is_only_voter() {
             self.become_candidate(now_ms, outputs);
         }
@@ -183,6 +194,7 @@ impl Quorum {
             },
             outputs,
         );
+
         if self.is_only_voter() {
             self.become_leader(now_ms, outputs);
         }
@@ -209,6 +221,7 @@ impl Quorum {
             .iter()
             .flat_map(|votes| votes.answers.keys().copied())
             .collect();
+
         for id in self.other_voters() {
             if answered.contains(&id) || !self.is_free(id) {
                 continue;
@@ -216,6 +229,7 @@ impl Quorum {
             let Some(voter) = self.current_voters().get(id).map(|voter| voter.key) else {
                 continue;
             };
+
             let request = VoteRequest {
                 voter,
                 candidate: self.config.local.key,

@@ -14,7 +14,7 @@ pub struct ElectionState {
     pub epoch: i32,
     /// The epoch's leader, if the replica knows it.
     pub leader_id: Option<i32>,
-    /// Whom the replica voted for in the epoch.
+    /// The candidate that the replica voted for in the epoch.
     pub voted: Option<ReplicaKey>,
 }
 
@@ -33,10 +33,12 @@ pub enum ElectionStateError {
 }
 
 impl ElectionState {
-    /// The file's text: `data_version` 1 from `kraft.version` 1 on, else 0, which lists the static voters.
+    /// Returns the file's text. From `kraft.version` 1 on it has `data_version` 1. Before that it
+    /// has `data_version` 0, which lists the static voters.
     pub fn to_json(&self, kraft_version: i16, voter_ids: &[i32]) -> String {
         let voted_id = self.voted.map_or(-1, |voted| voted.id);
         let leader_id = self.leader_id.unwrap_or(-1);
+
         if kraft_version == 0 {
             let voters: Vec<_> = voter_ids
                 .iter()
@@ -49,6 +51,7 @@ impl ElectionState {
                 voters.join(",")
             );
         }
+
         let directory = self.voted.map_or(Uuid::ZERO, ReplicaKey::directory_or_zero);
         format!(
             "{{\"leaderId\":{leader_id},\"leaderEpoch\":{},\"votedId\":{voted_id},\
@@ -70,6 +73,7 @@ impl ElectionState {
                 .and_then(|number| i32::try_from(number).ok());
             number.ok_or(ElectionStateError::Field(name))
         };
+
         let voted_id = number("votedId")?;
         let voted = match object.get("data_version").and_then(Value::as_i64) {
             Some(0) => ReplicaKey::of_id(voted_id),
@@ -86,6 +90,7 @@ impl ElectionState {
             Some(other) => return Err(ElectionStateError::Version(other)),
             None => return Err(ElectionStateError::Field("data_version")),
         };
+
         let leader_id = number("leaderId")?;
         Ok(Self {
             epoch: number("leaderEpoch")?,

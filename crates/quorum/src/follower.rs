@@ -23,11 +23,13 @@ impl Quorum {
         let mut outputs = Vec::new();
         let error =
             self.check_epoch_request(now_ms, request.epoch, request.leader_id, &mut outputs);
-        let is_meant = request.voter.id < 0 || request.voter.matches(self.config.local.key);
+        let is_addressed_here =
+            request.voter.id < 0 || request.voter.matches(self.config.local.key);
         let error = match error {
-            ErrorCode::NONE if !is_meant => ErrorCode::INVALID_VOTER_KEY,
+            ErrorCode::NONE if !is_addressed_here => ErrorCode::INVALID_VOTER_KEY,
             error => error,
         };
+
         self.send_due(now_ms, &mut outputs);
         (self.info(error), outputs)
     }
@@ -42,6 +44,7 @@ impl Quorum {
         let mut outputs = Vec::new();
         let error =
             self.check_epoch_request(now_ms, request.epoch, request.leader_id, &mut outputs);
+
         let local = self.config.local.key;
         let candidates = &request.preferred_candidates;
         let position = candidates
@@ -54,6 +57,7 @@ impl Quorum {
         {
             follower.fetch_deadline_ms = now_ms + backoff_ms;
         }
+
         self.send_due(now_ms, &mut outputs);
         (self.info(error), outputs)
     }
@@ -78,7 +82,8 @@ impl Quorum {
         }
     }
 
-    /// The first successor stands at once; the waits of the others double up to the longest.
+    /// Returns how long the successor at `position` waits before it stands for election. The first
+    /// does not wait. The waits of the others double, up to the maximum.
     fn succession_backoff(&self, position: usize, count: usize) -> i64 {
         let max_ms = self.config.election_backoff_ms_max;
         match position {
@@ -91,8 +96,8 @@ impl Quorum {
         }
     }
 
-    /// Fetches from the leader. While there is none, or it does not answer, it asks another node
-    /// who leads.
+    /// Fetches from the leader. While there is no leader, or it does not answer, this asks another
+    /// node for the leader.
     pub(crate) fn send_fetch(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         // A fetch tells the leader that all records below its offset are durable, so it waits for
         // the flush.
@@ -104,6 +109,7 @@ impl Quorum {
         {
             return;
         }
+
         let target = match &self.role {
             Role::Follower(follower) if follower.is_loading_snapshot => None,
             Role::Follower(follower) if self.is_free(follower.leader_id) => {
@@ -112,6 +118,7 @@ impl Quorum {
             _ => self.any_free_node(),
         };
         let Some(to) = target else { return };
+
         let OffsetAndEpoch { offset, epoch } = self.log.end();
         let request = FetchRequest {
             replica: self.config.local.key,
@@ -138,8 +145,8 @@ impl Quorum {
         free.get(index as usize).copied()
     }
 
-    /// Takes the answer to a Fetch. Batches that do not continue the log, or come from a later epoch, are
-    /// dropped: the driver appends only what [`Output::AppendFetched`] names.
+    /// Handles the response to a Fetch. Batches that do not continue the log, or come from a later
+    /// epoch, are dropped: the driver appends only what [`Output::AppendFetched`] names.
     pub fn handle_fetch_response(
         &mut self,
         now_ms: i64,
@@ -148,6 +155,7 @@ impl Quorum {
     ) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
+
         let is_stale = response.info.epoch < self.epoch;
         if !is_stale
             && self.learn(
@@ -166,13 +174,12 @@ impl Quorum {
                 ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::NOT_LEADER_OR_FOLLOWER
                     if follows_sender => {}
                 _ => {
-                    _ = self.links.insert(
-                        from,
-                        Link::BackingOff(now_ms + self.config.retry_backoff_ms),
-                    )
+                    let retry_ms = now_ms + self.config.retry_backoff_ms;
+                    self.links.insert(from, Link::BackingOff(retry_ms));
                 }
             }
         }
+
         self.send_due(now_ms, &mut outputs);
         outputs
     }
@@ -190,6 +197,7 @@ impl Quorum {
             follower.is_loading_snapshot =
                 matches!(response.contents, FetchedContents::Snapshot(_));
         }
+
         match &response.contents {
             FetchedContents::Batches(batches) => {
                 self.take_batches(batches, outputs);
@@ -217,6 +225,7 @@ impl Quorum {
             self.log
                 .append(batch.epoch, batch.end_offset - batch.base_offset);
         }
+
         let end_offset = self.log.end_offset;
         if end_offset > base_offset {
             outputs.push(Output::AppendFetched {
@@ -229,12 +238,14 @@ impl Quorum {
     /// Truncates the records that the leader lacks. Every leader has all committed records, so a
     /// divergence below the high watermark means that a disk has lost data, and stops the node.
     fn truncate_to(&mut self, leader_end: OffsetAndEpoch, outputs: &mut Vec<Output>) {
-        // Epoch 0 says that the leader knows of none before, and nothing about where this log's epochs end.
+        // Epoch 0 means that the leader knows no earlier epoch. It says nothing about where this
+        // log's epochs end.
         let own_end = match leader_end.epoch {
             0 => self.log.end_offset,
             epoch => self.log.end_of_epoch(epoch).offset,
         };
         let end_offset = own_end.min(leader_end.offset);
+
         if end_offset < self.high_watermark {
             let high_watermark = self.high_watermark;
             return outputs.push(Output::CommittedIsMissing {
@@ -245,26 +256,29 @@ impl Quorum {
         if end_offset >= self.log.end_offset {
             return;
         }
+
         self.log.truncate(end_offset);
         // Control records are in force from their append on, so those that were cut off are undone.
         self.restore_kraft_version(end_offset);
+
         let kept = self
             .voters
             .partition_point(|set| set.offset < end_offset)
             .max(1);
         self.voters.truncate(kept);
+
         outputs.push(Output::Truncate { end_offset });
     }
 
-    /// A snapshot is being loaded and bytes of it came: the leader lives.
+    /// Reports that more bytes of the snapshot have arrived, which proves that the leader is alive.
     pub fn on_snapshot_progress(&mut self, now_ms: i64) {
         if let Role::Follower(follower) = &mut self.role {
             follower.fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms;
         }
     }
 
-    /// A snapshot was loaded: the log is empty and goes on where it ends. Its level of `kraft.version` and
-    /// voters are in force.
+    /// Reports that a snapshot was loaded. The log is now empty, and continues at the snapshot's
+    /// end offset. The snapshot's `kraft.version` and voters are in force.
     pub fn on_snapshot_loaded(
         &mut self,
         now_ms: i64,
@@ -282,6 +296,7 @@ impl Quorum {
                 voters,
             }];
         }
+
         if let Role::Follower(follower) = &mut self.role {
             follower.is_loading_snapshot = false;
         }

@@ -1,8 +1,8 @@
 //! Raising `kraft.version` from 0 to 1 (KIP-853): from then on the voters are in the log, and may change.
 //!
-//! At level 0 they are those of the settings, of which only ids and addresses are known. Each voter describes
-//! itself to every new leader, which remembers that while it leads; once all have, the level can be raised,
-//! and what they said becomes the first VotersRecord.
+//! At level 0 the voters come from the settings, which give only ids and addresses. Each voter
+//! describes itself to every new leader, which remembers that while it leads. Once all voters have
+//! done so, the level can be raised. Their descriptions become the first VotersRecord.
 
 use std::cmp::Ordering;
 
@@ -22,19 +22,19 @@ pub enum KRaftVersionError {
     /// Only the leader raises it.
     #[error("this node does not lead the metadata quorum")]
     NotLeader,
-    /// A level is never left for a lower one.
+    /// The level is never lowered.
     #[error("the quorum is at level {0}, which cannot be lowered")]
     Downgrade(i16),
     /// A voter has not described itself to this leader.
     #[error("voter {0} has not yet reported its supported kraft.version")]
     Unheard(i32),
-    /// A voter cannot run at it.
+    /// A voter does not support the level.
     #[error("voter {0} does not support it")]
     Unsupported(i32),
 }
 
 impl Quorum {
-    /// Whether the quorum is at the level, or can be raised to it now.
+    /// Checks that the quorum is at the level, or can be raised to it now.
     pub fn check_kraft_version(&self, level: i16) -> Result<(), KRaftVersionError> {
         let Role::Leader(leader) = &self.role else {
             return Err(KRaftVersionError::NotLeader);
@@ -46,7 +46,8 @@ impl Quorum {
         }
     }
 
-    /// Raises the level. It is in force at once, and stays when the high watermark reaches the log's end.
+    /// Raises the level. It is in force at once, and is committed when the high watermark reaches
+    /// the log end offset.
     pub fn raise_kraft_version(&mut self, level: i16) -> Result<Vec<Output>, KRaftVersionError> {
         self.check_kraft_version(level)?;
         let Role::Leader(leader) = &self.role else {
@@ -55,6 +56,7 @@ impl Quorum {
         if level == self.kraft_version {
             return Ok(Vec::new());
         }
+
         let voters = self.voters_at(leader, level)?;
         let level = KRaftVersionRecord {
             version: 0,
@@ -67,8 +69,8 @@ impl Quorum {
         Ok(vec![self.append_control(records)])
     }
 
-    /// Takes note of what a voter of the settings says of itself, its directory included. Nothing is written,
-    /// and a later leader does not know it.
+    /// Remembers how a static voter describes itself, including its directory. Nothing is written,
+    /// so a later leader does not know it.
     pub(crate) fn note_description(
         &mut self,
         now_ms: i64,
@@ -77,6 +79,7 @@ impl Quorum {
         let id = voter.key.id;
         let is_other_voter =
             id != self.config.local.key.id && self.current_voters().get(id).is_some();
+
         self.check_level(&voter)?;
         let Role::Leader(leader) = &mut self.role else {
             return Err(VoterChangeError::NotLeader);
@@ -87,12 +90,13 @@ impl Quorum {
         if !is_other_voter {
             return Err(VoterChangeError::NoSuchVoter(id));
         }
+
         leader.described.insert(id, voter);
         self.note_heard(now_ms, id);
         Ok(())
     }
 
-    /// The voters as they describe themselves, where all support the level.
+    /// Returns the voters as they described themselves. Fails unless all of them support the level.
     fn voters_at(&self, leader: &Leader, level: i16) -> Result<VoterSet, KRaftVersionError> {
         let local = &self.config.local;
         let described = self.current_voters().ids().map(|id| {

@@ -1,4 +1,4 @@
-//! Leading: the epoch's first record, how far the others are, what is committed, and stepping down.
+//! The leader: the epoch's first record, the other replicas' progress, commits, and resignation.
 
 use klamm_metadata::ControlRecord;
 use klamm_protocol::ErrorCode;
@@ -29,7 +29,7 @@ impl Quorum {
         Ok(slot)
     }
 
-    /// Everything before `end_offset` in this node's log is on disk.
+    /// Reports that this node's log is flushed up to `end_offset`.
     pub fn on_log_flushed(&mut self, now_ms: i64, end_offset: i64) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.log.flushed_offset = self
@@ -63,6 +63,7 @@ impl Quorum {
             is_announced: false,
         };
         self.enter(self.epoch, Role::Leader(leader), outputs);
+
         // A leader commits earlier epochs' records only together with one of its own, so it appends
         // one at once.
         let records = self.epoch_start_records(granting);
@@ -97,6 +98,7 @@ impl Quorum {
             voters: self.current_voters().ids().map(voter).collect(),
             granting_voters: granting.into_iter().map(voter).collect(),
         })];
+
         let VotersSince { offset, voters } =
             self.voters.last().expect("there is always a voter set");
         let local = &self.config.local;
@@ -105,22 +107,27 @@ impl Quorum {
         let own = voters
             .get(local.key.id)
             .filter(|own| own.key.matches(local.key));
-        let is_old = *offset < 0 || own.is_some_and(|own| own != local);
-        if self.kraft_version > 0 && is_old {
+        let is_outdated = *offset < 0 || own.is_some_and(|own| own != local);
+
+        if self.kraft_version > 0 && is_outdated {
             let level = KRaftVersionRecord {
                 version: 0,
                 kraft_version: self.kraft_version,
             };
             records.push(ControlRecord::KRaftVersion(level));
-            let voters = own.map_or_else(|| voters.clone(), |_| voters.with(local.clone()));
+            let voters = if own.is_some() {
+                voters.with(local.clone())
+            } else {
+                voters.clone()
+            };
             records.push(ControlRecord::Voters(voters.to_record()));
         }
         records
     }
 
-    /// Answers a Fetch of a voter or an observer. Records are the driver's to read, up to the end offset
-    /// answered; with none to read and no error it may wait, and ask again when the log grew or the high
-    /// watermark moved.
+    /// Answers a Fetch of a voter or an observer. The driver reads the records, up to the end
+    /// offset in the answer. If there are no records and no error, the driver may wait. It then
+    /// calls this again when the log has grown or the high watermark has moved.
     pub fn handle_fetch(
         &mut self,
         now_ms: i64,
@@ -132,6 +139,7 @@ impl Quorum {
             Ok(answer) => (ErrorCode::NONE, answer),
             Err(error) => (error, FetchAnswer::Refused),
         };
+
         let high_watermark = self.leader_high_watermark();
         (
             FetchReply {
@@ -154,6 +162,7 @@ impl Quorum {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         self.check_leads(request.epoch)?;
+
         match self
             .log
             .fetch_position(request.offset, request.last_fetched_epoch)
@@ -172,8 +181,8 @@ impl Quorum {
         }
     }
 
-    /// Whether this node may answer as the leader of the epoch: also for FetchSnapshot, and for what changes
-    /// the voters.
+    /// Checks that this node may answer as the leader of `epoch`. FetchSnapshot and the requests
+    /// that change the voters use this too.
     pub fn check_leads(&self, epoch: i32) -> Result<(), ErrorCode> {
         match epoch.cmp(&self.epoch) {
             std::cmp::Ordering::Less => Err(ErrorCode::FENCED_LEADER_EPOCH),
@@ -183,8 +192,8 @@ impl Quorum {
         }
     }
 
-    /// Whether a replica in `epoch` may load a snapshot from this node, which has to lead. A voter that does
-    /// is heard.
+    /// Checks that a replica in `epoch` may load a snapshot from this node, which must be the
+    /// leader. A voter's request counts like a fetch towards the leader's quorum check.
     pub fn handle_fetch_snapshot(
         &mut self,
         now_ms: i64,
@@ -207,6 +216,7 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
+
         let progress = if is_voter {
             leader
                 .voters
@@ -219,6 +229,7 @@ impl Quorum {
                 .or_insert_with(Progress::unknown)
         };
         progress.fetched(now_ms, offset, leader_end);
+
         leader
             .observers
             .retain(|_, progress| progress.is_in_session(now_ms));
@@ -231,6 +242,7 @@ impl Quorum {
     /// Notes a fetch of a voter. Once a majority has fetched, the deadline at which the leader
     /// resigns starts again.
     pub(crate) fn note_heard(&mut self, now_ms: i64, id: i32) {
+        // A leader that is a voter counts towards the majority without fetching.
         let needed = self.current_voters().majority() - usize::from(self.is_voter());
         let deadline_ms = now_ms + self.check_quorum_timeout();
         let Role::Leader(leader) = &mut self.role else {
@@ -248,6 +260,7 @@ impl Quorum {
         let Role::Leader(leader) = &self.role else {
             return;
         };
+
         let voters = self.current_voters();
         let mut ends: Vec<i64> = voters
             .ids()
@@ -257,16 +270,19 @@ impl Quorum {
         let Some(&end) = ends.get(voters.majority() - 1) else {
             return;
         };
+
         // Nothing is committed until a majority has a record of this epoch. A record of an earlier
         // epoch could still be replaced by another leader, even if a majority has it.
         let known = leader.high_watermark.unwrap_or(leader.epoch_start_offset);
         if end <= known {
             return;
         }
+
         if let Role::Leader(leader) = &mut self.role {
             leader.high_watermark = Some(end);
             leader.is_announced = true;
         }
+
         // The commit is output before the leadership, so the controller starts from an image with
         // all earlier records.
         self.raise_high_watermark(end, outputs);
@@ -282,7 +298,7 @@ impl Quorum {
         }
     }
 
-    /// Voter sets that a committed one replaced cannot come back by truncation.
+    /// Drops the voter sets that a committed set has replaced. No truncation can bring them back.
     fn forget_old_voters(&mut self) {
         let committed = self
             .voters
@@ -290,7 +306,7 @@ impl Quorum {
         self.voters.drain(..committed.saturating_sub(1));
     }
 
-    /// Up to where a replica has flushed, as far as this leader knows.
+    /// Returns the offset up to which a replica has flushed, as far as this leader knows.
     pub(crate) fn end_offset_of(&self, leader: &Leader, id: i32) -> Option<i64> {
         if id == self.config.local.key.id {
             return Some(self.log.flushed_offset);
@@ -325,6 +341,7 @@ impl Quorum {
             Role::Leader(leader) => by_log_end(leader, self.current_voters()),
             _ => return,
         };
+
         let unconfirmed = self.other_voters();
         let election_deadline_ms = now_ms + self.election_timeout();
         let role = Role::Resigned {
@@ -345,6 +362,7 @@ impl Quorum {
             return;
         }
         leader.begin_epoch_due_ms = now_ms + period_ms;
+
         let is_silent = |id: &i32| {
             let last_fetch_ms = leader
                 .voters
@@ -353,6 +371,7 @@ impl Quorum {
             last_fetch_ms < 0 || now_ms - last_fetch_ms >= period_ms
         };
         let silent: Vec<_> = leader.voters.keys().copied().filter(is_silent).collect();
+
         for id in silent {
             let Some(voter) = self.current_voters().get(id).map(|voter| voter.key) else {
                 continue;
@@ -368,7 +387,7 @@ impl Quorum {
         }
     }
 
-    /// Takes the answer to a BeginQuorumEpoch.
+    /// Handles the response to a BeginQuorumEpoch.
     pub fn handle_begin_epoch_response(
         &mut self,
         now_ms: i64,
@@ -377,6 +396,7 @@ impl Quorum {
     ) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
+
         let is_stale = response.epoch < self.epoch;
         if !is_stale
             && self.learn(now_ms, response.epoch, response.leader_id, &mut outputs)
@@ -384,11 +404,12 @@ impl Quorum {
         {
             leader.acknowledged.insert(from);
         }
+
         self.send_due(now_ms, &mut outputs);
         outputs
     }
 
-    /// Tells voters that have not confirmed it that this node stepped down.
+    /// Sends EndQuorumEpoch to the voters that have not confirmed this node's resignation.
     pub(crate) fn send_end_epoch(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         let Role::Resigned {
             preferred_candidates,
@@ -398,6 +419,7 @@ impl Quorum {
         else {
             return;
         };
+
         let request = EndEpochRequest {
             leader_id: self.config.local.key.id,
             epoch: self.epoch,
@@ -410,7 +432,7 @@ impl Quorum {
         }
     }
 
-    /// Takes the answer to an EndQuorumEpoch.
+    /// Handles the response to an EndQuorumEpoch.
     pub fn handle_end_epoch_response(
         &mut self,
         now_ms: i64,
@@ -419,16 +441,18 @@ impl Quorum {
     ) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
+
         let is_stale = response.epoch < self.epoch;
         if !is_stale && self.learn(now_ms, response.epoch, response.leader_id, &mut outputs) {
             match (&mut self.role, response.error) {
                 (Role::Resigned { unconfirmed, .. }, ErrorCode::NONE) => {
-                    _ = unconfirmed.remove(&from)
+                    unconfirmed.remove(&from);
                 }
                 (Role::Resigned { .. }, _) => outputs.extend(self.on_request_failed(now_ms, from)),
                 _ => {}
             }
         }
+
         self.send_due(now_ms, &mut outputs);
         outputs
     }
@@ -441,13 +465,13 @@ impl Quorum {
         }
     }
 
-    /// One and a half fetch timeouts: the followers notice first that they are cut off.
+    /// Returns one and a half fetch timeouts, so the followers notice first that they are cut off.
     fn check_quorum_timeout(&self) -> i64 {
         self.config.fetch_timeout_ms * 3 / 2
     }
 }
 
-/// The other voters, the one with the longest log first.
+/// Returns the other voters, the one with the longest log first.
 fn by_log_end(leader: &Leader, voters: &VoterSet) -> Vec<ReplicaKey> {
     let mut ends: Vec<_> = leader
         .voters

@@ -53,7 +53,7 @@ pub struct LogState {
     pub earliest_snapshot: Option<SnapshotId>,
 }
 
-/// How a replica that fetches from `offset`, having last fetched `epoch`, stands to this log.
+/// How the log of a fetching replica relates to this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchPosition {
     /// It holds a prefix of this log.
@@ -65,7 +65,7 @@ pub enum FetchPosition {
 }
 
 impl LogState {
-    /// The log's end with the epoch of its last record.
+    /// Returns the log end offset, with the epoch of the last record.
     pub fn end(&self) -> OffsetAndEpoch {
         OffsetAndEpoch {
             offset: self.end_offset,
@@ -73,7 +73,8 @@ impl LogState {
         }
     }
 
-    /// The epoch of the last record, or of the snapshot the log begins after; 0 in an empty log.
+    /// Returns the epoch of the last record, or of the snapshot that the log begins after. An empty
+    /// log has epoch 0.
     pub fn last_epoch(&self) -> i32 {
         let snapshot = self.latest_snapshot.map_or(0, |snapshot| snapshot.epoch);
         self.epochs.last().map_or(snapshot, |last| last.epoch)
@@ -113,6 +114,7 @@ impl LogState {
         if let Some(first) = self.epochs.first_mut() {
             first.offset = first.offset.max(offset);
         }
+
         self.start_offset = offset;
         self.earliest_snapshot = self.latest_snapshot.filter(|id| id.end_offset >= offset);
     }
@@ -127,13 +129,14 @@ impl LogState {
         self.earliest_snapshot = Some(snapshot);
     }
 
-    /// Where `epoch`, or the newest one before it, ends in this log.
+    /// Returns where `epoch`, or the newest epoch before it, ends in this log.
     pub fn end_of_epoch(&self, epoch: i32) -> OffsetAndEpoch {
         let next = self.epochs.partition_point(|start| start.epoch <= epoch);
         let end = self
             .epochs
             .get(next)
             .map_or(self.end_offset, |start| start.offset);
+
         match next.checked_sub(1) {
             Some(index) => OffsetAndEpoch {
                 offset: end,
@@ -144,7 +147,7 @@ impl LogState {
                     offset: id.end_offset,
                     epoch,
                 },
-                // Where the log begins with a snapshot, what is before it ends with that, and in its epoch.
+                // The log begins right after the snapshot, so the snapshot's epoch ends there.
                 Some(id) if id.epoch < epoch && id.end_offset == self.start_offset => {
                     OffsetAndEpoch {
                         offset: id.end_offset,
@@ -161,15 +164,16 @@ impl LogState {
 
     /// Compares a fetching replica's log with this one.
     pub fn fetch_position(&self, offset: i64, last_fetched_epoch: i32) -> FetchPosition {
-        match self.latest_snapshot {
-            Some(latest) if offset == 0 && latest != SnapshotId::BOOTSTRAP => {
-                return FetchPosition::Snapshot(latest);
-            }
-            _ => {}
+        if let Some(latest) = self.latest_snapshot
+            && offset == 0
+            && latest != SnapshotId::BOOTSTRAP
+        {
+            return FetchPosition::Snapshot(latest);
         }
         if self.start_offset == 0 && offset == 0 && last_fetched_epoch == 0 {
             return FetchPosition::Valid;
         }
+
         if let (Some(earliest), Some(latest)) = (self.earliest_snapshot, self.latest_snapshot) {
             let before_log = offset < self.start_offset
                 || offset == self.start_offset && last_fetched_epoch != earliest.epoch
@@ -178,6 +182,7 @@ impl LogState {
                 return FetchPosition::Snapshot(latest);
             }
         }
+
         let end = self.end_of_epoch(last_fetched_epoch);
         if end.epoch != last_fetched_epoch || end.offset < offset {
             return FetchPosition::Diverging(end);
@@ -185,7 +190,7 @@ impl LogState {
         FetchPosition::Valid
     }
 
-    /// Panics where the module's invariants do not hold; for tests and simulation.
+    /// Panics if the module's invariants do not hold. For tests and the simulation.
     pub fn check_invariants(&self) {
         assert!(self.start_offset <= self.end_offset, "{self:?}");
         assert!(self.flushed_offset <= self.end_offset, "{self:?}");

@@ -12,21 +12,23 @@ use crate::voters::ReplicaKey;
 pub enum Request {
     /// Asks for a vote, or whether one would be given.
     Vote(VoteRequest),
-    /// Tells a voter who leads.
+    /// Announces the leader to a voter.
     BeginEpoch(BeginEpochRequest),
     /// Tells a voter that the leader steps down.
     EndEpoch(EndEpochRequest),
-    /// Asks for records, and who leads.
+    /// Asks for records, and for the current leader.
     Fetch(FetchRequest),
 }
 
-/// Asks for a vote. A pre-vote (KIP-996) changes nothing at the voter, so that a node that was cut off
-/// disturbs nobody.
+/// Asks for a vote. A pre-vote (KIP-996) changes nothing at the voter, so a node that was cut off
+/// does not disturb the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoteRequest {
     /// Whom the request is for.
+    /// The voter that receives the request.
     pub voter: ReplicaKey,
     /// Who asks.
+    /// The candidate, which sends it.
     pub candidate: ReplicaKey,
     /// The epoch the candidate is in.
     pub epoch: i32,
@@ -36,10 +38,10 @@ pub struct VoteRequest {
     pub pre_vote: bool,
 }
 
-/// Tells a voter who leads the epoch.
+/// Announces the epoch's leader to a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BeginEpochRequest {
-    /// Whom the request is for.
+    /// The voter that receives the request.
     pub voter: ReplicaKey,
     /// The leader, which sends it.
     pub leader_id: i32,
@@ -54,14 +56,14 @@ pub struct EndEpochRequest {
     pub leader_id: i32,
     /// The epoch it led.
     pub epoch: i32,
-    /// Who should stand for election, the one with the longest log first.
+    /// The voters that should stand for election, the one with the longest log first.
     pub preferred_candidates: Vec<ReplicaKey>,
 }
 
 /// Asks for records from an offset on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRequest {
-    /// Who asks; a negative id for one that only reads.
+    /// The fetching replica. A reader that is no replica has a negative id.
     pub replica: ReplicaKey,
     /// The epoch it is in.
     pub epoch: i32,
@@ -69,8 +71,8 @@ pub struct FetchRequest {
     pub offset: i64,
     /// The epoch of its last record.
     pub last_fetched_epoch: i32,
-    /// Up to where it knows records to be committed, −1 while unknown; the largest number where it does not
-    /// say (before version 18).
+    /// The high watermark that the replica knows, or −1 while it knows none. Before version 18 the
+    /// request lacks it, and this is the largest number.
     pub high_watermark: i64,
 }
 
@@ -85,7 +87,7 @@ pub struct NodeAddress {
     pub port: u16,
 }
 
-/// What every response says: an error, and the epoch and leader the other node knows.
+/// The part that every response has: an error, and the epoch and leader that the other node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochInfo {
     /// What went wrong, if anything.
@@ -105,11 +107,11 @@ pub struct VoteResponse {
     pub granted: bool,
 }
 
-/// What a leader has for one that fetches.
+/// The leader's answer to a fetching replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchAnswer {
-    /// Records from the offset asked for up to this end, maybe none: the caller may wait for more before it
-    /// answers.
+    /// The records from the fetch offset up to `end_offset`. There may be none, and the caller may
+    /// then wait for more before it answers.
     Records {
         /// The log's end.
         end_offset: i64,
@@ -118,33 +120,33 @@ pub enum FetchAnswer {
     Diverging(OffsetAndEpoch),
     /// The fetching replica has to load this snapshot first.
     Snapshot(SnapshotId),
-    /// Nothing, see the error.
+    /// The request failed with the reply's error.
     Refused,
 }
 
-/// The answer to a Fetch, but for the records themselves.
+/// The response to a Fetch, without the records themselves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchReply {
     /// Error, epoch and leader.
     pub info: EpochInfo,
     /// Everything before it is committed; −1 while unknown.
     pub high_watermark: i64,
-    /// What there is.
+    /// The range of records, or what the replica must do first.
     pub answer: FetchAnswer,
 }
 
-/// The answer to a Fetch as the fetching replica got it.
+/// The response to a Fetch, as the fetching replica received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
     /// Error, epoch and leader.
     pub info: EpochInfo,
     /// The leader's high watermark.
     pub high_watermark: i64,
-    /// What came.
+    /// The batches, or what the replica must do first.
     pub contents: FetchedContents,
 }
 
-/// What a Fetch brought.
+/// The contents of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchedContents {
     /// Whole batches, in order; their bytes stay with the driver.

@@ -14,7 +14,7 @@ pub enum Output {
     /// Write the `quorum-state` file, and have it on disk before anything that follows in this step leaves
     /// the node: a vote that is forgotten could be cast twice.
     PersistElectionState(ElectionState),
-    /// Cut the log: it ends at `end_offset` from here on.
+    /// Truncate the log to `end_offset`.
     Truncate {
         /// The log's new end.
         end_offset: i64,
@@ -37,37 +37,38 @@ pub enum Output {
         /// Offset after the last record.
         end_offset: i64,
     },
-    /// Send a request. What comes back goes to the `handle_…_response` of its kind, or to
-    /// `on_request_failed`.
+    /// Send a request. Pass its response to the matching `handle_…_response`, or report its failure
+    /// by `on_request_failed`.
     Send {
         /// The node to send it to.
         to: i32,
         /// The request.
         request: Request,
     },
-    /// Load a snapshot from the leader, then call `on_snapshot_loaded`; `on_request_failed` if it cannot be
-    /// had.
+    /// Load a snapshot from the leader, then call `on_snapshot_loaded`. If that fails, call
+    /// `on_request_failed`.
     FetchSnapshot {
         /// The leader.
         from: i32,
         /// The snapshot.
         id: SnapshotId,
     },
-    /// Everything before the offset is committed: replay it, answer what waited for it.
+    /// All records before the offset are committed. Replay them, and answer the requests that
+    /// waited for them.
     HighWatermark(i64),
-    /// Somebody else leads, or nobody, or this node does.
+    /// The leadership has changed.
     Leadership(Leadership),
-    /// The leader lacks what is committed here, so that one of the two has lost what it had flushed. Stop the
-    /// node: neither log may be cut.
+    /// The leader lacks records that are committed here, so one of the two nodes has lost flushed
+    /// records. Stop the node: neither log may be truncated.
     CommittedIsMissing {
-        /// Where the leader's log parts from this one.
+        /// Where the leader's log diverges from this one.
         leader_end: OffsetAndEpoch,
         /// Everything before it is committed.
         high_watermark: i64,
     },
 }
 
-/// Who leads, as the rest of the node should see it.
+/// The leadership, as the rest of the node should see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
     /// This node leads, and has committed everything that was written before its epoch: a controller can
@@ -83,7 +84,7 @@ pub enum Leadership {
         /// The leader.
         leader_id: i32,
     },
-    /// Nobody is known to lead. A controller that runs here is stopped, with what it has not committed.
+    /// No leader is known. A controller that runs here is stopped, with what it has not committed.
     Nobody {
         /// The epoch.
         epoch: i32,

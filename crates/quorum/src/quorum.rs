@@ -21,7 +21,8 @@ pub struct QuorumConfig {
     /// Negative ids that stand for the bootstrap addresses. They are asked for the leader, beside
     /// the voters.
     pub bootstrap_ids: Vec<i32>,
-    /// How long without a leader before a voter stands for election; up to as much again is added at random.
+    /// How long a voter waits for a leader before it stands for election. A random wait of up to
+    /// the same length is added.
     pub election_timeout_ms: i64,
     /// Longest wait before standing for election when a leader names its successors.
     pub election_backoff_ms_max: i64,
@@ -35,7 +36,7 @@ pub struct QuorumConfig {
     pub seed: u64,
 }
 
-/// What a node finds on its disk.
+/// The state that a node reads from its disk when it starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumStart {
     /// The `quorum-state` file; the default where there is none.
@@ -44,7 +45,8 @@ pub struct QuorumStart {
     pub log: LogState,
     /// The level of `kraft.version`: 0 has voters from the settings, 1 from the log.
     pub kraft_version: i16,
-    /// The level before it, and where in the log it ended, if truncating the log could bring it back.
+    /// The offset at which the previous level ended, and that level, if truncating the log could
+    /// bring it back.
     pub older_kraft_version: Option<(i64, i16)>,
     /// The voters of the settings, or the newest of the log's snapshot and log.
     pub voters: VoterSet,
@@ -55,7 +57,7 @@ pub struct QuorumStart {
     pub older_voters: Vec<(i64, VoterSet)>,
 }
 
-/// Where records of the controller go.
+/// The position in the log that is reserved for records of the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendSlot {
     /// Offset of the first record.
@@ -95,7 +97,7 @@ pub struct Quorum {
     pub(crate) role: Role,
     pub(crate) log: LogState,
     pub(crate) kraft_version: i16,
-    /// The level before it, and the offset of the record that ended it.
+    /// The offset of the record that ended the previous level, and that level.
     pub(crate) older_kraft_version: Option<(i64, i16)>,
     /// Never empty. The last set is in force as soon as its record is in the log, committed or not.
     /// Earlier sets are kept while a truncation could bring them back.
@@ -124,14 +126,11 @@ impl Quorum {
             log,
             kraft_version,
             older_kraft_version,
-            ..
-        } = start;
-        let QuorumStart {
             voters,
             voters_offset,
             older_voters,
-            ..
         } = start;
+
         let role = Role::Unattached {
             leader_id: None,
             voted: None,
@@ -160,6 +159,7 @@ impl Quorum {
             persisted_kraft_version: kraft_version,
             announced: None,
         };
+
         let mut outputs = Vec::new();
         quorum.resume(now_ms, &election, &mut outputs);
         if quorum.is_only_voter() {
@@ -176,6 +176,7 @@ impl Quorum {
         if election.epoch < self.log.last_epoch() {
             return self.become_unattached(now_ms, self.log.last_epoch(), None, outputs);
         }
+
         match election.leader_id {
             Some(leader) if leader == local.id && self.is_voter() => {
                 let election_deadline_ms = now_ms + self.election_timeout();
@@ -208,15 +209,16 @@ impl Quorum {
                 };
             }
         }
+
         self.settle(outputs);
     }
 
-    /// The epoch this replica is in.
+    /// Returns the epoch that this replica is in.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// The epoch's leader, if known.
+    /// Returns the epoch's leader, if known.
     pub fn leader_id(&self) -> Option<i32> {
         match &self.role {
             Role::Leader(_) | Role::Resigned { .. } => Some(self.config.local.key.id),
@@ -231,33 +233,33 @@ impl Quorum {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// What the replica is.
+    /// Returns the replica's role.
     pub fn role(&self) -> &Role {
         &self.role
     }
 
-    /// Everything before it is committed.
+    /// Returns the offset before which all records are committed.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// The log's shape.
+    /// Returns the log's shape.
     pub fn log(&self) -> &LogState {
         &self.log
     }
 
-    /// The level of `kraft.version`.
+    /// Returns the level of `kraft.version`.
     pub fn kraft_version(&self) -> i16 {
         self.kraft_version
     }
 
-    /// The level of `kraft.version` behind the records before `offset`.
+    /// Returns the level of `kraft.version` that is in force after the records before `offset`.
     pub fn kraft_version_before(&self, offset: i64) -> i16 {
         let older = self.older_kraft_version.filter(|(end, _)| *end >= offset);
         older.map_or(self.kraft_version, |(_, older)| older)
     }
 
-    /// The voters in force.
+    /// Returns the voters in force.
     pub fn current_voters(&self) -> &VoterSet {
         &self
             .voters
@@ -266,7 +268,7 @@ impl Quorum {
             .voters
     }
 
-    /// The voters in force behind the records before `offset`.
+    /// Returns the voters that are in force after the records before `offset`.
     pub fn voters_before(&self, offset: i64) -> Option<&VoterSet> {
         let mut newest_first = self.voters.iter().rev();
         newest_first
@@ -274,7 +276,7 @@ impl Quorum {
             .map(|set| &set.voters)
     }
 
-    /// This node as a voter would be described.
+    /// Returns this node's description as a voter.
     pub fn local(&self) -> &VoterNode {
         &self.config.local
     }
@@ -284,8 +286,8 @@ impl Quorum {
         self.current_voters().contains(self.config.local.key)
     }
 
-    /// Everything before it is known by this leader to be committed; −1 while it knows nothing, and where
-    /// this node does not lead.
+    /// Returns the high watermark of this node as the leader. It is −1 until the epoch's first
+    /// commit, and if this node is not the leader.
     pub fn leader_high_watermark(&self) -> i64 {
         match &self.role {
             Role::Leader(leader) => leader.high_watermark.unwrap_or(-1),
@@ -293,7 +295,7 @@ impl Quorum {
         }
     }
 
-    /// The text of the `quorum-state` file for an election state.
+    /// Returns the text of the `quorum-state` file for an election state.
     pub fn election_state_json(&self, state: &ElectionState) -> String {
         let voters: Vec<_> = self.current_voters().ids().collect();
         state.to_json(self.kraft_version, &voters)
@@ -302,7 +304,7 @@ impl Quorum {
     /// Returns the time at which [`Self::tick`] is due. `None` if only a message can change the
     /// state.
     pub fn deadline_ms(&self) -> Option<i64> {
-        let role = match &self.role {
+        let role_deadline_ms = match &self.role {
             Role::Unattached {
                 election_deadline_ms,
                 ..
@@ -320,19 +322,21 @@ impl Quorum {
                 ..
             } => Some(*election_deadline_ms),
             Role::Follower(follower) => self.may_stand().then_some(follower.fetch_deadline_ms),
-            Role::Leader(leader) => (!self.is_only_voter()).then(|| {
+            Role::Leader(_) if self.is_only_voter() => None,
+            Role::Leader(leader) => Some(
                 leader
                     .check_quorum_deadline_ms
-                    .min(leader.begin_epoch_due_ms)
-            }),
+                    .min(leader.begin_epoch_due_ms),
+            ),
         };
-        let links = self.links.values().map(|link| match link {
+
+        let link_deadlines_ms = self.links.values().map(|link| match link {
             Link::Waiting(until_ms) | Link::BackingOff(until_ms) => *until_ms,
         });
-        links.chain(role).min()
+        link_deadlines_ms.chain(role_deadline_ms).min()
     }
 
-    /// Does what is due at `now_ms`.
+    /// Handles the timeouts that have expired at `now_ms`.
     pub fn tick(&mut self, now_ms: i64) -> Vec<Output> {
         let mut outputs = Vec::new();
         match &self.role {
@@ -375,6 +379,7 @@ impl Quorum {
             }
             _ => {}
         }
+
         self.links.retain(|_, link| match link {
             Link::Waiting(until_ms) | Link::BackingOff(until_ms) => *until_ms > now_ms,
         });
@@ -382,7 +387,7 @@ impl Quorum {
         outputs
     }
 
-    /// A request could not be sent, or was not answered.
+    /// Reports that a request could not be sent, or was not answered.
     pub fn on_request_failed(&mut self, now_ms: i64, to: i32) -> Vec<Output> {
         self.links
             .insert(to, Link::BackingOff(now_ms + self.config.retry_backoff_ms));
@@ -391,6 +396,7 @@ impl Quorum {
         {
             follower.is_loading_snapshot = false;
         }
+
         let mut outputs = Vec::new();
         self.send_due(now_ms, &mut outputs);
         outputs
@@ -407,7 +413,8 @@ impl Quorum {
                 follower.has_fetched = false;
                 follower.fetch_deadline_ms = follower.fetch_deadline_ms.min(now_ms + wait_ms);
             }
-            // Those that refused because they heard the leader are asked again: by now they may have noticed.
+            // Voters that refused because they still heard from the leader are asked again. By now
+            // they may have noticed that it is gone.
             Role::Prospective {
                 leader_id, votes, ..
             } if *leader_id == Some(id) => {
@@ -415,11 +422,12 @@ impl Quorum {
             }
             _ => {}
         }
+
         self.on_request_failed(now_ms, id)
     }
 
-    /// Takes note of a control record in the log, appended here or fetched: from `offset` on its voters or
-    /// level are in force.
+    /// Reports a control record in the log, appended here or fetched. Its voters or its level are
+    /// in force from `offset` on.
     pub fn on_control_record(&mut self, offset: i64, record: &ControlRecord) {
         match record {
             ControlRecord::Voters(record) => {
@@ -447,8 +455,8 @@ impl Quorum {
         }
     }
 
-    /// Takes note of a snapshot of this node that is complete on disk; the log may then lose what is before
-    /// `log_start_offset`.
+    /// Reports that a snapshot of this node is complete on disk. The log may then lose the records
+    /// before `log_start_offset`.
     pub fn on_snapshot_written(
         &mut self,
         id: klamm_metadata::snapshot::SnapshotId,
@@ -460,7 +468,7 @@ impl Quorum {
         }
     }
 
-    /// Panics where the machine contradicts itself; for tests and simulation.
+    /// Panics if the machine's state contradicts itself. For tests and the simulation.
     pub fn check_invariants(&self) {
         self.log.check_invariants();
         assert!(
@@ -476,19 +484,22 @@ impl Quorum {
             self.election_state(self.persisted_kraft_version),
             "the election state was persisted"
         );
+
         if let Role::Leader(leader) = &self.role {
             let committed = leader.high_watermark.unwrap_or(0);
             assert!(
                 committed == 0 || committed > leader.epoch_start_offset,
                 "first the epoch's own record"
             );
-            let has_it = |id: i32| {
+            let has_committed = |id: i32| {
                 self.end_offset_of(leader, id)
                     .is_some_and(|end| end >= committed)
             };
-            // Voters that are in force but not committed yet may not have what those before them committed.
+
+            // A voter set that is in force but uncommitted may lack what the set before it
+            // committed.
             let has_majority = |voters: &VoterSet| {
-                voters.ids().filter(|&id| has_it(id)).count() >= voters.majority()
+                voters.ids().filter(|&id| has_committed(id)).count() >= voters.majority()
             };
             let mut sets = self.voters.iter().map(|set| &set.voters);
             assert!(
@@ -507,6 +518,7 @@ impl Quorum {
             return false;
         };
         let local = self.config.local.key;
+
         let mut voted_before = || {
             newest_first
                 .next()
@@ -527,7 +539,7 @@ impl Quorum {
             .collect()
     }
 
-    /// Error, epoch and leader, as every response carries them.
+    /// Returns the error, the epoch and the leader, as every response carries them.
     pub(crate) fn info(&self, error: ErrorCode) -> EpochInfo {
         EpochInfo {
             error,
@@ -550,7 +562,7 @@ impl Quorum {
         turn_ms / 2 + turn_ms * rank as i64
     }
 
-    /// The election timeout, with chance added so that two voters seldom stand at once.
+    /// Returns the election timeout with random jitter, so that two voters seldom stand at once.
     pub(crate) fn election_timeout(&mut self) -> i64 {
         let timeout = self.config.election_timeout_ms;
         timeout + (self.next_random() % timeout.max(1) as u64) as i64
@@ -573,7 +585,7 @@ impl Quorum {
     ) {
         // A running election timeout is kept, because a higher epoch is no sign of a leader.
         // Otherwise a candidate that cannot win could keep all others from standing.
-        let waited = match &self.role {
+        let running_deadline_ms = match &self.role {
             Role::Unattached {
                 election_deadline_ms,
                 ..
@@ -585,16 +597,19 @@ impl Quorum {
             Role::Follower(follower) => Some(follower.fetch_deadline_ms),
             _ => None,
         };
+
         // A vote holds for its whole epoch, whatever the role.
         let voted = if epoch == self.epoch {
             self.voted()
         } else {
             None
         };
-        let election_deadline_ms = match waited.filter(|&deadline_ms| deadline_ms > now_ms) {
-            Some(deadline_ms) => deadline_ms,
-            None => now_ms + self.election_timeout(),
-        };
+
+        let election_deadline_ms =
+            match running_deadline_ms.filter(|&deadline_ms| deadline_ms > now_ms) {
+                Some(deadline_ms) => deadline_ms,
+                None => now_ms + self.election_timeout(),
+            };
         self.enter(
             epoch,
             Role::Unattached {
@@ -628,7 +643,7 @@ impl Quorum {
         self.enter(epoch, Role::Follower(follower), outputs);
     }
 
-    /// Takes on a role in an epoch that is not before the present one.
+    /// Enters a role. The epoch must not be older than the current one.
     pub(crate) fn enter(&mut self, epoch: i32, role: Role, outputs: &mut Vec<Output>) {
         debug_assert!(epoch >= self.epoch, "epochs never fall");
         self.epoch = epoch;
@@ -648,6 +663,7 @@ impl Quorum {
             drop_superseded_state(outputs);
             outputs.push(Output::PersistElectionState(state));
         }
+
         let epoch = self.epoch;
         let leadership = match &self.role {
             Role::Leader(leader) if !leader.is_announced => None,
@@ -658,12 +674,15 @@ impl Quorum {
             }),
             _ => Some(Leadership::Nobody { epoch }),
         };
+
         let is_nobody = |leadership| matches!(leadership, None | Some(Leadership::Nobody { .. }));
         let is_news =
             leadership != self.announced && !(is_nobody(leadership) && is_nobody(self.announced));
-        if leadership.is_some() && is_news {
-            self.announced = leadership;
-            outputs.extend(leadership.map(Output::Leadership));
+        if let Some(leadership) = leadership
+            && is_news
+        {
+            self.announced = Some(leadership);
+            outputs.push(Output::Leadership(leadership));
         }
     }
 
@@ -703,14 +722,16 @@ impl Quorum {
         // Others may not have noticed yet that this node leads no more.
         let leader_id = leader_id
             .filter(|&leader| leader != local || epoch > self.epoch || known == Some(local));
+
         let contradicts =
             epoch == self.epoch && leader_id.is_some() && known.is_some() && leader_id != known;
         if contradicts || epoch > self.epoch && leader_id == Some(local) {
             return false;
         }
+
         // A prospective voter has given up this epoch's leader. A report from a node that has not
         // noticed yet must not end its pre-vote.
-        let has_lost_it = matches!(self.role, Role::Prospective { .. }) && known.is_some();
+        let has_lost_leader = matches!(self.role, Role::Prospective { .. }) && known.is_some();
         let follows = matches!(
             self.role,
             Role::Follower(_) | Role::Leader(_) | Role::Resigned { .. }
@@ -720,7 +741,7 @@ impl Quorum {
                 self.become_follower(now_ms, epoch, leader, outputs)
             }
             None if epoch > self.epoch => self.become_unattached(now_ms, epoch, None, outputs),
-            Some(leader) if epoch == self.epoch && !follows && !has_lost_it => {
+            Some(leader) if epoch == self.epoch && !follows && !has_lost_leader => {
                 self.become_follower(now_ms, epoch, leader, outputs);
             }
             _ => {}
@@ -745,12 +766,12 @@ impl Quorum {
         outputs.push(Output::Send { to, request });
     }
 
-    /// A response came, so that the node can be asked again.
+    /// Notes that a node has responded, so that it can be sent another request.
     pub(crate) fn answered(&mut self, from: i32) {
         self.links.remove(&from);
     }
 
-    /// Sends what the role has to say to nodes that are not being waited for.
+    /// Sends the role's requests to the nodes that have no request in flight and no backoff.
     pub(crate) fn send_due(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         match &self.role {
             Role::Prospective { .. } | Role::Candidate { .. } => self.send_votes(now_ms, outputs),
@@ -765,9 +786,9 @@ impl Quorum {
 /// if a request is sent in between.
 fn drop_superseded_state(outputs: &mut Vec<Output>) {
     let is_state = |output: &Output| matches!(output, Output::PersistElectionState(_));
-    let leaves = |output: &Output| matches!(output, Output::Send { .. });
+    let is_send = |output: &Output| matches!(output, Output::Send { .. });
     if let Some(index) = outputs.iter().rposition(is_state)
-        && !outputs[index..].iter().any(leaves)
+        && !outputs[index..].iter().any(is_send)
     {
         outputs.remove(index);
     }

@@ -20,7 +20,7 @@ pub enum Role {
     Unattached {
         /// The epoch's leader, if known from before a restart or an election.
         leader_id: Option<i32>,
-        /// Whom it voted for.
+        /// The candidate that it voted for.
         voted: Option<ReplicaKey>,
         /// When a voter stands for election.
         election_deadline_ms: i64,
@@ -29,7 +29,7 @@ pub enum Role {
     Prospective {
         /// The epoch's leader, which it has lost.
         leader_id: Option<i32>,
-        /// Whom it voted for.
+        /// The candidate that it voted for.
         voted: Option<ReplicaKey>,
         /// Answers so far.
         votes: Votes,
@@ -49,7 +49,7 @@ pub enum Role {
     Follower(Follower),
     /// Led until it lost its quorum, or has to stop; tells the others so.
     Resigned {
-        /// Who should stand for election.
+        /// The voters that should stand for election.
         preferred_candidates: Vec<ReplicaKey>,
         /// Voters that have not confirmed.
         unconfirmed: BTreeSet<i32>,
@@ -66,7 +66,7 @@ pub struct Votes {
 }
 
 impl Votes {
-    /// Who agreed.
+    /// Returns the voters that granted their vote.
     pub fn granted(&self) -> impl Iterator<Item = i32> + '_ {
         self.answers
             .iter()
@@ -74,30 +74,31 @@ impl Votes {
             .map(|(&id, _)| id)
     }
 
-    /// How many refused.
+    /// Returns how many voters refused.
     pub fn rejected_count(&self) -> usize {
         self.answers.values().filter(|granted| !**granted).count()
     }
 }
 
-/// What a leader keeps of its epoch.
+/// A leader's state in its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// Offset of the epoch's first record: nothing is committed before it is.
+    /// The offset of the epoch's first record. The leader commits nothing until that record is
+    /// committed.
     pub epoch_start_offset: i64,
     /// Everything before it is committed; none until the epoch's first record is.
     pub high_watermark: Option<i64>,
-    /// How far the other voters are.
+    /// The progress of the other voters.
     pub voters: BTreeMap<i32, Progress>,
-    /// How far the replicas are that do not vote.
+    /// The progress of the replicas that do not vote.
     pub observers: BTreeMap<ReplicaKey, Progress>,
     /// With `kraft.version` 0, the other voters as they described themselves in this epoch.
     pub described: BTreeMap<i32, VoterNode>,
-    /// Voters that know who leads.
+    /// The voters that have acknowledged this leader.
     pub acknowledged: BTreeSet<i32>,
-    /// When voters are told again.
+    /// When BeginQuorumEpoch is sent again.
     pub begin_epoch_due_ms: i64,
-    /// Voters that fetched since a majority last had.
+    /// The voters that have fetched since the quorum check last saw a majority.
     pub fetched: BTreeSet<i32>,
     /// When the leader resigns unless a majority has fetched.
     pub check_quorum_deadline_ms: i64,
@@ -105,12 +106,12 @@ pub struct Leader {
     pub is_announced: bool,
 }
 
-/// What a follower keeps of its epoch.
+/// A follower's state in its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Follower {
     /// The leader.
     pub leader_id: i32,
-    /// Whom it voted for.
+    /// The candidate that it voted for.
     pub voted: Option<ReplicaKey>,
     /// When a voter gives the leader up.
     pub fetch_deadline_ms: i64,
@@ -120,14 +121,14 @@ pub struct Follower {
     pub is_loading_snapshot: bool,
 }
 
-/// How far a replica is, as its fetches show.
+/// A replica's progress, as its fetches show it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Where its log ends; none before its first fetch.
     pub end_offset: Option<i64>,
     /// Its last fetch in milliseconds, −1 before.
     pub last_fetch_ms: i64,
-    /// When it last had everything, −1 if never.
+    /// When it was last caught up; −1 if never.
     pub last_caught_up_ms: i64,
     /// Where the leader's log ended at its last fetch.
     pub leader_end_at_last_fetch: i64,
@@ -137,7 +138,7 @@ pub struct Progress {
 const OBSERVER_SESSION_MS: i64 = 300_000;
 
 impl Progress {
-    /// Nothing known yet.
+    /// Returns the progress of a replica that has not fetched yet.
     pub fn unknown() -> Self {
         Self {
             last_fetch_ms: -1,
@@ -146,7 +147,7 @@ impl Progress {
         }
     }
 
-    /// Whether it has fetched of late.
+    /// Whether the replica has fetched within the observers' session timeout.
     pub fn is_in_session(&self, now_ms: i64) -> bool {
         self.last_fetch_ms >= 0 && now_ms - self.last_fetch_ms < OBSERVER_SESSION_MS
     }
@@ -156,8 +157,11 @@ impl Progress {
         if offset >= leader_end {
             self.last_caught_up_ms = now_ms;
         } else if offset >= self.leader_end_at_last_fetch && self.last_fetch_ms >= 0 {
+            // The replica has all that the leader had at its previous fetch, so it was caught up as
+            // of that fetch.
             self.last_caught_up_ms = self.last_caught_up_ms.max(self.last_fetch_ms);
         }
+
         // Fetches may arrive late and out of order; what was flushed once stays flushed.
         self.end_offset = self.end_offset.max(Some(offset));
         self.last_fetch_ms = now_ms;

@@ -9,7 +9,7 @@ use crate::quorum::Quorum;
 use crate::role::{Leader, Progress, Role};
 use crate::voters::{ReplicaKey, VoterNode, VoterSet};
 
-/// A replica that last had the whole log this long ago is not caught up enough to vote.
+/// A replica may become a voter only if it was caught up within this time.
 const CAUGHT_UP_WITHIN_MS: i64 = 3_600_000;
 
 /// Why the voters cannot be changed.
@@ -29,11 +29,12 @@ pub enum VoterChangeError {
     AlreadyVoter(i32),
     /// No such voter.
     #[error("replica {0} with that directory id is not a voter")]
+    /// The only voter cannot be removed.
     NoSuchVoter(i32),
     /// The only voter cannot go.
     #[error("the only voter cannot be removed")]
     LastVoter,
-    /// The replica has not fetched the whole log of late.
+    /// The replica has not been caught up recently.
     #[error("replica {0} has not caught up with the log")]
     NotCaughtUp(i32),
     /// The node cannot run at the quorum's level.
@@ -42,8 +43,8 @@ pub enum VoterChangeError {
 }
 
 impl Quorum {
-    /// Makes an observer that has caught up a voter. The change is done when the high watermark reaches the
-    /// offset returned.
+    /// Makes a caught-up observer a voter. The change is committed when the high watermark reaches
+    /// the returned offset.
     pub fn add_voter(
         &mut self,
         now_ms: i64,
@@ -52,6 +53,7 @@ impl Quorum {
         let id = voter.key.id;
         self.check_addition(id)?;
         self.check_level(&voter)?;
+
         let caught_up_ms = match &self.role {
             Role::Leader(leader) => {
                 observer(leader, voter.key).map_or(-1, |(_, progress)| progress.last_caught_up_ms)
@@ -61,11 +63,12 @@ impl Quorum {
         if caught_up_ms < 0 || now_ms - caught_up_ms > CAUGHT_UP_WITHIN_MS {
             return Err(VoterChangeError::NotCaughtUp(id));
         }
+
         Ok(self.change_voters(now_ms, self.current_voters().with(voter)))
     }
 
-    /// Whether a voter with this id may be added now, as far as can be said before it was asked what it
-    /// supports.
+    /// Checks that a voter with this id may be added now. The levels that it supports are not known
+    /// yet, and are checked later.
     pub fn check_addition(&self, id: i32) -> Result<(), VoterChangeError> {
         self.check_change_allowed()?;
         match self.current_voters().get(id) {
@@ -74,8 +77,8 @@ impl Quorum {
         }
     }
 
-    /// Takes a voter's vote away. A leader that removes itself leads until that is committed, then steps
-    /// down.
+    /// Removes a voter. A leader that removes itself leads until that is committed, and then
+    /// resigns.
     pub fn remove_voter(
         &mut self,
         now_ms: i64,
@@ -103,6 +106,7 @@ impl Quorum {
                 .note_description(now_ms, voter)
                 .map(|()| (self.log.end_offset, Vec::new()));
         }
+
         self.check_change_allowed()?;
         if !self.current_voters().contains(voter.key) {
             return Err(VoterChangeError::NoSuchVoter(voter.key.id));
@@ -118,6 +122,7 @@ impl Quorum {
         if self.kraft_version == 0 {
             return Err(VoterChangeError::StaticVoters);
         }
+
         // Only one change is uncommitted at a time, so that the majorities of the old and the new
         // set overlap. A new leader first commits a record of its own, which rules out a competing
         // change of an earlier epoch.
@@ -155,6 +160,7 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
+
         for voter in voters.iter().filter(|voter| voter.key.id != local) {
             let known = observer(leader, voter.key).map(|(key, progress)| (*key, *progress));
             if let Some((key, _)) = known {
@@ -163,6 +169,7 @@ impl Quorum {
             let progress = known.map_or_else(Progress::unknown, |(_, progress)| progress);
             leader.voters.entry(voter.key.id).or_insert(progress);
         }
+
         let gone: Vec<_> = leader
             .voters
             .keys()
@@ -170,14 +177,13 @@ impl Quorum {
             .filter(|&id| voters.get(id).is_none())
             .collect();
         for id in gone {
-            let progress = leader.voters.remove(&id);
             leader.fetched.remove(&id);
-            let key = before
-                .get(id)
-                .map_or(ReplicaKey::of_id(id), |voter| voter.key);
-            leader
-                .observers
-                .extend(progress.map(|progress| (key, progress)));
+            if let Some(progress) = leader.voters.remove(&id) {
+                let key = before
+                    .get(id)
+                    .map_or(ReplicaKey::of_id(id), |voter| voter.key);
+                leader.observers.insert(key, progress);
+            }
         }
     }
 

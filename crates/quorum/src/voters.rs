@@ -7,7 +7,8 @@ use klamm_protocol::messages::voters_record::{
     Endpoint as RecordEndpoint, KRaftVersionFeature, Voter, VotersRecord,
 };
 
-/// A replica of the metadata log. With `kraft.version` 0 nobody knows the others' directories.
+/// A replica of the metadata log. With `kraft.version` 0 a node does not know the others'
+/// directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaKey {
     /// The node id.
@@ -16,8 +17,9 @@ pub struct ReplicaKey {
     pub directory_id: Option<Uuid>,
 }
 
+/// Returns the key of a replica whose directory is unknown.
 impl ReplicaKey {
-    /// A replica by id alone.
+    /// Returns a replica by id alone.
     pub fn of_id(id: i32) -> Self {
         Self {
             id,
@@ -25,7 +27,8 @@ impl ReplicaKey {
         }
     }
 
-    /// A replica by id and directory; the zero id stands for an unknown directory.
+    /// Returns the key of a replica by id and directory. The zero id stands for an unknown
+    /// directory.
     pub fn new(id: i32, directory_id: Uuid) -> Self {
         Self {
             id,
@@ -33,7 +36,7 @@ impl ReplicaKey {
         }
     }
 
-    /// The directory as messages carry it.
+    /// Returns the directory id as messages carry it.
     pub fn directory_or_zero(self) -> Uuid {
         self.directory_id.unwrap_or(Uuid::ZERO)
     }
@@ -85,7 +88,7 @@ pub struct VoterSet {
 }
 
 impl VoterSet {
-    /// A set of these voters; of two with one id the later stays.
+    /// Returns a set of these voters. If two have the same id, the later one is kept.
     pub fn new(voters: impl IntoIterator<Item = VoterNode>) -> Self {
         Self {
             voters: voters
@@ -95,7 +98,7 @@ impl VoterSet {
         }
     }
 
-    /// The set a VotersRecord describes.
+    /// Returns the set that a VotersRecord describes.
     pub fn from_record(record: &VotersRecord<'_>) -> Self {
         let endpoint = |endpoint: &RecordEndpoint<'_>| VoterEndpoint {
             name: endpoint.name.to_string(),
@@ -105,6 +108,7 @@ impl VoterSet {
         let levels = |feature: &KRaftVersionFeature| {
             (feature.min_supported_version, feature.max_supported_version)
         };
+
         Self::new(record.voters.iter().map(|voter| VoterNode {
             key: ReplicaKey::new(voter.voter_id, voter.voter_directory_id),
             endpoints: voter.endpoints.iter().map(endpoint).collect(),
@@ -112,7 +116,7 @@ impl VoterSet {
         }))
     }
 
-    /// The record that describes the set.
+    /// Returns the record that describes the set.
     pub fn to_record(&self) -> VotersRecord<'static> {
         let endpoint = |endpoint: &VoterEndpoint| RecordEndpoint {
             name: endpoint.name.clone().into(),
@@ -128,6 +132,7 @@ impl VoterSet {
                 max_supported_version: voter.kraft_versions.1,
             },
         };
+
         VotersRecord {
             version: 0,
             voters: self.voters.values().map(voter).collect(),
@@ -139,17 +144,17 @@ impl VoterSet {
         self.get(key.id).is_some_and(|voter| voter.key.matches(key))
     }
 
-    /// A voter by node id.
+    /// Returns the voter with this node id.
     pub fn get(&self, id: i32) -> Option<&VoterNode> {
         self.voters.get(&id)
     }
 
-    /// The voters by node id.
+    /// Returns the voters in the order of their node ids.
     pub fn iter(&self) -> impl Iterator<Item = &VoterNode> + '_ {
         self.voters.values()
     }
 
-    /// The voters' node ids, in order.
+    /// Returns the voters' node ids, in order.
     pub fn ids(&self) -> impl Iterator<Item = i32> + '_ {
         self.voters.keys().copied()
     }
@@ -159,24 +164,24 @@ impl VoterSet {
         self.voters.len()
     }
 
-    /// Whether nobody votes.
+    /// Whether the set has no voters.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty()
     }
 
-    /// How many votes decide.
+    /// Returns the number of voters that make a majority.
     pub fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 
-    /// The set without a voter.
+    /// Returns the set without a voter.
     pub fn without(&self, id: i32) -> Self {
         let mut voters = self.voters.clone();
         voters.remove(&id);
         Self { voters }
     }
 
-    /// The set with a voter added, or its description replaced.
+    /// Returns the set with a voter added, or with its description replaced.
     pub fn with(&self, node: VoterNode) -> Self {
         let mut voters = self.voters.clone();
         voters.insert(node.key.id, node);

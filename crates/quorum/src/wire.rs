@@ -1,5 +1,5 @@
-//! Between the machine's messages and Kafka's. Every one of them names the one topic and partition there is;
-//! a request that names another is refused.
+//! Converts between the machine's messages and Kafka's. Each of Kafka's messages names the metadata
+//! log's only topic and partition. A request that names another is refused.
 
 mod membership;
 mod snapshot;
@@ -48,7 +48,7 @@ pub fn check_cluster_id(given: Option<&str>, own: &str) -> Result<(), ErrorCode>
     }
 }
 
-/// A list of one.
+/// Returns the only element of a list, and refuses a list of any other length.
 fn sole<T>(items: &[T]) -> Result<&T, ErrorCode> {
     match items {
         [item] => Ok(item),
@@ -68,8 +68,9 @@ fn leader_id(id: i32) -> Option<i32> {
     (id >= 0).then_some(id)
 }
 
-/// The leader as others are told of it: only with where it listens. A replica of Kafka's ends at once when it
-/// hears of a leader without an address, and whoever has its own way to the leader will hear from that.
+/// Returns the leader to report to other nodes: only one whose address is known. A Kafka replica
+/// exits at once when it hears of a leader without an address. A node that has its own way to the
+/// leader hears from the leader itself.
 fn reachable<'a>(info: &EpochInfo, leader: Option<&'a NodeAddress>) -> Option<&'a NodeAddress> {
     leader.filter(|leader| info.leader_id == Some(leader.id))
 }
@@ -79,11 +80,12 @@ fn id_or_none(leader: Option<&NodeAddress>) -> i32 {
 }
 
 impl VoteRequest {
-    /// Reads a request; an error for one that is not about the metadata log.
+    /// Reads a request. Fails if it is not about the metadata log.
     pub fn from_wire(request: &WireVoteRequest<'_>) -> Result<Self, ErrorCode> {
         let topic = sole(&request.topics)?;
         let partition = sole(&topic.partitions)?;
         check_log(&topic.topic_name, partition.partition_index)?;
+
         Ok(Self {
             voter: ReplicaKey::new(request.voter_id, partition.voter_directory_id),
             candidate: ReplicaKey::new(partition.replica_id, partition.replica_directory_id),
@@ -96,7 +98,7 @@ impl VoteRequest {
         })
     }
 
-    /// The request as it is sent.
+    /// Returns the request as it is sent.
     pub fn to_wire(&self, cluster_id: &str) -> WireVoteRequest<'static> {
         let partition = vote_request::PartitionData {
             partition_index: PARTITION,
@@ -120,12 +122,13 @@ impl VoteRequest {
 }
 
 impl VoteResponse {
-    /// Reads a response; an error for one that failed as a whole or is not about the metadata log.
+    /// Reads a response. Fails if it failed as a whole, or is not about the metadata log.
     pub fn from_wire(response: &WireVoteResponse<'_>) -> Result<Self, ErrorCode> {
         response.error_code.check()?;
         let topic = sole(&response.topics)?;
         let partition = sole(&topic.partitions)?;
         check_log(&topic.topic_name, partition.partition_index)?;
+
         let info = EpochInfo {
             error: partition.error_code,
             epoch: partition.leader_epoch,
@@ -137,7 +140,7 @@ impl VoteResponse {
         })
     }
 
-    /// The response as it is sent; the leader's address is for versions that carry it.
+    /// Returns the response as it is sent. The leader's address is for the versions that carry it.
     pub fn to_wire(&self, leader: Option<&NodeAddress>) -> WireVoteResponse<'static> {
         let leader = reachable(&self.info, leader);
         let partition = vote_response::PartitionData {
@@ -152,6 +155,7 @@ impl VoteResponse {
             host: leader.host.clone().into(),
             port: leader.port,
         };
+
         WireVoteResponse {
             error_code: ErrorCode::NONE,
             topics: vec![vote_response::TopicData {
@@ -164,7 +168,7 @@ impl VoteResponse {
 }
 
 impl BeginEpochRequest {
-    /// Reads a request; an error for one that is not about the metadata log.
+    /// Reads a request. Fails if it is not about the metadata log.
     pub fn from_wire(request: &BeginQuorumEpochRequest<'_>) -> Result<Self, ErrorCode> {
         let topic = sole(&request.topics)?;
         let partition = sole(&topic.partitions)?;
@@ -176,7 +180,7 @@ impl BeginEpochRequest {
         })
     }
 
-    /// The request as it is sent, with the addresses of the leader, which sends it.
+    /// Returns the request as it is sent, with the addresses of the leader, which sends it.
     pub fn to_wire(
         &self,
         cluster_id: &str,
@@ -197,6 +201,7 @@ impl BeginEpochRequest {
             topic_name: topic_name(),
             partitions: vec![partition],
         };
+
         BeginQuorumEpochRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             voter_id: self.voter.id,
@@ -207,11 +212,13 @@ impl BeginEpochRequest {
 }
 
 impl EndEpochRequest {
-    /// Reads a request; an error for one that is not about the metadata log.
+    /// Reads a request. Fails if it is not about the metadata log.
     pub fn from_wire(request: &EndQuorumEpochRequest<'_>) -> Result<Self, ErrorCode> {
         let topic = sole(&request.topics)?;
         let partition = sole(&topic.partitions)?;
         check_log(&topic.topic_name, partition.partition_index)?;
+
+        // Version 0 names the successors by id, and later versions by id and directory.
         let by_key = partition.preferred_candidates.iter();
         let by_key =
             by_key.map(|info| ReplicaKey::new(info.candidate_id, info.candidate_directory_id));
@@ -219,6 +226,7 @@ impl EndEpochRequest {
             .preferred_successors
             .iter()
             .map(|&id| ReplicaKey::of_id(id));
+
         Ok(Self {
             leader_id: partition.leader_id,
             epoch: partition.leader_epoch,
@@ -226,7 +234,7 @@ impl EndEpochRequest {
         })
     }
 
-    /// The request as it is sent, with the addresses of the leader, which sends it.
+    /// Returns the request as it is sent, with the addresses of the leader, which sends it.
     pub fn to_wire(
         &self,
         cluster_id: &str,
@@ -243,6 +251,7 @@ impl EndEpochRequest {
             preferred_successors: Vec::new(),
             preferred_candidates: self.preferred_candidates.iter().map(candidate).collect(),
         };
+
         let endpoint = |endpoint: &VoterEndpoint| end_quorum_epoch_request::LeaderEndpoint {
             name: endpoint.name.clone().into(),
             host: endpoint.host.clone().into(),
@@ -252,6 +261,7 @@ impl EndEpochRequest {
             topic_name: topic_name(),
             partitions: vec![partition],
         };
+
         EndQuorumEpochRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             topics: vec![topic],
@@ -261,7 +271,7 @@ impl EndEpochRequest {
 }
 
 impl EpochInfo {
-    /// The response to a BeginQuorumEpoch.
+    /// Returns the response to a BeginQuorumEpoch.
     pub fn to_begin_response(
         &self,
         leader: Option<&NodeAddress>,
@@ -282,6 +292,7 @@ impl EpochInfo {
             topic_name: topic_name(),
             partitions: vec![partition],
         };
+
         BeginQuorumEpochResponse {
             error_code: ErrorCode::NONE,
             topics: vec![topic],
@@ -303,7 +314,7 @@ impl EpochInfo {
         })
     }
 
-    /// The response to an EndQuorumEpoch.
+    /// Returns the response to an EndQuorumEpoch.
     pub fn to_end_response(&self, leader: Option<&NodeAddress>) -> EndQuorumEpochResponse<'static> {
         let leader = reachable(self, leader);
         let partition = end_quorum_epoch_response::PartitionData {
@@ -321,6 +332,7 @@ impl EpochInfo {
             topic_name: topic_name(),
             partitions: vec![partition],
         };
+
         EndQuorumEpochResponse {
             error_code: ErrorCode::NONE,
             topics: vec![topic],
@@ -344,14 +356,17 @@ impl EpochInfo {
 }
 
 impl FetchRequest {
-    /// Reads a request of version 13 or later; an error for one that is not about the metadata log. Waits and
-    /// sizes are the caller's.
+    /// Reads a request of version 13 or later. Fails if it is not about the metadata log. The
+    /// caller handles the request's wait and size limits.
     pub fn from_wire(request: &WireFetchRequest<'_>) -> Result<Self, ErrorCode> {
         let topic = sole(&request.topics)?;
         let partition = sole(&topic.partitions)?;
         if topic.topic_id != TOPIC_ID || partition.partition != PARTITION {
             return Err(ErrorCode::INVALID_REQUEST);
         }
+
+        // Version 15 moved the replica id into `replica_state`. The field that a version lacks is
+        // −1.
         let replica_id = request.replica_state.replica_id.max(request.replica_id);
         Ok(Self {
             replica: ReplicaKey::new(replica_id, partition.replica_directory_id),
@@ -362,7 +377,7 @@ impl FetchRequest {
         })
     }
 
-    /// The request as it is sent in version 17 or later.
+    /// Returns the request as it is sent in version 17 or later.
     pub fn to_wire(
         &self,
         cluster_id: &str,
@@ -383,6 +398,7 @@ impl FetchRequest {
             partitions: vec![partition],
             ..Default::default()
         };
+
         WireFetchRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             replica_state: fetch_request::ReplicaState {
@@ -398,7 +414,7 @@ impl FetchRequest {
 }
 
 impl FetchReply {
-    /// The response as it is sent, yet without records.
+    /// Returns the response as it is sent, but still without records.
     pub fn to_wire(
         &self,
         log_start_offset: i64,
@@ -417,6 +433,7 @@ impl FetchReply {
             },
             ..Default::default()
         };
+
         match self.answer {
             FetchAnswer::Diverging(OffsetAndEpoch { offset, epoch }) => {
                 partition.diverging_epoch = fetch_response::EpochEndOffset {
@@ -429,6 +446,7 @@ impl FetchReply {
             }
             FetchAnswer::Records { .. } | FetchAnswer::Refused => {}
         }
+
         let endpoint = |leader: &NodeAddress| fetch_response::NodeEndpoint {
             node_id: leader.id,
             host: leader.host.clone().into(),
@@ -440,6 +458,7 @@ impl FetchReply {
             partitions: vec![partition],
             ..Default::default()
         };
+
         FetchResponse {
             responses: vec![topic],
             node_endpoints: leader.map(endpoint).into_iter().collect(),
@@ -448,7 +467,7 @@ impl FetchReply {
     }
 }
 
-/// The leader that a Fetch response tells of: its epoch, and where it listens.
+/// Returns the epoch and the address of the leader that a Fetch response names.
 pub fn leader_in_fetch(response: &FetchResponse<'_>) -> Option<(i32, NodeAddress)> {
     let leader = &response
         .responses
@@ -460,6 +479,7 @@ pub fn leader_in_fetch(response: &FetchResponse<'_>) -> Option<(i32, NodeAddress
         .node_endpoints
         .iter()
         .find(|node| node.node_id == leader.leader_id)?;
+
     let port = u16::try_from(node.port).ok()?;
     Some((
         leader.leader_epoch,
@@ -471,7 +491,8 @@ pub fn leader_in_fetch(response: &FetchResponse<'_>) -> Option<(i32, NodeAddress
     ))
 }
 
-/// Where the leader listens that a BeginQuorumEpoch comes from, if it says so.
+/// Returns the address of the leader that sent a BeginQuorumEpoch, if the request has one for
+/// `listener`.
 pub fn leader_address(
     request: &BeginQuorumEpochRequest<'_>,
     listener: &str,
@@ -489,7 +510,7 @@ pub fn leader_address(
 }
 
 impl QuorumDescription {
-    /// The response to DescribeQuorum.
+    /// Returns the response to DescribeQuorum.
     pub fn to_wire(&self, voters: &VoterSet) -> DescribeQuorumResponse<'static> {
         let partition = describe_quorum_response::PartitionData {
             partition_index: PARTITION,
@@ -500,6 +521,7 @@ impl QuorumDescription {
             observers: self.observers.iter().map(replica_state).collect(),
             ..Default::default()
         };
+
         let listener = |endpoint: &VoterEndpoint| describe_quorum_response::Listener {
             name: endpoint.name.clone().into(),
             host: endpoint.host.clone().into(),
@@ -509,6 +531,7 @@ impl QuorumDescription {
             node_id: voter.key.id,
             listeners: voter.endpoints.iter().map(listener).collect(),
         });
+
         let topic = describe_quorum_response::TopicData {
             topic_name: topic_name(),
             partitions: vec![partition],

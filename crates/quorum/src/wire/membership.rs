@@ -23,7 +23,7 @@ pub struct AddVoter {
 }
 
 impl AddVoter {
-    /// Reads a request; an error for one that names no replica, or not where it listens as `listener`.
+    /// Reads a request. Fails if it names no replica, or has no endpoint for `listener`.
     pub fn from_wire(request: &AddRaftVoterRequest<'_>, listener: &str) -> Result<Self, ErrorCode> {
         let endpoint = |endpoint: &add_raft_voter_request::Listener<'_>| VoterEndpoint {
             name: endpoint.name.to_string(),
@@ -40,7 +40,7 @@ impl AddVoter {
         })
     }
 
-    /// The request as it is sent.
+    /// Returns the request as it is sent.
     pub fn to_wire(&self, cluster_id: &str, timeout_ms: i32) -> AddRaftVoterRequest<'static> {
         let listener = |endpoint: &VoterEndpoint| add_raft_voter_request::Listener {
             name: endpoint.name.clone().into(),
@@ -58,12 +58,12 @@ impl AddVoter {
     }
 }
 
-/// The voter that a request wants removed; an error where it names none.
+/// Returns the voter that a request removes. Fails if the request names none.
 pub fn voter_to_remove(request: &RemoveRaftVoterRequest<'_>) -> Result<ReplicaKey, ErrorCode> {
     named_voter(request.voter_id, request.voter_directory_id)
 }
 
-/// The request that removes a voter.
+/// Returns the request that removes a voter.
 pub fn removal(key: ReplicaKey, cluster_id: &str) -> RemoveRaftVoterRequest<'static> {
     RemoveRaftVoterRequest {
         cluster_id: Some(cluster_id.to_owned().into()),
@@ -72,8 +72,8 @@ pub fn removal(key: ReplicaKey, cluster_id: &str) -> RemoveRaftVoterRequest<'sta
     }
 }
 
-/// The voter as a request wants it described; an error for one that names no replica, not where it listens as
-/// `listener`, or impossible levels.
+/// Returns the voter as a request describes it. Fails if the request names no replica, has no
+/// endpoint for `listener`, or has an impossible range of levels.
 pub fn updated_voter(
     request: &UpdateRaftVoterRequest<'_>,
     listener: &str,
@@ -85,6 +85,7 @@ pub fn updated_voter(
     };
     let endpoints: Vec<_> = request.listeners.iter().map(endpoint).collect();
     check_endpoints(&endpoints, listener)?;
+
     let key = named_voter(request.voter_id, request.voter_directory_id)?;
     let levels = &request.kraft_version_feature;
     let min = levels.min_supported_version;
@@ -92,6 +93,7 @@ pub fn updated_voter(
     if min < 0 || max < min {
         return Err(ErrorCode::INVALID_REQUEST);
     }
+
     Ok(VoterNode {
         key,
         endpoints,
@@ -100,7 +102,7 @@ pub fn updated_voter(
 }
 
 impl VoterNode {
-    /// The request by which a voter has its own description replaced.
+    /// Returns the request by which a voter updates its own description.
     pub fn to_update_request(
         &self,
         cluster_id: &str,
@@ -126,7 +128,7 @@ impl VoterNode {
 }
 
 impl EpochInfo {
-    /// The response to an UpdateRaftVoter.
+    /// Returns the response to an UpdateRaftVoter.
     pub fn to_update_response(
         &self,
         leader: Option<&NodeAddress>,
@@ -149,7 +151,8 @@ impl EpochInfo {
 }
 
 impl VoterChangeError {
-    /// What Kafka answers: what may succeed later counts as timed out.
+    /// Returns the error code that Kafka answers with. A change that may succeed later counts as
+    /// timed out.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,

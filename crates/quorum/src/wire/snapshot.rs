@@ -13,7 +13,7 @@ use crate::voters::ReplicaKey;
 /// Asks for a piece of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRequest {
-    /// Who asks.
+    /// The replica that asks.
     pub replica: ReplicaKey,
     /// The epoch it is in.
     pub epoch: i32,
@@ -21,18 +21,19 @@ pub struct SnapshotRequest {
     pub id: SnapshotId,
     /// Where in the file the piece begins.
     pub position: i64,
-    /// Its most bytes.
+    /// The maximum size of the piece.
     pub max_bytes: i32,
 }
 
 impl SnapshotRequest {
-    /// Reads a request; an error for one that is not about the metadata log.
+    /// Reads a request. Fails if it is not about the metadata log.
     pub fn from_wire(request: &FetchSnapshotRequest<'_>) -> Result<Self, ErrorCode> {
         let topic = sole(&request.topics)?;
         let partition = sole(&topic.partitions)?;
         if topic.name != TOPIC || partition.partition != PARTITION {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
+
         let fetch_snapshot_request::SnapshotId { end_offset, epoch } = partition.snapshot_id;
         Ok(Self {
             replica: ReplicaKey::new(request.replica_id, partition.replica_directory_id),
@@ -43,7 +44,7 @@ impl SnapshotRequest {
         })
     }
 
-    /// The request as it is sent.
+    /// Returns the request as it is sent.
     pub fn to_wire(&self, cluster_id: &str) -> FetchSnapshotRequest<'static> {
         let partition = fetch_snapshot_request::PartitionSnapshot {
             partition: PARTITION,
@@ -59,6 +60,7 @@ impl SnapshotRequest {
             name: topic_name(),
             partitions: vec![partition],
         };
+
         FetchSnapshotRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             replica_id: self.replica.id,
@@ -68,23 +70,23 @@ impl SnapshotRequest {
     }
 }
 
-/// A piece of a snapshot, but for its bytes.
+/// A piece of a snapshot, without its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotPiece {
     /// Error, epoch and leader.
     pub info: EpochInfo,
     /// Which snapshot.
     pub id: SnapshotId,
-    /// The whole file's bytes.
+    /// The size of the whole file.
     pub size: i64,
     /// Where in the file the piece begins.
     pub position: i64,
-    /// The piece's bytes, at least 1 unless there is an error.
+    /// The size of the piece: at least 1 byte, unless there is an error.
     pub length: usize,
 }
 
 impl SnapshotPiece {
-    /// No piece, but an error.
+    /// Returns an empty piece that carries an error.
     pub fn refused(info: EpochInfo, id: SnapshotId) -> Self {
         Self {
             info,
@@ -95,7 +97,7 @@ impl SnapshotPiece {
         }
     }
 
-    /// The response as it is sent; the bytes are added by whoever sends it.
+    /// Returns the response as it is sent. The sender adds the bytes.
     pub fn to_wire(&self, leader: Option<&NodeAddress>) -> FetchSnapshotResponse<'static> {
         let leader = reachable(&self.info, leader);
         let partition = fetch_snapshot_response::PartitionSnapshot {
@@ -113,6 +115,7 @@ impl SnapshotPiece {
             position: self.position,
             unaligned_records: Some(Records::External(self.length)),
         };
+
         let endpoint = |leader: &NodeAddress| fetch_snapshot_response::NodeEndpoint {
             node_id: leader.id,
             host: leader.host.clone().into(),
@@ -122,6 +125,7 @@ impl SnapshotPiece {
             name: topic_name(),
             partitions: vec![partition],
         };
+
         FetchSnapshotResponse {
             throttle_time_ms: 0,
             error_code: ErrorCode::NONE,
@@ -130,8 +134,8 @@ impl SnapshotPiece {
         }
     }
 
-    /// Reads a response, with the bytes; an error for one that failed as a whole or is not about the metadata
-    /// log.
+    /// Reads a response, with the bytes. Fails if the response failed as a whole, or is not about
+    /// the metadata log.
     pub fn from_wire(
         mut response: FetchSnapshotResponse<'_>,
     ) -> Result<(Self, Vec<u8>), ErrorCode> {
@@ -139,6 +143,7 @@ impl SnapshotPiece {
         let topic = sole(&response.topics)?;
         let partition = sole(&topic.partitions)?;
         check_log(&topic.name, partition.index)?;
+
         let fetch_snapshot_response::SnapshotId { end_offset, epoch } = partition.snapshot_id;
         let info = EpochInfo {
             error: partition.error_code,
@@ -147,6 +152,7 @@ impl SnapshotPiece {
         };
         let size = partition.size;
         let position = partition.position;
+
         let records = response.topics[0].partitions[0].unaligned_records.take();
         let bytes = match records {
             Some(Records::Bytes(bytes)) => bytes.into_owned(),
