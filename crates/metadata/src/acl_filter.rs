@@ -1,14 +1,20 @@
-//! Which access control entries a filter means; DescribeAcls and DeleteAcls have the same ones.
+//! Filters that select access control entries. DescribeAcls and DeleteAcls use the same ones.
 
 use klamm_protocol::messages::access_control_entry_record::AccessControlEntryRecord;
 use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use klamm_protocol::messages::describe_acls_request::DescribeAclsRequest;
 
-/// In every field of a filter: whatever an entry has.
+/// Matches every entry, in any field of a filter.
 const ANY: i8 = 1;
 /// As a pattern type: every entry that applies to the resource of this name.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
+
+// The highest code that each field can have.
+const RESOURCE_TYPE_MAX: i8 = 7;
+const PATTERN_TYPE_MAX: i8 = 4;
+const OPERATION_MAX: i8 = 15;
+const PERMISSION_TYPE_MAX: i8 = 3;
 
 /// A filter, with codes as they are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +23,7 @@ pub struct AclFilter<'a> {
     pub resource_type: i8,
     /// Name of the resource; `None` for all.
     pub resource_name: Option<&'a str>,
-    /// How the name is meant.
+    /// How the name is matched.
     pub pattern_type: i8,
     /// The principal; `None` for all.
     pub principal: Option<&'a str>,
@@ -58,15 +64,15 @@ impl<'a> From<&'a DeleteAclsFilter<'_>> for AclFilter<'a> {
 }
 
 impl AclFilter<'_> {
-    /// Whether each code is one that exists, at least in filters.
+    /// Whether all codes are valid in a filter.
     pub fn is_known(&self) -> bool {
-        (ANY..=7).contains(&self.resource_type)
-            && (ANY..=4).contains(&self.pattern_type)
-            && (ANY..=15).contains(&self.operation)
-            && (ANY..=3).contains(&self.permission_type)
+        (ANY..=RESOURCE_TYPE_MAX).contains(&self.resource_type)
+            && (ANY..=PATTERN_TYPE_MAX).contains(&self.pattern_type)
+            && (ANY..=OPERATION_MAX).contains(&self.operation)
+            && (ANY..=PERMISSION_TYPE_MAX).contains(&self.permission_type)
     }
 
-    /// Whether the filter means this entry.
+    /// Whether the filter selects this entry.
     pub fn matches(&self, entry: &AccessControlEntryRecord<'_>) -> bool {
         let code = |wanted: i8, code: i8| wanted == ANY || wanted == code;
         let text = |wanted: Option<&str>, text: &str| wanted.is_none_or(|wanted| wanted == text);

@@ -6,7 +6,8 @@
 /// The compacted topic in which each backup keeps one report, with its location as the key.
 pub const TOPIC: &str = "_klamm-backups";
 
-/// A backup is overdue after this many intervals without a report or a whole restore point, and [`OVERDUE_MS_MIN`].
+/// A backup is overdue after this many intervals without a report or a whole restore point, but not
+/// before [`OVERDUE_MS_MIN`].
 const OVERDUE_INTERVALS: i64 = 3;
 const OVERDUE_MS_MIN: i64 = 120_000;
 /// A backup without an interval is overdue after this time, which lets a weekly job be a day late.
@@ -23,7 +24,7 @@ pub struct Report {
     pub point_ms: Option<i64>,
     /// The same for the newest whole one. A report of 75f4ba5 lacks it, and has a problem if its point is not whole.
     pub whole_point_ms: Option<i64>,
-    /// Whether a long round is on its way.
+    /// Whether a long round is running.
     pub is_copying: bool,
     /// Whether the last round has failed or lacks something, or a gap is not accepted yet.
     pub has_problems: bool,
@@ -34,7 +35,7 @@ pub struct Report {
 pub enum Verdict {
     /// It has a recent whole restore point.
     Ok,
-    /// A long round is on its way.
+    /// A long round is running.
     Copying,
     /// It reports a problem.
     Failing,
@@ -71,6 +72,7 @@ impl Report {
         // A report from the future would otherwise stay fresh until the clocks have reached it.
         let is_silent = now_ms.saturating_sub(self.reported_ms) > silence_ms_max
             || self.reported_ms.saturating_sub(now_ms) > patience_ms;
+
         let point_ms = self.whole_point_ms.or(self.point_ms);
         if is_silent {
             Verdict::Overdue

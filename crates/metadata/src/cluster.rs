@@ -47,7 +47,7 @@ pub struct BrokerRegistration {
     pub id: i32,
     /// The offset at which this incarnation registered; requests with another one are stale.
     pub epoch: i64,
-    /// Drawn by the broker at each start.
+    /// A random id that the broker generates at each start.
     pub incarnation_id: Uuid,
     /// Where it listens, in the order it registered them.
     pub endpoints: Vec<Endpoint>,
@@ -63,12 +63,13 @@ pub struct BrokerRegistration {
     pub is_migrating_zk_broker: bool,
     /// Online log directories, sorted.
     pub directories: Vec<Uuid>,
-    /// Log directories that get no new replicas (KIP-1066); none until the broker has said.
+    /// Log directories that get no new replicas (KIP-1066). `None` until the broker has reported
+    /// them.
     pub cordoned_directories: Option<Vec<Uuid>>,
 }
 
 impl BrokerRegistration {
-    /// The registration a RegisterBrokerRecord describes.
+    /// Returns the registration a RegisterBrokerRecord describes.
     pub fn from_record(record: &RegisterBrokerRecord<'_>) -> Self {
         Self {
             id: record.broker_id,
@@ -85,16 +86,20 @@ impl BrokerRegistration {
         }
     }
 
-    /// The record that describes this registration at `version`; what the version cannot carry is left out.
+    /// Returns the record that describes this registration at `version`. Fields that the version
+    /// cannot carry are left out.
     pub fn to_record(&self, version: MetadataVersion) -> RegisterBrokerRecord<'static> {
-        let directories = version
-            .supports_directory_assignment()
-            .then(|| self.directories.clone());
+        let directories = if version.supports_directory_assignment() {
+            self.directories.clone()
+        } else {
+            Vec::new()
+        };
         let cordoned = if version.supports_cordoned_log_dirs() {
             self.cordoned_directories.clone()
         } else {
             None
         };
+
         RegisterBrokerRecord {
             broker_id: self.id,
             is_migrating_zk_broker: self.is_migrating_zk_broker
@@ -106,12 +111,12 @@ impl BrokerRegistration {
             rack: self.rack.clone().map(Into::into),
             fenced: self.fenced,
             in_controlled_shutdown: self.in_controlled_shutdown,
-            log_dirs: directories.unwrap_or_default(),
+            log_dirs: directories,
             cordoned_log_dirs: cordoned,
         }
     }
 
-    /// The registration after a BrokerRegistrationChangeRecord.
+    /// Returns the registration after a BrokerRegistrationChangeRecord.
     pub fn merge(
         &self,
         change: &BrokerRegistrationChangeRecord,
@@ -141,6 +146,7 @@ impl BrokerRegistration {
             [] => self.directories.clone(),
             directories => sorted_directories(directories),
         };
+
         Ok(Self {
             fenced,
             in_controlled_shutdown,
@@ -153,14 +159,14 @@ impl BrokerRegistration {
         })
     }
 
-    /// The endpoint of a listener.
+    /// Returns the endpoint of a listener.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints
             .iter()
             .find(|endpoint| endpoint.name == listener)
     }
 
-    /// Whether the broker may lead partitions: neither fenced nor on its way out.
+    /// Whether the broker may lead partitions: it is neither fenced nor in controlled shutdown.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -182,8 +188,8 @@ impl BrokerRegistration {
                 .any(|directory| !cordoned.contains(directory))
     }
 
-    /// The directory a new replica on this broker starts with: the only one, or unassigned until the broker
-    /// chooses.
+    /// Returns the directory that a new replica on this broker starts with. With several
+    /// directories, the replica is unassigned until the broker chooses one.
     pub fn default_directory(&self) -> Uuid {
         match self.directories.as_slice() {
             [] => directory_id::MIGRATING,
@@ -192,7 +198,8 @@ impl BrokerRegistration {
         }
     }
 
-    /// The levels of a feature that the broker supports; only level 0 where it did not name the feature.
+    /// Returns the levels of a feature that the broker supports: only level 0 if it did not name
+    /// the feature.
     pub fn supported(&self, feature: &str) -> VersionRange {
         supported(&self.features, feature)
     }
@@ -203,7 +210,7 @@ impl BrokerRegistration {
 pub struct ControllerRegistration {
     /// The node id.
     pub id: i32,
-    /// Drawn by the controller at each start.
+    /// A random id that the controller generates at each start.
     pub incarnation_id: Uuid,
     /// Whether it was ready for a migration from ZooKeeper; kept for old logs.
     pub zk_migration_ready: bool,
@@ -214,7 +221,7 @@ pub struct ControllerRegistration {
 }
 
 impl ControllerRegistration {
-    /// The registration a RegisterControllerRecord describes.
+    /// Returns the registration a RegisterControllerRecord describes.
     pub fn from_record(record: &RegisterControllerRecord<'_>) -> Self {
         Self {
             id: record.controller_id,
@@ -229,7 +236,7 @@ impl ControllerRegistration {
         }
     }
 
-    /// The record that describes this registration.
+    /// Returns the record that describes this registration.
     pub fn to_record(&self) -> RegisterControllerRecord<'static> {
         RegisterControllerRecord {
             controller_id: self.id,
@@ -240,7 +247,8 @@ impl ControllerRegistration {
         }
     }
 
-    /// The levels of a feature that the controller supports; only level 0 where it did not name the feature.
+    /// Returns the levels of a feature that the controller supports: only level 0 if it did not
+    /// name the feature.
     pub fn supported(&self, feature: &str) -> VersionRange {
         supported(&self.features, feature)
     }
@@ -291,28 +299,28 @@ pub struct ClusterImage {
 }
 
 impl ClusterImage {
-    /// A registered broker, fenced or not.
+    /// Returns a registered broker, fenced or not.
     pub fn broker(&self, id: i32) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
     }
 
-    /// The registered brokers by id, fenced ones included.
+    /// Returns the registered brokers by id, fenced ones included.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> + '_ {
         self.brokers.values()
     }
 
-    /// A registered controller.
+    /// Returns a registered controller.
     pub fn controller(&self, id: i32) -> Option<&Arc<ControllerRegistration>> {
         self.controllers.get(&id)
     }
 
-    /// The registered controllers by id.
+    /// Returns the registered controllers by id.
     pub fn controllers(&self) -> impl Iterator<Item = &Arc<ControllerRegistration>> + '_ {
         self.controllers.values()
     }
 
-    /// The replicas of a partition that cannot serve: their broker is fenced or gone, or the disk of their
-    /// directory failed.
+    /// Returns the replicas of a partition that cannot serve: their broker is fenced or gone, or
+    /// the disk of their directory failed.
     pub fn offline_replicas(&self, partition: &Partition) -> Vec<i32> {
         let replicas = partition.replicas.iter().zip(&partition.directories);
         let offline = replicas.filter(|(id, directory)| {
@@ -322,7 +330,7 @@ impl ClusterImage {
         offline.map(|(id, _)| *id).collect()
     }
 
-    /// The broker of that incarnation.
+    /// Returns the broker's registration. Fails if there is none, or if it has another epoch.
     pub(crate) fn broker_of_epoch(
         &self,
         broker_id: i32,
@@ -331,6 +339,7 @@ impl ClusterImage {
         let broker = self
             .broker(broker_id)
             .ok_or(RegistrationError::UnknownBroker { broker_id })?;
+
         if broker.epoch != epoch {
             let current = broker.epoch;
             return Err(RegistrationError::BrokerEpoch {
@@ -343,7 +352,7 @@ impl ClusterImage {
     }
 }
 
-/// Nodes name their features in any order.
+/// Sorts features by name, because nodes list them in any order.
 fn sorted_features(mut features: Vec<SupportedFeature>) -> Vec<SupportedFeature> {
     features.sort_by(|one, other| one.name.cmp(&other.name));
     features

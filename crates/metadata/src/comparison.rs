@@ -9,8 +9,8 @@ use crate::image::MetadataImage;
 use crate::topics::{Topic, TopicIdPartition};
 
 impl MetadataDelta {
-    /// What differs between two images that no records lie between, as when a snapshot replaces what was
-    /// there. What both share is not looked at.
+    /// Returns the difference between two images when the records between them are unknown, as
+    /// after loading a snapshot. The parts that both images share are skipped.
     pub fn between(old: &MetadataImage, new: &MetadataImage) -> Self {
         let features: [BTreeSet<_>; 2] = [old, new].map(|image| image.features.iter().collect());
         let changed = features[0].symmetric_difference(&features[1]);
@@ -29,6 +29,7 @@ impl MetadataDelta {
             ),
             ..Self::default()
         };
+
         let gone = old
             .topics
             .iter()
@@ -44,10 +45,12 @@ impl MetadataDelta {
         if old.is_some_and(|old| Arc::ptr_eq(old, new)) {
             return;
         }
+
         let topic_id = new.id;
         if old.is_none() {
             self.created_topics.insert(topic_id);
         }
+
         let differs = |index: i32, partition| {
             old.and_then(|old| old.partition(index))
                 .is_none_or(|old| old != partition)

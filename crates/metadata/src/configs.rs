@@ -26,7 +26,7 @@ pub enum ConfigResourceType {
 }
 
 impl ConfigResourceType {
-    /// The code in records and requests.
+    /// Returns the code in records and requests.
     pub fn code(self) -> i8 {
         match self {
             Self::Topic => 2,
@@ -38,7 +38,7 @@ impl ConfigResourceType {
         }
     }
 
-    /// The type with this code.
+    /// Returns the type with this code.
     pub fn from_code(code: i8) -> Self {
         match code {
             2 => Self::Topic,
@@ -61,7 +61,7 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
-    /// A topic's settings.
+    /// Returns a topic's settings.
     pub fn topic(name: impl Into<Arc<str>>) -> Self {
         Self {
             kind: ConfigResourceType::Topic,
@@ -69,7 +69,7 @@ impl ConfigResource {
         }
     }
 
-    /// One broker's settings.
+    /// Returns one broker's settings.
     pub fn broker(id: i32) -> Self {
         Self {
             kind: ConfigResourceType::Broker,
@@ -77,7 +77,7 @@ impl ConfigResource {
         }
     }
 
-    /// The settings of all brokers, which one broker's own come before.
+    /// Returns the resource for the defaults of all brokers. A broker's own settings override them.
     pub fn all_brokers() -> Self {
         Self {
             kind: ConfigResourceType::Broker,
@@ -97,12 +97,12 @@ pub struct ConfigsImage {
 }
 
 impl ConfigsImage {
-    /// A resource's settings; none where it has no dynamic ones.
+    /// Returns a resource's dynamic settings. `None` if it has none.
     pub fn of(&self, resource: &ConfigResource) -> Option<&ConfigMap> {
         self.resources.get(resource)
     }
 
-    /// One setting of a resource.
+    /// Returns one setting of a resource.
     pub fn get(&self, resource: &ConfigResource, name: &str) -> Option<&Arc<str>> {
         self.of(resource)?.get(name)
     }
@@ -120,12 +120,12 @@ impl ConfigsImage {
             .map(|(_, settings)| settings)
     }
 
-    /// Every resource with its settings, ordered.
+    /// Returns every resource with its settings, ordered.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> + '_ {
         self.resources.iter()
     }
 
-    /// Resources whose settings are not the same in `other`.
+    /// Returns the resources whose settings differ in `other`.
     pub(crate) fn differing(&self, other: &Self) -> BTreeSet<ConfigResource> {
         differing(&self.resources, &other.resources)
     }
@@ -144,7 +144,7 @@ impl ConfigsImage {
         }
     }
 
-    /// Removes all settings of a resource; whether there were any.
+    /// Removes all settings of a resource. Returns whether there were any.
     pub(crate) fn remove(&mut self, resource: &ConfigResource) -> bool {
         self.resources.remove(resource).is_some()
     }

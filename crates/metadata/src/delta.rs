@@ -16,7 +16,8 @@ pub struct MetadataDelta {
     pub created_topics: BTreeSet<Uuid>,
     /// Topics that are gone, as they were.
     pub deleted_topics: BTreeMap<Uuid, Arc<Topic>>,
-    /// Partitions that are new or differ, those of created topics included and those of deleted topics not.
+    /// Partitions that are new or changed. This includes those of created topics, but not those of
+    /// deleted topics.
     pub changed_partitions: BTreeSet<TopicIdPartition>,
     /// Resources with a setting that changed, was added or removed; topics that are gone included.
     pub configs: BTreeSet<ConfigResource>,

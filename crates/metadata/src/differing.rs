@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
-/// Keys that only one of the maps has, or that the two hold different values of.
+/// Returns the keys that only one of the maps has, or whose values differ.
 pub(crate) fn differing<K: Ord + Clone, V: PartialEq>(
     old: &OrdMap<K, V>,
     new: &OrdMap<K, V>,

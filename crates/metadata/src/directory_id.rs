@@ -9,14 +9,16 @@ pub const UNASSIGNED: Uuid = reserved(1);
 /// The directory is gone, or its disk failed.
 pub const LOST: Uuid = reserved(2);
 
-/// The first hundred ids are reserved for such meanings; no directory may register with one.
+/// Whether the id is one of the first hundred, which are reserved for special meanings. No
+/// directory may register with one.
 pub fn is_reserved(id: Uuid) -> bool {
     let (high, low) = id.0.split_at(15);
     high.iter().all(|&byte| byte == 0) && low[0] < 100
 }
 
-/// Whether a replica in `directory` can serve, on a broker whose online directories are `online`. A broker
-/// that registered none is taken at its word: it would not run with all of them lost.
+/// Whether a replica in `directory` can serve, on a broker whose online directories are `online`.
+/// If the broker registered no directories, they count as online: it would not run with all of them
+/// lost.
 pub fn is_online(directory: Uuid, online: &[Uuid]) -> bool {
     match directory {
         UNASSIGNED | MIGRATING => true,

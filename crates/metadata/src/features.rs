@@ -92,7 +92,7 @@ impl Feature {
         FEATURES.into_iter().find(|feature| feature.name == name)
     }
 
-    /// The levels this software supports.
+    /// Returns the levels this software supports.
     pub fn supported(&self) -> VersionRange {
         VersionRange {
             min: 0,
@@ -100,7 +100,7 @@ impl Feature {
         }
     }
 
-    /// The level a cluster formatted at `version` starts with.
+    /// Returns the level a cluster formatted at `version` starts with.
     pub fn default_level(&self, version: MetadataVersion) -> i16 {
         let enabled = self
             .levels
@@ -109,7 +109,8 @@ impl Feature {
         enabled.count() as i16 - 1
     }
 
-    /// The lowest metadata.version that can carry `level`; none where this software does not know the level.
+    /// Returns the lowest metadata.version that can carry `level`. `None` if this software does not
+    /// know the level.
     pub fn needs_metadata_version(&self, level: i16) -> Option<i16> {
         let index = usize::try_from(level).ok()?;
         self.levels
@@ -118,8 +119,8 @@ impl Feature {
     }
 }
 
-/// The levels this node supports, `metadata.version` and `kraft.version` included, sorted by name: what
-/// ApiVersions and registrations announce.
+/// Returns the levels that this node supports, sorted by name, as ApiVersions and registrations
+/// announce them. They include `metadata.version` and `kraft.version`.
 pub fn supported_features() -> BTreeMap<&'static str, VersionRange> {
     let metadata_version = VersionRange {
         min: MetadataVersion::MINIMUM.level(),
@@ -132,8 +133,9 @@ pub fn supported_features() -> BTreeMap<&'static str, VersionRange> {
         .collect()
 }
 
-/// The features a fresh cluster at `version` is formatted with: `metadata.version` first, then the others by
-/// name, those at level 0 left out, `kraft.version` left out because the quorum keeps it.
+/// Returns the features that a new cluster at `version` is formatted with: `metadata.version`
+/// first, then the others by name. Features at level 0 are left out. So is `kraft.version`, because
+/// the quorum keeps it.
 pub fn bootstrap_levels(version: MetadataVersion) -> Vec<(&'static str, i16)> {
     let others = FEATURES
         .into_iter()
@@ -170,17 +172,19 @@ pub struct FinalizedFeatures {
 }
 
 impl FinalizedFeatures {
-    /// The cluster's metadata.version, or the lowest one while no record has set it.
+    /// Returns the cluster's metadata.version, or the lowest one while no record has set it.
     pub fn metadata_version(&self) -> MetadataVersion {
         self.metadata_version.unwrap_or(MetadataVersion::MINIMUM)
     }
 
-    /// The metadata.version, if a record has set it: none means the log holds nothing yet.
+    /// Returns the metadata.version, if a record has set it. `None` means that the log is still
+    /// empty.
     pub fn metadata_version_if_set(&self) -> Option<MetadataVersion> {
         self.metadata_version
     }
 
-    /// The finalized level of a feature, 0 where it is off. `metadata.version` is found here too.
+    /// Returns the finalized level of a feature, 0 where it is off. `metadata.version` is found
+    /// here too.
     pub fn level(&self, name: &str) -> i16 {
         if name == MetadataVersion::FEATURE_NAME {
             return self.metadata_version.map_or(0, MetadataVersion::level);
@@ -193,7 +197,7 @@ impl FinalizedFeatures {
         self.level(ELIGIBLE_LEADER_REPLICAS_VERSION.name) >= 1
     }
 
-    /// Every feature above level 0, sorted by name.
+    /// Returns every feature above level 0, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, i16)> + '_ {
         let metadata_version = self
             .metadata_version
@@ -215,6 +219,7 @@ impl FinalizedFeatures {
             self.metadata_version = Some(MetadataVersion::from_level(level)?);
             return Ok(());
         }
+
         let unsupported = || FeatureError::Unsupported {
             name: name.to_owned(),
             level,
@@ -225,6 +230,7 @@ impl FinalizedFeatures {
             Some(feature) if *feature == KRAFT_VERSION => return Ok(()),
             Some(feature) => feature,
         };
+
         match level {
             0 => _ = self.levels.remove(feature.name),
             level if feature.supported().contains(level) => {

@@ -20,7 +20,7 @@ use crate::security::{
 };
 use crate::topics::{Topic, TopicIdPartition, TopicsImage};
 
-/// Up to where in the metadata log an image reaches.
+/// The position in the metadata log up to which an image reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Provenance {
     /// Offset of the last record applied, −1 before the first.
@@ -67,9 +67,11 @@ pub struct MetadataImage {
 }
 
 impl MetadataImage {
-    /// The image after `records`, and what they changed. Where a record does not fit, nothing is applied.
+    /// Returns the image after `records`, and what they changed. If a record does not fit, nothing
+    /// is applied.
     ///
-    /// Transactions (KIP-868) are the loader's business: here their records are passed over.
+    /// The loader handles transactions (KIP-868). Their begin, end and abort records are skipped
+    /// here.
     pub fn apply<'r, 'a: 'r>(
         &self,
         records: impl IntoIterator<Item = &'r MetadataRecord<'a>>,
@@ -95,11 +97,14 @@ impl MetadataImage {
                 self.replay(record, delta)?;
                 continue;
             };
+
             let topic_id = first.id().topic_id;
             let mut topic =
                 Topic::clone(self.topics.by_id(topic_id).ok_or_else(|| first.unknown())?);
-            let of_topic =
-                |record| PartitionUpdate::of(record).filter(|it| it.id().topic_id == topic_id);
+
+            let of_topic = |record| {
+                PartitionUpdate::of(record).filter(|update| update.id().topic_id == topic_id)
+            };
             let rest =
                 std::iter::from_fn(|| of_topic(records.next_if(|next| of_topic(*next).is_some())?));
             for update in [first].into_iter().chain(rest) {
@@ -165,12 +170,12 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// The cluster's metadata.version, or the lowest one while no record has set it.
+    /// Returns the cluster's metadata.version, or the lowest one while no record has set it.
     pub fn metadata_version(&self) -> MetadataVersion {
         self.features.metadata_version()
     }
 
-    /// Panics where the image contradicts itself; for tests and simulation.
+    /// Panics if the image contradicts itself. For tests and the simulation.
     pub fn check_invariants(&self) {
         self.topics.check_invariants();
     }
@@ -196,6 +201,7 @@ impl MetadataImage {
             .topics
             .by_id(id)
             .ok_or(ApplyError::UnknownTopicId(id))?;
+
         let resource = ConfigResource::topic(topic.name.clone());
         if self.configs.remove(&resource) {
             delta.configs.insert(resource);
@@ -208,12 +214,15 @@ impl MetadataImage {
         let Some(topic) = self.topics.remove(id) else {
             return;
         };
+
         for (partition, _) in topic.partitions() {
             delta.changed_partitions.remove(&TopicIdPartition {
                 topic_id: id,
                 partition,
             });
         }
+
+        // A topic that was created and deleted within one delta appears in neither list.
         if !delta.created_topics.remove(&id) {
             delta.deleted_topics.insert(id, topic);
         }
@@ -224,6 +233,7 @@ impl MetadataImage {
         topic: &str,
         delta: &mut MetadataDelta,
     ) -> Result<(), ApplyError> {
+        // The empty name stands for all topics.
         let topics: Vec<_> = if topic.is_empty() {
             self.topics.iter().cloned().collect()
         } else {
@@ -234,6 +244,7 @@ impl MetadataImage {
                     .ok_or_else(|| ApplyError::UnknownTopic(topic.to_owned()))?,
             ]
         };
+
         for topic in topics {
             for (index, partition) in topic.partitions() {
                 let Some(cleared) = partition.without_elr() else {
@@ -305,6 +316,7 @@ impl MetadataImage {
             }
             _ => return Ok(()),
         };
+
         delta.brokers.insert(broker.id);
         cluster.brokers.insert(broker.id, broker.into());
         Ok(())

@@ -10,8 +10,8 @@ use crate::image::{ApplyError, MetadataImage, Provenance};
 use crate::metadata_version::MetadataVersion;
 
 impl MetadataImage {
-    /// The records that rebuild this image, `metadata.version` first. What the image's own metadata.version
-    /// cannot carry is left out.
+    /// Returns the records that rebuild this image, `metadata.version` first. What the image's own
+    /// metadata.version cannot carry is left out.
     pub fn to_records(&self) -> Vec<MetadataRecord<'static>> {
         let version = self.metadata_version();
         let mut records = Vec::new();
@@ -24,7 +24,7 @@ impl MetadataImage {
         records
     }
 
-    /// The image that a snapshot's records rebuild.
+    /// Returns the image that a snapshot's records rebuild.
     pub fn from_snapshot(
         records: &[MetadataRecord<'_>],
         provenance: Provenance,
@@ -53,10 +53,10 @@ impl MetadataImage {
         );
         if version.supports_controller_registration() {
             let controllers = self.cluster.controllers();
-            let record = |controller: &std::sync::Arc<crate::cluster::ControllerRegistration>| {
-                MetadataRecord::RegisterController(controller.to_record())
-            };
-            records.extend(controllers.map(record));
+            records.extend(
+                controllers
+                    .map(|controller| MetadataRecord::RegisterController(controller.to_record())),
+            );
         }
     }
 
@@ -88,23 +88,25 @@ impl MetadataImage {
 
     fn write_quotas_and_producer_ids(&self, records: &mut Vec<MetadataRecord<'static>>) {
         for (entity, quotas) in self.client_quotas.iter() {
-            let record = |(key, &value): (&std::sync::Arc<str>, &f64)| entity.to_record(key, value);
-            records.extend(quotas.iter().map(record).map(MetadataRecord::ClientQuota));
+            for (key, &value) in quotas.iter() {
+                records.push(MetadataRecord::ClientQuota(entity.to_record(key, value)));
+            }
         }
-        records.extend(self.next_producer_id.map(|next_producer_id| {
-            let record = ProducerIdsRecord {
+
+        if let Some(next_producer_id) = self.next_producer_id {
+            records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
                 broker_id: -1,
                 broker_epoch: -1,
                 next_producer_id,
-            };
-            MetadataRecord::ProducerIds(record)
-        }));
+            }));
+        }
     }
 
     fn write_security(&self, version: MetadataVersion, records: &mut Vec<MetadataRecord<'static>>) {
         let acls = self.acls.iter();
         records
             .extend(acls.map(|(_, acl)| MetadataRecord::AccessControlEntry(acl.as_ref().clone())));
+
         if version.supports_scram() {
             let credentials = self.scram.iter();
             records.extend(
@@ -113,6 +115,7 @@ impl MetadataImage {
                 }),
             );
         }
+
         if version.supports_delegation_tokens() {
             let tokens = self.delegation_tokens.iter();
             records.extend(

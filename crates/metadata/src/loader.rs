@@ -28,7 +28,7 @@ pub struct MetadataLoader {
 }
 
 impl MetadataLoader {
-    /// A loader that continues from an image, such as a snapshot's.
+    /// Returns a loader that continues from an image, such as a snapshot's.
     pub fn new(image: MetadataImage) -> Self {
         Self {
             base: Published {
@@ -39,7 +39,7 @@ impl MetadataLoader {
         }
     }
 
-    /// The image last published.
+    /// Returns the image last published.
     pub fn image(&self) -> &MetadataImage {
         &self.base.image
     }
@@ -49,19 +49,21 @@ impl MetadataLoader {
         self.transaction.is_some()
     }
 
-    /// Applies one batch; `provenance` is that of its last record. A batch of control records is one without
-    /// metadata records. None while an open transaction hides the result. After an error the loader is as
-    /// before.
+    /// Applies one batch. `provenance` is that of its last record. For a batch of control records,
+    /// `records` is empty. Returns `None` while an open transaction hides the result. After an
+    /// error the loader is unchanged.
     pub fn apply(
         &mut self,
         records: &[MetadataRecord<'_>],
         provenance: Provenance,
     ) -> Result<Option<Published>, ApplyError> {
+        // The records are replayed on a copy, so that an error leaves the loader unchanged.
         let mut next = self.clone();
         for run in record_runs(records) {
             next.replay(run)?;
         }
         *self = next;
+
         if self.in_transaction() {
             return Ok(None);
         }

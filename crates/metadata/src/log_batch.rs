@@ -67,8 +67,8 @@ pub enum LogBatchError {
     },
 }
 
-/// The version a metadata record is written in at `version`: as old as what it says allows, as Kafka's
-/// controller does.
+/// Returns the version in which a metadata record is written at `version`. Like Kafka's controller,
+/// it chooses the oldest version that can carry the record's contents.
 pub fn record_version(record: &MetadataRecord<'_>, version: MetadataVersion) -> i16 {
     match record {
         MetadataRecord::RegisterBroker(_) => version.register_broker_record_version(),
@@ -82,8 +82,8 @@ pub fn record_version(record: &MetadataRecord<'_>, version: MetadataVersion) -> 
     }
 }
 
-/// A batch of metadata records, each in the version that belongs to `version`, or to the level that a record
-/// before it sets.
+/// Encodes a batch of metadata records. Each is written in the version that belongs to `version`,
+/// or to the level that an earlier record sets.
 pub fn encode_metadata_batch(
     base_offset: i64,
     leader_epoch: i32,
@@ -113,7 +113,7 @@ fn level_set_by(record: &MetadataRecord<'_>) -> Option<MetadataVersion> {
     }
 }
 
-/// A batch of control records.
+/// Encodes a batch of control records.
 pub fn encode_control_batch(
     base_offset: i64,
     leader_epoch: i32,
@@ -146,6 +146,7 @@ pub fn decode_batch(batch: &Batch<'_>) -> Result<LogBatch, LogBatchError> {
     } else {
         BatchContents::Metadata(decode_records(batch, decode_metadata_record)?)
     };
+
     Ok(LogBatch {
         base_offset: header.base_offset,
         last_offset: header.last_offset(),

@@ -90,7 +90,7 @@ impl MetadataVersion {
     const V4_4_IV1: Self = Self(32);
     const V4_4_IV2: Self = Self(33);
 
-    /// The version with this feature level.
+    /// Returns the version with this feature level.
     pub fn from_level(level: i16) -> Result<Self, UnknownMetadataVersion> {
         if (Self::MINIMUM.0..=Self::LATEST.0).contains(&level) {
             Ok(Self(level))
@@ -99,7 +99,7 @@ impl MetadataVersion {
         }
     }
 
-    /// The version a person names: `4.4-IV2`, or a release (`4.4`, `4.4.0`), which means that release's
+    /// Parses the name of a version: `4.4-IV2`, or a release (`4.4`, `4.4.0`). A release means its
     /// newest level.
     pub fn from_name(name: &str) -> Result<Self, UnknownMetadataVersion> {
         let two_segments = match name.match_indices('.').nth(1) {
@@ -115,17 +115,17 @@ impl MetadataVersion {
             .ok_or_else(|| UnknownMetadataVersion::Name(name.to_owned()))
     }
 
-    /// The feature level as records carry it.
+    /// Returns the feature level as records carry it.
     pub fn level(self) -> i16 {
         self.0
     }
 
-    /// The release this level came with, as in `4.4`.
+    /// Returns the release this level came with, as in `4.4`.
     pub fn release(self) -> &'static str {
         self.row().release
     }
 
-    /// Whether moving between the two levels, in either direction, changes what records say.
+    /// Whether the records change between the two levels, in either direction.
     pub fn records_differ(self, other: Self) -> bool {
         let (low, high) = if self <= other {
             (self, other)
@@ -186,7 +186,7 @@ impl MetadataVersion {
         self >= Self::V4_4_IV1
     }
 
-    /// The version RegisterBrokerRecord is written in.
+    /// Returns the version RegisterBrokerRecord is written in.
     pub fn register_broker_record_version(self) -> i16 {
         if self.supports_cordoned_log_dirs() {
             4
@@ -199,7 +199,7 @@ impl MetadataVersion {
         }
     }
 
-    /// The version PartitionRecord and PartitionChangeRecord are written in.
+    /// Returns the version PartitionRecord and PartitionChangeRecord are written in.
     pub fn partition_record_version(self) -> i16 {
         if self.supports_eligible_leader_replicas() {
             2

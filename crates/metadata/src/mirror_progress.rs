@@ -5,7 +5,7 @@
 
 /// The name of the group is this and the source's alias.
 pub const GROUP_PREFIX: &str = "__klamm-exact-mirror.";
-/// A mirror that has recorded no answer of the source for so long is taken to be stopped.
+/// A mirror counts as stopped when it has recorded no answer of the source for this long.
 pub const SILENCE_MS_MAX: i64 = 15_000;
 
 /// The metadata of a partition's offset: these fields, with a blank between them.

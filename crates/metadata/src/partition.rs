@@ -30,7 +30,7 @@ pub enum LeaderRecoveryState {
 }
 
 impl LeaderRecoveryState {
-    /// The value in records and requests.
+    /// Returns the value in records and requests.
     pub fn code(self) -> i8 {
         match self {
             Self::Recovered => 0,
@@ -38,7 +38,7 @@ impl LeaderRecoveryState {
         }
     }
 
-    /// The state with this code.
+    /// Returns the state with this code.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             0 => Some(Self::Recovered),
@@ -64,11 +64,11 @@ pub enum PartitionError {
     RecoveryState(i8),
 }
 
-/// One partition: who holds it, who leads it, in which epochs.
+/// One partition: its replicas, its leader and its epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
-    /// Assigned brokers, the preferred leader first. While a reassignment runs: the target, then those still
-    /// to leave.
+    /// The assigned brokers, the preferred leader first. During a reassignment, the target replicas
+    /// come first, followed by those that will be removed.
     pub replicas: Box<[i32]>,
     /// The log directory of each replica, in the order of `replicas`.
     pub directories: Box<[Uuid]>,
@@ -88,12 +88,12 @@ pub struct Partition {
     pub leader_recovery_state: LeaderRecoveryState,
     /// Rises with each change of leader.
     pub leader_epoch: i32,
-    /// Rises with each change of anything.
+    /// Rises with every change of the partition.
     pub partition_epoch: i32,
 }
 
 impl Partition {
-    /// The partition a PartitionRecord describes.
+    /// Returns the partition a PartitionRecord describes.
     pub fn from_record(record: &PartitionRecord) -> Result<Self, PartitionError> {
         let recovery = record.leader_recovery_state;
         Ok(Self {
@@ -116,8 +116,8 @@ impl Partition {
         })
     }
 
-    /// The partition after a PartitionChangeRecord. Naming a leader, even the same one, raises the leader
-    /// epoch.
+    /// Returns the partition after a PartitionChangeRecord. Naming a leader, even the same one,
+    /// raises the leader epoch.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Self, PartitionError> {
         let or = |new: &Option<Vec<i32>>, old: &[i32]| -> Box<[i32]> {
             new.as_deref().unwrap_or(old).into()
@@ -127,6 +127,7 @@ impl Partition {
             &replicas,
             change.directories.as_deref().unwrap_or(&self.directories),
         )?;
+
         let (leader, leader_epoch) = match change.leader {
             NO_LEADER_CHANGE => (self.leader, self.leader_epoch),
             leader => (leader, self.leader_epoch + 1),
@@ -137,6 +138,7 @@ impl Partition {
                 LeaderRecoveryState::from_code(code).ok_or(PartitionError::RecoveryState(code))?
             }
         };
+
         Ok(Self {
             replicas,
             directories,
@@ -152,7 +154,7 @@ impl Partition {
         })
     }
 
-    /// The partition with its eligible leader replicas forgotten, or none if it has none to forget.
+    /// Returns the partition without its eligible leader replicas. `None` if it has none.
     pub fn without_elr(&self) -> Option<Self> {
         let has_elr = !self.elr.is_empty() || !self.last_known_elr.is_empty();
         has_elr.then(|| Self {
@@ -163,8 +165,8 @@ impl Partition {
         })
     }
 
-    /// The record that describes this partition at `version`. Empty eligible leader replicas are left out, as
-    /// are those that the version cannot carry.
+    /// Returns the record that describes this partition at `version`. Empty eligible leader
+    /// replicas are left out, as are those that the version cannot carry.
     pub fn to_record(
         &self,
         topic_id: Uuid,
@@ -174,6 +176,7 @@ impl Partition {
         let elr = |ids: &[i32]| {
             (version.supports_eligible_leader_replicas() && !ids.is_empty()).then(|| ids.to_vec())
         };
+
         PartitionRecord {
             partition_id,
             topic_id,
@@ -195,7 +198,7 @@ impl Partition {
         }
     }
 
-    /// Whether somebody leads the partition.
+    /// Whether the partition has a leader.
     pub fn has_leader(&self) -> bool {
         self.leader != NO_LEADER
     }
@@ -210,7 +213,7 @@ impl Partition {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// The log directory of a broker's replica; none where the broker is no replica.
+    /// Returns the log directory of a broker's replica. `None` if the broker has no replica.
     pub fn directory(&self, broker_id: i32) -> Option<Uuid> {
         let index = self
             .replicas
@@ -219,7 +222,7 @@ impl Partition {
         Some(self.directories[index])
     }
 
-    /// Panics where the module's invariants do not hold; for tests and simulation.
+    /// Panics if the module's invariants do not hold. For tests and the simulation.
     pub fn check_invariants(&self) {
         assert_eq!(
             self.directories.len(),
@@ -248,7 +251,7 @@ impl Partition {
     }
 }
 
-/// Records older than directory assignment carry no directories.
+/// Returns a directory for each replica. Records older than directory assignment carry none.
 fn directories_for(replicas: &[i32], directories: &[Uuid]) -> Result<Box<[Uuid]>, PartitionError> {
     if directories
         .iter()

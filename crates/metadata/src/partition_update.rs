@@ -37,7 +37,7 @@ impl<'r> PartitionUpdate<'r> {
         }
     }
 
-    /// The error for a record whose topic or partition does not exist.
+    /// Returns the error for a record whose topic or partition does not exist.
     pub(crate) fn unknown(self) -> ApplyError {
         match self {
             Self::Whole(record) => ApplyError::UnknownTopicId(record.topic_id),

@@ -36,12 +36,12 @@ impl fmt::Debug for ScramImage {
 }
 
 impl ScramImage {
-    /// A user's credential of one mechanism.
+    /// Returns a user's credential of one mechanism.
     pub fn get(&self, key: &ScramKey) -> Option<&Arc<UserScramCredentialRecord<'static>>> {
         self.credentials.get(key)
     }
 
-    /// Every credential, by mechanism, then user.
+    /// Returns every credential, by mechanism, then user.
     pub fn iter(
         &self,
     ) -> impl Iterator<Item = (&ScramKey, &Arc<UserScramCredentialRecord<'static>>)> + '_ {
@@ -56,7 +56,7 @@ pub struct AclsImage {
 }
 
 impl AclsImage {
-    /// Every entry, by id.
+    /// Returns every entry, by id.
     pub fn iter(
         &self,
     ) -> impl Iterator<Item = (&Uuid, &Arc<AccessControlEntryRecord<'static>>)> + '_ {
@@ -64,12 +64,13 @@ impl AclsImage {
     }
 }
 
-/// Whom a quota is for: entity types with a name each, none for the type's default; sorted by type.
+/// The entity that a quota applies to: pairs of entity type and name, sorted by type. A name of
+/// `None` stands for the type's default.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity(pub Vec<(Arc<str>, Option<Arc<str>>)>);
 
 impl QuotaEntity {
-    /// The entity a record names.
+    /// Returns the entity a record names.
     pub fn from_record(record: &ClientQuotaRecord<'_>) -> Self {
         let part = |data: &EntityData<'_>| {
             (
@@ -82,7 +83,7 @@ impl QuotaEntity {
         Self(parts)
     }
 
-    /// The record that sets `key` of this entity to `value`.
+    /// Returns the record that sets `key` of this entity to `value`.
     pub fn to_record(&self, key: &str, value: f64) -> ClientQuotaRecord<'static> {
         let data = |(kind, name): &(Arc<str>, Option<Arc<str>>)| EntityData {
             entity_type: kind.to_string().into(),
@@ -105,12 +106,12 @@ pub struct ClientQuotasImage {
 }
 
 impl ClientQuotasImage {
-    /// The quotas of an entity.
+    /// Returns the quotas of an entity.
     pub fn get(&self, entity: &QuotaEntity) -> Option<&OrdMap<Arc<str>, f64>> {
         self.entities.get(entity)
     }
 
-    /// Every entity with its quotas.
+    /// Returns every entity with its quotas.
     pub fn iter(&self) -> impl Iterator<Item = (&QuotaEntity, &OrdMap<Arc<str>, f64>)> + '_ {
         self.entities.iter()
     }
@@ -136,12 +137,12 @@ pub struct DelegationTokensImage {
 }
 
 impl DelegationTokensImage {
-    /// A token by its id.
+    /// Returns a token by its id.
     pub fn get(&self, token_id: &str) -> Option<&Arc<DelegationTokenRecord<'static>>> {
         self.tokens.get(token_id)
     }
 
-    /// Every token, by id.
+    /// Returns every token, by id.
     pub fn iter(
         &self,
     ) -> impl Iterator<Item = (&Arc<str>, &Arc<DelegationTokenRecord<'static>>)> + '_ {

@@ -23,7 +23,7 @@ use crate::log_batch::{
 };
 use crate::metadata_version::MetadataVersion;
 
-/// Metadata records a batch of a snapshot holds at most.
+/// The maximum number of metadata records in one batch of a snapshot.
 const RECORDS_PER_BATCH: usize = 4096;
 
 /// Where a snapshot ends: it replaces all records before `end_offset`.
@@ -42,7 +42,7 @@ impl SnapshotId {
         epoch: 0,
     };
 
-    /// The id in a file name, if it is a snapshot's.
+    /// Returns the id in a file name, if it is a snapshot's.
     pub fn from_file_name(name: &str) -> Option<Self> {
         let (end_offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         let digits = |text: &str, count| {
@@ -70,7 +70,7 @@ impl fmt::Display for SnapshotId {
 pub struct QuorumRecords {
     /// The level of `kraft.version`; 0 is not written.
     pub kraft_version: i16,
-    /// The voters, where the log keeps them.
+    /// The voters, if the log keeps them.
     pub voters: Option<VotersRecord<'static>>,
 }
 
@@ -108,8 +108,8 @@ pub enum SnapshotError {
 }
 
 impl Snapshot {
-    /// The snapshot that formatting a folder writes as [`SnapshotId::BOOTSTRAP`]: the features a cluster at
-    /// `version` starts with.
+    /// Returns the snapshot that formatting a folder writes as [`SnapshotId::BOOTSTRAP`]: the
+    /// features a cluster at `version` starts with.
     pub fn bootstrap(version: MetadataVersion, now_ms: i64, quorum: QuorumRecords) -> Self {
         let levels = bootstrap_levels(version).into_iter();
         let record = |(name, feature_level): (&'static str, i16)| {
@@ -125,7 +125,8 @@ impl Snapshot {
         }
     }
 
-    /// The snapshot's bytes, written at `now_ms`, with records in the versions of `version`.
+    /// Returns the snapshot's bytes, written at `now_ms`, with records in the versions of
+    /// `version`.
     pub fn encode(
         &self,
         id: SnapshotId,
@@ -134,6 +135,7 @@ impl Snapshot {
     ) -> Result<Vec<u8>, EncodeError> {
         let header = self.header_records();
         let mut bytes = encode_control_batch(0, id.epoch, now_ms, &header)?;
+
         let mut offset = header.len() as i64;
         for records in self.records.chunks(RECORDS_PER_BATCH) {
             bytes.extend(encode_metadata_batch(
@@ -141,6 +143,7 @@ impl Snapshot {
             )?);
             offset += records.len() as i64;
         }
+
         let footer = ControlRecord::SnapshotFooter(SnapshotFooterRecord { version: 0 });
         bytes.extend(encode_control_batch(offset, id.epoch, now_ms, &[footer])?);
         Ok(bytes)
@@ -156,6 +159,7 @@ impl Snapshot {
             let batch = batch.map_err(broken)?;
             batch.check_crc().map_err(broken)?;
             position += batch.bytes().len();
+
             match (decode_batch(&batch)?.contents, &mut snapshot) {
                 (BatchContents::Control(records), None) => {
                     snapshot = Some(Self::from_header(records)?)
@@ -170,14 +174,15 @@ impl Snapshot {
                 _ => return Err(SnapshotError::NoFooter),
             }
         }
+
         if !finished || position != bytes.len() {
             return Err(SnapshotError::NoFooter);
         }
         snapshot.ok_or(SnapshotError::NoHeader)
     }
 
-    /// The append time of the last record that a snapshot contains, in milliseconds, as its first batch says;
-    /// none if that is no header.
+    /// Returns the append time of the last record that a snapshot contains, in milliseconds, from
+    /// its first batch. `None` if that batch is no header.
     pub fn timestamp_of(first: &Batch<'_>) -> Option<i64> {
         match decode_batch(first).ok()?.contents {
             BatchContents::Control(records) => Self::from_header(records)
@@ -194,6 +199,7 @@ impl Snapshot {
             last_contained_log_timestamp,
         };
         let mut records = vec![ControlRecord::SnapshotHeader(header)];
+
         if self.quorum.kraft_version > 0 {
             let level = KRaftVersionRecord {
                 version: 0,
@@ -210,6 +216,7 @@ impl Snapshot {
         let Some(ControlRecord::SnapshotHeader(header)) = records.next() else {
             return Err(SnapshotError::NoHeader);
         };
+
         let mut quorum = QuorumRecords::default();
         for record in records {
             match record {
@@ -218,6 +225,7 @@ impl Snapshot {
                 _ => return Err(SnapshotError::NoHeader),
             }
         }
+
         Ok(Self {
             last_contained_log_timestamp_ms: header.last_contained_log_timestamp,
             quorum,

@@ -3,7 +3,7 @@
 /// Longest topic name: with a partition number behind it, it has to fit a file name.
 const NAME_LEN_MAX: usize = 249;
 
-/// Why a name is no topic name; none where it is one.
+/// Returns the reason why a name is no valid topic name. `None` if it is valid.
 pub fn reason_invalid(name: &str) -> Option<String> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if name.is_empty() {
@@ -24,8 +24,8 @@ pub fn reason_invalid(name: &str) -> Option<String> {
     }
 }
 
-/// The form in which two names collide: metric names cannot tell a period from an underscore. None where the
-/// name has neither.
+/// Returns the key under which two names collide, because metric names cannot tell a period from an
+/// underscore. `None` if the name has neither.
 pub fn collision_key(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

@@ -47,18 +47,18 @@ impl PartialOrd for TopicIdPartition {
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
-    /// Its id, drawn when it was created: a topic deleted and created again has another.
+    /// Its random id. A topic that is deleted and created again has another.
     pub id: Uuid,
     pub(crate) partitions: OrdMap<i32, Arc<Partition>>,
 }
 
 impl Topic {
-    /// A partition by its index.
+    /// Returns a partition by its index.
     pub fn partition(&self, index: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(&index)
     }
 
-    /// The partitions in the order of their indexes.
+    /// Returns the partitions in the order of their indexes.
     pub fn partitions(&self) -> impl Iterator<Item = (i32, &Arc<Partition>)> + '_ {
         self.partitions
             .iter()
@@ -81,27 +81,28 @@ pub struct TopicsImage {
 }
 
 impl TopicsImage {
-    /// A topic by its name.
+    /// Returns a topic by its name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<Topic>> {
         self.by_name.get(name)
     }
 
-    /// A topic by its id.
+    /// Returns a topic by its id.
     pub fn by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {
         self.by_id.get(&id)
     }
 
-    /// A partition by its topic's id and its index.
+    /// Returns a partition by its topic's id and its index.
     pub fn partition(&self, id: TopicIdPartition) -> Option<&Arc<Partition>> {
         self.by_id(id.topic_id)?.partition(id.partition)
     }
 
-    /// The topics, sorted by name.
+    /// Returns the topics, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> + '_ {
         self.names.iter().filter_map(|name| self.by_name.get(name))
     }
 
-    /// The topics from `name` on, sorted by name: what a listing that pages by name continues with.
+    /// Returns the topics from `name` on, sorted by name. A listing that pages by name continues
+    /// with them.
     pub fn iter_from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> + 'a {
         let range = self
             .names
@@ -124,7 +125,7 @@ impl TopicsImage {
         self.partition_count
     }
 
-    /// Adds or replaces a topic. A topic of the same name and another id gives way.
+    /// Adds or replaces a topic. A topic with the same name and another id is removed.
     pub(crate) fn insert(&mut self, topic: Topic) {
         let topic = Arc::new(topic);
         self.partition_count += topic.partition_count();
@@ -148,7 +149,7 @@ impl TopicsImage {
         Some(topic)
     }
 
-    /// Adds or replaces one partition of a topic that exists; false where it does not.
+    /// Adds or replaces one partition. Returns false if its topic does not exist.
     pub(crate) fn insert_partition(&mut self, id: TopicIdPartition, partition: Partition) -> bool {
         let Some(topic) = self.by_id.get(&id.topic_id) else {
             return false;
@@ -159,10 +160,12 @@ impl TopicsImage {
         true
     }
 
-    /// Panics where the three indexes disagree or a partition contradicts itself; for tests and simulation.
+    /// Panics if the three indexes disagree, or a partition contradicts itself. For tests and the
+    /// simulation.
     pub fn check_invariants(&self) {
         assert_eq!(self.by_name.len(), self.names.len());
         assert_eq!(self.by_id.len(), self.names.len());
+
         let mut partition_count = 0;
         for name in &self.names {
             let topic = self.by_name.get(name).expect("each name is a topic");
@@ -179,6 +182,7 @@ impl TopicsImage {
                 partition.check_invariants();
             }
         }
+
         assert_eq!(partition_count, self.partition_count);
     }
 }
