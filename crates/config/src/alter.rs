@@ -11,18 +11,18 @@ use crate::table;
 use crate::topic_config::{self, TopicConfig, TopicConfigError, did_you_mean};
 use crate::value::{FromValue, InvalidValue, Value};
 
-/// Whose settings change, and what they are checked against.
+/// The resource whose settings change, with what the change is checked against.
 #[derive(Debug, Clone, Copy)]
 pub enum Resource<'a> {
-    /// A topic; with the settings of topics that set none.
+    /// A topic, with the defaults for topics.
     Topic(&'a TopicConfig),
-    /// One broker; with its settings as they are.
+    /// One broker, with its current settings.
     Broker(&'a Layers),
-    /// All brokers; with the settings of one of them as they are.
+    /// All brokers, with the current settings of one of them.
     ClusterDefault(&'a Layers),
     /// One broker whose file is not known here: names and single values are checked, nothing more.
     OtherBroker,
-    /// All brokers, likewise.
+    /// All brokers, with no broker's file known here. The checks are those of `OtherBroker`.
     OtherBrokers,
     /// A group; with a broker's settings.
     Group(&'a Layers),
@@ -30,21 +30,21 @@ pub enum Resource<'a> {
     ClientMetrics,
 }
 
-/// What is to happen to a setting; the numbers are those of IncrementalAlterConfigs.
+/// An operation on a setting. Its codes are those of IncrementalAlterConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// It gets this value.
+    /// Sets the value.
     Set,
-    /// It goes back to what applies when it is not set.
+    /// Removes the value, so that the inherited value or the default applies.
     Delete,
-    /// These entries are added to its list.
+    /// Adds entries to a list.
     Append,
-    /// These entries are taken from its list.
+    /// Removes entries from a list.
     Subtract,
 }
 
 impl Operation {
-    /// The operation of this number.
+    /// Returns the operation with this code.
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
             0 => Some(Self::Set),
@@ -56,12 +56,12 @@ impl Operation {
     }
 }
 
-/// One change that is asked for.
+/// One requested change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change<'a> {
     /// The setting.
     pub name: &'a str,
-    /// What is to happen.
+    /// The operation.
     pub operation: Operation,
     /// The value, or the entries; not used to delete.
     pub value: Option<&'a str>,
@@ -79,7 +79,7 @@ pub struct Edit {
 /// Why a change is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AlterError {
-    /// A setting is there twice.
+    /// The request names a setting twice.
     #[error("{name} is changed twice in one request")]
     Twice {
         /// The setting.
@@ -97,7 +97,7 @@ pub enum AlterError {
         /// The setting.
         name: String,
     },
-    /// Entries are added to, or taken from, what is no list.
+    /// Entries are added to, or removed from, a setting that is not a list.
     #[error("{name} is not a list: it can only be set or deleted")]
     NotAList {
         /// The setting.
@@ -111,7 +111,7 @@ pub enum AlterError {
         /// The name that was perhaps meant.
         nearest: Option<&'static str>,
     },
-    /// It changes only with a restart.
+    /// The setting changes only with a restart.
     #[error(
         "Cannot update these configs dynamically: [{name}]; set it in the broker's file and restart it"
     )]
@@ -136,7 +136,7 @@ pub enum AlterError {
     /// The value is not valid.
     #[error(transparent)]
     Value(#[from] InvalidValue),
-    /// The values do not go together.
+    /// The values conflict.
     #[error(transparent)]
     Conflict(#[from] Conflict),
 }
@@ -161,17 +161,18 @@ const THREAD_COUNTS: &[&str] = &[
     "remote.log.reader.threads",
 ];
 
-/// Turns IncrementalAlterConfigs into edits, in the order of the request: `current` is what is set for the
-/// resource.
+/// Turns IncrementalAlterConfigs into edits, in the order of the request. `current` has the
+/// resource's stored settings.
 ///
-/// A topic's or group's setting that keeps its value gets no edit; a broker's does, so that brokers read
-/// files anew that the value names.
+/// A topic's or group's setting that keeps its value gets no edit. A broker's setting does, so that
+/// brokers reload the files that the value names.
 pub fn incremental(
     resource: Resource<'_>,
     current: &Values,
     changes: &[Change<'_>],
 ) -> Result<Vec<Edit>, AlterError> {
     check_twice(changes.iter().map(|change| change.name))?;
+
     let mut edits = Vec::with_capacity(changes.len());
     for change in changes {
         let before = current.get(change.name);
@@ -183,6 +184,7 @@ pub fn incremental(
             });
         }
     }
+
     resource.check(current, &edits)?;
     Ok(edits)
 }
@@ -194,6 +196,7 @@ pub fn replace(
     settings: &[(&str, Option<&str>)],
 ) -> Result<Vec<Edit>, AlterError> {
     check_twice(settings.iter().map(|(name, _)| *name))?;
+
     let mut edits = Vec::with_capacity(settings.len());
     for (name, value) in settings {
         let value = value.ok_or_else(|| AlterError::Null {
@@ -208,18 +211,20 @@ pub fn replace(
             });
         }
     }
-    let gone = current
+
+    let omitted = current
         .keys()
         .filter(|name| settings.iter().all(|(kept, _)| kept != name));
-    edits.extend(gone.map(|name| Edit {
+    edits.extend(omitted.map(|name| Edit {
         name: name.clone(),
         value: None,
     }));
+
     resource.check(current, &edits)?;
     Ok(edits)
 }
 
-/// What is set after the edits.
+/// Returns the settings after the edits.
 pub fn apply(current: &Values, edits: &[Edit]) -> Values {
     let mut after = current.clone();
     for edit in edits {
@@ -254,7 +259,8 @@ impl Resource<'_> {
         }
     }
 
-    /// `None` for a name that a broker keeps without knowing it.
+    /// Looks up a setting of this resource. `None` for a name that a broker stores without knowing
+    /// it.
     fn setting(self, name: &str) -> Result<Option<&'static Setting>, AlterError> {
         let unknown = |nearest| AlterError::Unknown {
             name: name.to_owned(),
@@ -272,6 +278,7 @@ impl Resource<'_> {
         }
     }
 
+    /// Returns a setting's value after a change. `None` if the change deletes it.
     fn changed(
         self,
         before: Option<&String>,
@@ -286,6 +293,7 @@ impl Resource<'_> {
         if change.operation == Operation::Set {
             return Ok(Some(value.to_owned()));
         }
+
         let list = self
             .setting(change.name)?
             .filter(|setting| setting.kind == Kind::List);
@@ -294,6 +302,7 @@ impl Resource<'_> {
             .map(String::as_str)
             .or(setting.default_text())
             .unwrap_or_default();
+
         let mut list: Vec<_> = entries(before).collect();
         for entry in entries(value) {
             match change.operation {
@@ -311,14 +320,17 @@ impl Resource<'_> {
                 self.check_value(&edit.name, value)?;
             }
         }
+
         let after = apply(current, edits);
         match self {
             Self::Topic(defaults) => check_topic(defaults, current, &after),
             Self::Broker(layers) => {
-                check_broker(layers, &layers.with_dynamic(layers.cluster(), &after).0)
+                let (changed, _ignored) = layers.with_dynamic(layers.cluster(), &after);
+                check_broker(layers, &changed)
             }
             Self::ClusterDefault(layers) => {
-                check_broker(layers, &layers.with_dynamic(&after, layers.broker()).0)
+                let (changed, _ignored) = layers.with_dynamic(&after, layers.broker());
+                check_broker(layers, &changed)
             }
             Self::Group(layers) => Ok(check_group(layers, edits, &after)?),
             Self::OtherBroker | Self::OtherBrokers | Self::ClientMetrics => Ok(()),
@@ -334,6 +346,7 @@ impl Resource<'_> {
         let Some(setting) = setting else {
             return Ok(());
         };
+
         if setting.mode == Mode::ReadOnly {
             return Err(AlterError::ReadOnly { name: owned() });
         }
@@ -345,6 +358,7 @@ impl Resource<'_> {
                 return Err(AlterError::PerBroker { name: owned() });
             }
         }
+
         setting.parse_at_run_time(value)?;
         Ok(())
     }
@@ -356,18 +370,17 @@ fn entries(text: &str) -> impl Iterator<Item = &str> {
         .filter(|entry| !entry.is_empty())
 }
 
-/// Names of the topic's settings that are no longer known do not stand in the way of a change.
+/// Checks a topic's settings after a change. Stored names that are no longer known do not block it.
 fn check_topic(defaults: &TopicConfig, before: &Values, after: &Values) -> Result<(), AlterError> {
     let known = |name: &str| table::find(Scope::Topic, name).is_some();
     let after = after
         .iter()
         .filter(|(name, _)| known(name))
-        .map(|(n, v)| (n.clone(), v.clone()))
+        .map(|(name, value)| (name.clone(), value.clone()))
         .collect();
-    let was_tiered = defaults
-        .with_valid_overrides(before)
-        .0
-        .remote_storage_enable;
+
+    let (config_before, _refused) = defaults.with_valid_overrides(before);
+    let was_tiered = config_before.remote_storage_enable;
     match defaults.with_overrides(&after) {
         Ok(config) if was_tiered => Ok(config.check_after_tiering()?),
         Ok(_) => Ok(()),
@@ -392,6 +405,7 @@ fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
             )
         })?;
     }
+
     let config = BrokerConfig::new(after)?;
     if before.text("cordoned.log.dirs") != after.text("cordoned.log.dirs") {
         config.check_cordoned(&node_config::log_dirs(after))?;
@@ -399,16 +413,17 @@ fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
     Ok(check_local_retention(before, after)?)
 }
 
-/// What stays on the broker's own disk is part of what is kept at all. A file that says otherwise stands in
-/// the way of no other change.
+/// Checks that local retention does not exceed total retention. If the file already breaks this
+/// rule, changes of other settings are still allowed.
 fn check_local_retention(before: &Layers, after: &Layers) -> Result<(), Conflict> {
     for unit in ["ms", "bytes"] {
-        let [all, local] =
-            ["log.retention", "log.local.retention"].map(|name| format!("{name}.{unit}"));
+        let all = format!("log.retention.{unit}");
+        let local = format!("log.local.retention.{unit}");
         let numbers = |layers: &Layers| {
             [&all, &local]
                 .map(|name| i64::from_value(layers.effective(table::known(Scope::Broker, name))))
         };
+
         let [kept, kept_here] = numbers(after);
         let fits = kept < 0 || kept_here == SAME_AS_RETENTION || (0..=kept).contains(&kept_here);
         require(fits || numbers(before) == numbers(after), || {
@@ -419,12 +434,12 @@ fn check_local_retention(before: &Layers, after: &Layers) -> Result<(), Conflict
 }
 
 fn check_group(layers: &Layers, edits: &[Edit], after: &Values) -> Result<(), Conflict> {
-    for (name, value) in edits
-        .iter()
-        .filter_map(|edit| Some((edit.name.as_str(), edit.value.as_ref()?)))
-    {
-        check_bounds(layers, name, value)?;
+    for edit in edits {
+        if let Some(value) = &edit.value {
+            check_bounds(layers, &edit.name, value)?;
+        }
     }
+
     for kind in ["consumer", "share", "streams"] {
         let session = format!("{kind}.session.timeout.ms");
         let heartbeat = format!("{kind}.heartbeat.interval.ms");
@@ -436,18 +451,21 @@ fn check_group(layers: &Layers, edits: &[Edit], after: &Values) -> Result<(), Co
     check_names(layers, after)
 }
 
-/// A group's `kind.what` lies between the broker's `group.kind.min.what` and `group.kind.max.what`, where
-/// there are any.
+/// Checks that a group's `kind.what` lies between the broker's `group.kind.min.what` and
+/// `group.kind.max.what`, if the broker has these settings.
 fn check_bounds(layers: &Layers, name: &str, value: &str) -> Result<(), Conflict> {
     let Some((kind, what)) = name.split_once('.') else {
         return Ok(());
     };
+    // The bound of `streams.num.standby.replicas` is `group.streams.max.standby.replicas`.
     let what = what.strip_prefix("num.").unwrap_or(what);
+
     let bound = |which: &str| {
         let name = format!("group.{kind}.{which}.{what}");
         let setting = table::find(Scope::Broker, &name)?;
         Some((name, i64::from_value(layers.value(setting))))
     };
+
     let Ok(value) = value.trim().parse::<i64>() else {
         return Ok(());
     };
@@ -477,6 +495,7 @@ fn check_names(layers: &Layers, after: &Values) -> Result<(), Conflict> {
                 .ok()?,
         ))
     };
+
     if let Some(assignor) = text("streams.assignor.name") {
         require(known.contains(&assignor), || {
             format!(
@@ -485,6 +504,7 @@ fn check_names(layers: &Layers, after: &Values) -> Result<(), Conflict> {
             )
         })?;
     }
+
     let topic = text("errors.deadletterqueue.topic.name").unwrap_or_default();
     require(!topic.starts_with("__"), || {
         format!(

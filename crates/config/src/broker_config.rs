@@ -13,8 +13,8 @@ use crate::value::{FromValue, Value};
 use klamm_text::endpoint::HostCounts;
 
 snapshot! {
-    /// A broker's settings; immutable, built anew when one of them changes. What topics inherit is in
-    /// [`TopicConfig::defaults`](crate::TopicConfig::defaults).
+    /// A broker's settings. They are immutable, and built again when one of them changes. The
+    /// values that topics inherit are in [`TopicConfig::defaults`](crate::TopicConfig::defaults).
     pub BrokerConfig of Broker {
         add_partitions_to_txn_retry_backoff_max_ms: i32 = "add.partitions.to.txn.retry.backoff.max.ms",
         add_partitions_to_txn_retry_backoff_ms: i32 = "add.partitions.to.txn.retry.backoff.ms",
@@ -203,7 +203,7 @@ snapshot! {
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 impl BrokerConfig {
-    /// Reads the settings; fails when values do not go together.
+    /// Reads the settings. Fails if values conflict.
     pub fn new(layers: &Layers) -> Result<Self, Conflict> {
         let mut config = Self::read(|setting| layers.effective(setting));
         for dir in config
@@ -213,11 +213,13 @@ impl BrokerConfig {
         {
             *dir = crate::absolute_log_dir(dir).to_string_lossy().into_owned();
         }
+
         check_authorizer(layers)?;
         check_log(layers)?;
         check_replication(layers)?;
         config.check_connections(layers)?;
         config.check_replica_selector()?;
+
         config.rack_subnets = RackSubnets::parse(&config.klamm_rack_subnets)?;
         Ok(config)
     }
@@ -227,7 +229,7 @@ impl BrokerConfig {
         self.rack_subnets.rack_of(address)
     }
 
-    /// Whether consumers had better read from a replica in their rack than from the leader.
+    /// Whether consumers should read from a replica in their rack instead of the leader.
     pub fn selects_replicas_by_rack(&self) -> bool {
         self.replica_selector_class.is_some()
     }
@@ -240,6 +242,7 @@ impl BrokerConfig {
                 "cordoned.log.dirs holds *, which stands for all, and other folders".to_owned()
             });
         }
+
         let is_known = |dir: &&String| {
             log_dirs
                 .iter()
@@ -253,17 +256,17 @@ impl BrokerConfig {
         }
     }
 
-    /// Other selectors are classes that only a JVM could load.
+    /// Refuses every selector but the rack-aware one. Others are classes that only a JVM could
+    /// load.
     fn check_replica_selector(&self) -> Result<(), Conflict> {
-        let unknown = self
-            .replica_selector_class
-            .as_ref()
-            .filter(|class| *class != RACK_AWARE_SELECTOR);
-        unknown.map_or(Ok(()), |class| {
-            Err(Conflict::new(format!(
+        if let Some(class) = &self.replica_selector_class
+            && class != RACK_AWARE_SELECTOR
+        {
+            return Err(Conflict::new(format!(
                 "replica.selector.class is {class}, but Klamm has only {RACK_AWARE_SELECTOR}"
-            )))
-        })
+            )));
+        }
+        Ok(())
     }
 
     fn check_connections(&self, layers: &Layers) -> Result<(), Conflict> {
@@ -277,6 +280,7 @@ impl BrokerConfig {
                 )
             },
         )?;
+
         require(
             self.max_connections_per_ip > 0 || !self.max_connections_per_ip_overrides.is_empty(),
             || {
@@ -284,6 +288,7 @@ impl BrokerConfig {
                     .to_owned()
             },
         )?;
+
         let delay = integer(layers, "connection.failed.authentication.delay.ms");
         let idle = self.connections_max_idle_ms;
         require(idle < 0 || delay < idle, || {
@@ -297,7 +302,7 @@ impl BrokerConfig {
 /// The one authorizer that exists here, by Kafka's name for it.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// A broker that ignored its authorizer would let everybody do everything.
+/// Refuses an unknown authorizer. A broker that ignored it would allow every request.
 fn check_authorizer(layers: &Layers) -> Result<(), Conflict> {
     let class =
         String::from_value(layers.value(table::known(Scope::Broker, "authorizer.class.name")));
@@ -320,6 +325,7 @@ fn check_log(layers: &Layers) -> Result<(), Conflict> {
     require(integer(layers, "log.retention.ms") != 0, || {
         "log.retention.ms must be -1 or at least 1".to_owned()
     })?;
+
     let min = integer(layers, "log.cleaner.min.compaction.lag.ms");
     let max = integer(layers, "log.cleaner.max.compaction.lag.ms");
     require(min <= max, || {
@@ -327,6 +333,7 @@ fn check_log(layers: &Layers) -> Result<(), Conflict> {
             "log.cleaner.min.compaction.lag.ms ({min}) must not be greater than log.cleaner.max.compaction.lag.ms ({max})"
         )
     })?;
+
     let buffer = integer(layers, "log.cleaner.dedupe.buffer.size");
     let threads = integer(layers, "log.cleaner.threads");
     require(threads == 0 || buffer / threads > 1 << 20, || {

@@ -1,6 +1,6 @@
-//! Values that are fine alone and do not go together.
+//! Conflicts between values that are each valid by themselves.
 
-/// What does not go together, for whoever wrote the settings.
+/// A conflict between settings, with a message for the user who wrote them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Conflict {

@@ -29,7 +29,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The number of its type in DescribeConfigs answers, 0 if it is not known.
+    /// Returns the number of its type in DescribeConfigs answers, 0 if it is not known.
     pub fn type_code(&self) -> i8 {
         self.kind.map_or(0, Kind::code)
     }
@@ -46,11 +46,13 @@ pub struct Synonym {
     pub source: Source,
 }
 
-/// A broker's settings, in the table's order, then those that the table does not know.
+/// Returns a broker's settings in the table's order, followed by those that the table does not
+/// know.
 pub fn broker(layers: &Layers) -> Vec<Entry> {
     let known = table::all(Scope::Broker).map(|setting| setting.name);
     let known =
         known.filter(|name| is_always_shown(Scope::Broker, name) || layers.text(name).is_some());
+
     let layered = [layers.broker(), layers.cluster(), layers.file()];
     let mut others: Vec<_> = layered
         .iter()
@@ -60,13 +62,14 @@ pub fn broker(layers: &Layers) -> Vec<Entry> {
     others.retain(|name| table::find(Scope::Broker, name).is_none());
     others.sort_unstable();
     others.dedup();
+
     known
         .chain(others)
         .map(|name| broker_entry(layers, name, layers.text(name), |_| true))
         .collect()
 }
 
-/// What is set at run time for all brokers.
+/// Returns the settings that are set at run time for all brokers.
 pub fn cluster_default(layers: &Layers) -> Vec<Entry> {
     let is_cluster = |source| source == Source::ClusterDefault;
     layers
@@ -76,7 +79,7 @@ pub fn cluster_default(layers: &Layers) -> Vec<Entry> {
         .collect()
 }
 
-/// A topic's settings, with what the topic sets itself.
+/// Returns a topic's settings. `overrides` has those that are set on the topic itself.
 pub fn topic(layers: &Layers, overrides: &Values) -> Vec<Entry> {
     let entries = shown(Scope::Topic, overrides).map(|setting| {
         let inherited = || topic_config::inherited(layers, setting);
@@ -90,7 +93,7 @@ pub fn topic(layers: &Layers, overrides: &Values) -> Vec<Entry> {
     entries.collect()
 }
 
-/// A group's settings, with what is set for the group itself.
+/// Returns a group's settings. `overrides` has those that are set on the group itself.
 pub fn group(layers: &Layers, overrides: &Values) -> Vec<Entry> {
     let entries = shown(Scope::Group, overrides).map(|setting| {
         let inherited = || first_if_single(setting, topic_config::inherited(layers, setting));
@@ -104,7 +107,7 @@ pub fn group(layers: &Layers, overrides: &Values) -> Vec<Entry> {
     entries.collect()
 }
 
-/// The settings of a client metrics subscription.
+/// Returns the settings of a client metrics subscription.
 pub fn client_metrics(overrides: &Values) -> Vec<Entry> {
     let entries = shown(Scope::ClientMetrics, overrides).map(|setting| {
         let value = own_value(setting, overrides).unwrap_or_else(|| setting.default_value());
@@ -132,7 +135,8 @@ fn own_value(setting: &Setting, overrides: &Values) -> Option<Value> {
     setting.parse(overrides.get(setting.name)?).ok()
 }
 
-/// A group's setting that takes one of what the broker lists takes the first.
+/// Returns the first entry if a group's setting has a single value but inherits a list from the
+/// broker.
 fn first_if_single(setting: &Setting, value: Value) -> Value {
     match value {
         Value::List(list) if setting.kind != Kind::List => {
@@ -152,12 +156,14 @@ fn broker_entry(
     let sensitive = setting.is_none_or(Setting::is_sensitive);
     let mut synonyms = synonyms(layers, name, sensitive);
     synonyms.retain(|synonym| wanted(synonym.source));
+
     let value = setting
         .filter(|_| !sensitive)
         .and_then(|setting| match text {
             Some(text) => setting.parse(text).ok()?.to_text(),
             None => setting.default_value().to_text(),
         });
+
     Entry {
         name: name.to_owned(),
         value,
@@ -185,6 +191,7 @@ fn resource_entry(
         source,
     });
     let synonyms: Vec<_> = own.into_iter().chain(below).collect();
+
     Entry {
         name: setting.name.to_owned(),
         value,
@@ -208,9 +215,9 @@ fn default_synonym(setting: &Setting) -> Vec<Synonym> {
     setting.default_text().map(synonym).into_iter().collect()
 }
 
-/// All that is set for a broker's setting and for those it falls back to, layer by layer. As in Kafka, what
-/// stands before the first value of the setting itself is left out: with the fallback alone set, the list is
-/// empty.
+/// Returns all values of a broker's setting and of its fallbacks, layer by layer. As in Kafka, the
+/// values before the first one of the setting itself are left out. So the list is empty if only a
+/// fallback is set.
 fn synonyms(layers: &Layers, name: &str, sensitive: bool) -> Vec<Synonym> {
     let mut all: Vec<_> = Vec::new();
     for name in chain(name) {
@@ -221,13 +228,14 @@ fn synonyms(layers: &Layers, name: &str, sensitive: bool) -> Vec<Synonym> {
             source,
         }));
     }
+
     all.sort_by_key(|synonym| synonym.source.code());
     all.into_iter()
         .skip_while(|synonym| synonym.name != name)
         .collect()
 }
 
-/// The setting's name, then those whose values count when it has none.
+/// Returns the setting's name, followed by the names that it falls back to.
 fn chain(name: &str) -> Vec<&str> {
     let mut chain = vec![name];
     let mut setting = names::setting_of(name);

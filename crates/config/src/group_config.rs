@@ -8,7 +8,7 @@ use crate::table;
 use crate::value::{FromValue, InvalidValue, Value, not_in_the_table};
 
 snapshot! {
-    /// What an operator set for one group. A field is `None` where the broker's setting applies.
+    /// The settings of one group. A field is `None` if the broker's setting applies.
     pub GroupConfig of Group {
         consumer_assignment_interval_ms: Option<i32> = "consumer.assignment.interval.ms",
         consumer_heartbeat_interval_ms: Option<i32> = "consumer.heartbeat.interval.ms",
@@ -50,7 +50,7 @@ snapshot! {
 }
 
 impl GroupConfig {
-    /// Reads a group's stored settings. Names that the table lacks are passed over.
+    /// Reads a group's stored settings. Names that the table lacks are skipped.
     ///
     /// # Errors
     /// A value is not valid. Only another program or version can have stored it.

@@ -24,7 +24,7 @@ pub enum Source {
     ClusterDefault = 3,
     /// In the file, or on the command line.
     File = 4,
-    /// Nobody set it.
+    /// Not set anywhere.
     Default = 5,
     /// Set on a broker's logger.
     Logger = 6,
@@ -35,14 +35,14 @@ pub enum Source {
 }
 
 impl Source {
-    /// The number in DescribeConfigs answers.
+    /// Returns the number in DescribeConfigs answers.
     pub const fn code(self) -> i8 {
         self as i8
     }
 }
 
-/// All that is set for a broker. Every value of a setting in the table is valid: `new` and `with_dynamic` see
-/// to it.
+/// All settings of a broker. Every value of a setting in the table is valid, because `new` and
+/// `with_dynamic` check it.
 #[derive(Debug, Clone, Default)]
 pub struct Layers {
     pub(crate) file: Arc<Values>,
@@ -53,7 +53,7 @@ pub struct Layers {
 }
 
 impl Layers {
-    /// Layers with a file's values alone; fails on the first value that is not valid.
+    /// Returns layers with only a file's values. Fails on the first invalid value.
     pub fn new(file: Values) -> Result<Self, InvalidValue> {
         for (name, value) in &file {
             check(name, value)?;
@@ -64,54 +64,50 @@ impl Layers {
         })
     }
 
-    /// The same file with other values set while brokers run, for all brokers and for this one. Values that
-    /// are not valid, or may not change at run time, are left out and told, so that a bad record in the
-    /// metadata log stops no broker.
+    /// Returns the same file with other dynamic values, for all brokers and for this one. Values
+    /// that are invalid, or may not change at run time, are left out and returned as errors. So a
+    /// bad record in the metadata log stops no broker.
     pub fn with_dynamic(&self, cluster: &Values, broker: &Values) -> (Self, Vec<InvalidValue>) {
         let mut ignored = Vec::new();
-        let mut keep = |values: &Values, per_broker: bool| -> Values {
-            let mut fits = |name: &str, value: &str| match check_dynamic(name, value, per_broker) {
-                Ok(()) => true,
-                Err(error) => {
-                    ignored.push(error);
-                    false
+        let mut keep_valid = |values: &Values, per_broker: bool| {
+            let mut valid = Values::new();
+            for (name, value) in values {
+                match check_dynamic(name, value, per_broker) {
+                    Ok(()) => {
+                        valid.insert(name.clone(), value.clone());
+                    }
+                    Err(error) => ignored.push(error),
                 }
-            };
-            values
-                .iter()
-                .filter(|(name, value)| fits(name, value))
-                .map(|(n, v)| (n.clone(), v.clone()))
-                .collect()
+            }
+            valid
         };
-        let cluster = keep(cluster, false);
-        let broker = keep(broker, true);
-        (
-            Self {
-                file: Arc::clone(&self.file),
-                variables: Arc::clone(&self.variables),
-                cluster,
-                broker,
-            },
-            ignored,
-        )
+
+        let layers = Self {
+            file: Arc::clone(&self.file),
+            variables: Arc::clone(&self.variables),
+            cluster: keep_valid(cluster, false),
+            broker: keep_valid(broker, true),
+        };
+        (layers, ignored)
     }
 
-    /// What the file, or the command line, sets.
+    /// Returns the values of the file and the command line.
     pub fn file(&self) -> &Values {
         &self.file
     }
 
-    /// What is set at run time for all brokers.
+    /// Returns the values that are set at run time for all brokers.
     pub fn cluster(&self) -> &Values {
         &self.cluster
     }
 
-    /// What is set at run time for this broker.
+    /// Returns the values that are set at run time for this broker.
     pub fn broker(&self) -> &Values {
         &self.broker
     }
 
-    /// The text that is set for this name, the most specific one; `None` if only the default is left.
+    /// Returns the most specific text that is set for this name. `None` if only the default is
+    /// left.
     pub fn text(&self, name: &str) -> Option<&str> {
         let layers = [&self.broker, &self.cluster, &*self.file];
         layers
@@ -120,7 +116,7 @@ impl Layers {
             .map(String::as_str)
     }
 
-    /// The value of this setting alone.
+    /// Returns this setting's own value, without its fallback.
     pub fn value(&self, setting: &Setting) -> Value {
         match self.text(setting.name) {
             Some(text) => setting.parse(text).expect("layers hold valid values only"),
@@ -128,8 +124,8 @@ impl Layers {
         }
     }
 
-    /// The value that counts: this setting's, or if that is null, the one it falls back to, in this setting's
-    /// unit.
+    /// Returns the value in force. If this setting's own value is null, that is the value of its
+    /// fallback, converted to this setting's unit.
     pub fn effective(&self, setting: &Setting) -> Value {
         match (self.value(setting), setting.fallback) {
             (Value::Null, Some((name, factor))) => {
@@ -143,7 +139,8 @@ impl Layers {
         }
     }
 
-    /// Every text set for this name, the most specific first, and the default if it is not null.
+    /// Returns every text set for this name, the most specific first, and the default if it is not
+    /// null.
     pub(crate) fn all_texts(&self, name: &str) -> Vec<(Source, &str)> {
         let layers = [
             (Source::Broker, &self.broker),
@@ -153,6 +150,7 @@ impl Layers {
         let set = layers
             .into_iter()
             .filter_map(|(source, values)| Some((source, values.get(name)?.as_str())));
+
         let default = names::setting_of(name).filter(|setting| setting.name == name);
         let default = default
             .and_then(Setting::default_text)
@@ -162,7 +160,10 @@ impl Layers {
 }
 
 fn check(name: &str, value: &str) -> Result<(), InvalidValue> {
-    names::setting_of(name).map_or(Ok(()), |setting| setting.parse(value).map(drop))
+    if let Some(setting) = names::setting_of(name) {
+        setting.parse(value)?;
+    }
+    Ok(())
 }
 
 fn check_dynamic(name: &str, value: &str, per_broker: bool) -> Result<(), InvalidValue> {
@@ -177,7 +178,8 @@ fn check_dynamic(name: &str, value: &str, per_broker: bool) -> Result<(), Invali
             mode: Mode::PerBroker,
             ..
         }) if !per_broker => refuse("it can only be set for one broker"),
-        setting => setting.map_or(Ok(()), |setting| setting.parse_at_run_time(value).map(drop)),
+        Some(setting) => setting.parse_at_run_time(value).map(drop),
+        None => Ok(()),
     }
 }
 

@@ -1,9 +1,10 @@
 //! Kafka's settings: one table (`table`), from which all else derives: parsing and validation, layered
 //! lookup, typed snapshots, DescribeConfigs views, checks of changes, and the documentation.
 //!
-//! The way of a value: a file and the command line (`load`) → `Layers` → `BrokerConfig`, `TopicConfig`,
-//! `NodeConfig`. Nothing behind `Layers` ever meets a value that is not valid. Values in the metadata log are
-//! text as it came, so they are read only through `TopicConfig`, `GroupConfig` and `ClientMetricsConfig`.
+//! A value passes from a file or the command line (`load`) to `Layers`, and on to `BrokerConfig`,
+//! `TopicConfig` and `NodeConfig`. Code behind `Layers` never meets an invalid value. Values in the
+//! metadata log are stored as unparsed text, so they are read only through `TopicConfig`,
+//! `GroupConfig` and `ClientMetricsConfig`.
 
 mod broker_config;
 mod conflict;

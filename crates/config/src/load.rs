@@ -1,7 +1,7 @@
-//! From a file and a command line to the settings of a node.
+//! Loads the settings of a node from a file and a command line.
 //!
-//! Without `process.roles` a node is broker and controller of its own, on loopback; a file then only adds to
-//! that. All errors are reported together, each with its origin.
+//! Without `process.roles`, a node is a single-node cluster: broker and controller, on loopback. A
+//! file then only adds to that. All errors are reported together, each with its origin.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +20,7 @@ use klamm_text::endpoint::HostPort;
 use klamm_text::properties;
 use klamm_text::providers::{OtherProviders, Providers, Unresolved};
 
-/// What a user gives `klamm start`.
+/// The options of `klamm start` that decide the settings.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// `--config`: a file of settings.
@@ -29,31 +29,31 @@ pub struct Options {
     pub set: Vec<String>,
     /// `--data`: folder for data.
     pub data: Option<PathBuf>,
-    /// `--listen`: where a node of its own listens, `host:port`.
+    /// `--listen`: where a single node listens, as `host:port`.
     pub listen: Option<String>,
 }
 
 /// The settings of a node, complete and checked.
 #[derive(Debug, Clone)]
 pub struct Loaded {
-    /// What is set, for all later look-ups.
+    /// The values that are set, for all later look-ups.
     pub layers: Layers,
-    /// Who the node is and where it listens.
+    /// The node's identity and listeners.
     pub node: NodeConfig,
-    /// What it starts with.
+    /// The broker's settings at the start.
     pub broker: BrokerConfig,
-    /// What the user should know.
+    /// Warnings for the user.
     pub warnings: Vec<Warning>,
 }
 
-/// Where a setting was made.
+/// Where a setting was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// On this line of the file.
     File(PathBuf, usize),
     /// With this flag.
     Flag(&'static str),
-    /// In Klamm's defaults for a node of its own.
+    /// In Klamm's defaults for a single node.
     BuiltIn,
 }
 
@@ -67,18 +67,18 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Something to know about a setting that is accepted.
+/// A warning about a setting that is accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// Where it was made.
+    /// Where it was set.
     pub origin: Origin,
     /// The setting.
     pub name: String,
-    /// What to know.
+    /// The reason for the warning.
     pub note: Note,
 }
 
-/// What there is to know about a setting that is accepted.
+/// The reason for a warning about a setting that is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Note {
     /// Klamm does not act on it yet.
@@ -89,13 +89,13 @@ pub enum Note {
     OfPlugin,
     /// Kafka no longer has it.
     Removed,
-    /// It is made again further on, and that counts.
+    /// It is set again further on, and that value overrides this one.
     Overridden,
-    /// Neither Kafka nor Klamm has it, nor one that is called nearly so.
+    /// Neither Kafka nor Klamm has it, or a setting with a similar name.
     Unknown,
     /// Neither Kafka nor Klamm has it, and this setting was perhaps meant.
     Near(&'static str),
-    /// It is made for a listener that the node does not have.
+    /// It is set for a listener that the node does not have.
     NoSuchListener,
     /// It names its listener with capitals, and Kafka looks only for the lower case.
     ListenerInCapitals,
@@ -136,7 +136,8 @@ impl fmt::Display for Note {
 }
 
 impl Note {
-    /// What there is to know about a setting whichever value it has; none where Klamm acts on it.
+    /// Returns the note that applies to a setting whatever its value. `None` if Klamm acts on the
+    /// setting.
     pub fn of(setting: &Setting) -> Option<Self> {
         match setting.status {
             Status::Done => None,
@@ -171,10 +172,10 @@ pub enum Problem {
         /// What is wrong.
         reason: String,
     },
-    /// No setting has this name, and one that is called nearly so is unsafe to leave at its default.
+    /// No setting has this name, and the one with a similar name is unsafe to leave at its default.
     #[error("{origin}: there is no setting {name}{}", did_you_mean(*nearest))]
     Unknown {
-        /// Where it was made.
+        /// Where it was set.
         origin: Origin,
         /// The name.
         name: String,
@@ -184,22 +185,22 @@ pub enum Problem {
     /// The value is not valid.
     #[error("{origin}: {error}")]
     Value {
-        /// Where it was made.
+        /// Where it was set.
         origin: Origin,
         /// What is wrong.
         error: InvalidValue,
     },
-    /// The value stands elsewhere, and is not there.
+    /// The value has a variable that cannot be resolved.
     #[error("{origin}: {name}: {error}")]
     Unresolved {
-        /// Where it was made.
+        /// Where it was set.
         origin: Origin,
         /// The setting.
         name: String,
         /// What is wrong.
         error: Unresolved,
     },
-    /// Values do not go together.
+    /// Values conflict.
     #[error(transparent)]
     Conflict(#[from] Conflict),
     /// A file for a cluster that ZooKeeper coordinates.
@@ -207,12 +208,12 @@ pub enum Problem {
         "{origin}: zookeeper.connect is of a cluster with ZooKeeper; since Kafka 4.0 a node needs process.roles"
     )]
     ZooKeeper {
-        /// Where it was made.
+        /// Where it was set.
         origin: Origin,
     },
 }
 
-/// All that is wrong with the settings, in the order it was met.
+/// All problems of the settings, in the order in which they were found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadError {
     /// What is wrong; never empty.
@@ -239,11 +240,11 @@ impl From<Problem> for LoadError {
 /// Folder for data when neither file nor command line names one.
 pub const DEFAULT_DATA_DIR: &str = "klamm-data";
 
-/// Where a node of its own listens for clients; its controller listens on the next port.
+/// Where a single node listens for clients. Its controller listens on the next port.
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
 
-/// A node of its own has one replica of everything, and groups that begin at once: nobody starts many members
-/// together.
+/// The defaults of a single node. It has one replica of everything. Its groups rebalance without an
+/// initial delay, because many members seldom start together there.
 const SINGLE_NODE: &[(&str, &str)] = &[
     ("process.roles", "broker,controller"),
     ("controller.listener.names", "CONTROLLER"),
@@ -263,15 +264,17 @@ pub fn load(options: &Options) -> Result<Loaded, LoadError> {
 /// Loads as [`load`] does, with further config providers. Their values are never read again, so a setting
 /// that has one stays as it is for the life of the node.
 pub fn load_with(options: &Options, others: &mut OtherProviders<'_>) -> Result<Loaded, LoadError> {
-    let mut made = Made::default();
+    let mut draft = Draft::default();
     if let Some(path) = &options.file {
-        made.read_file(path)?;
+        draft.read_file(path)?;
     }
-    made.read_flags(options)?;
-    made.resolve_variables(others)?;
-    made.complete(options.listen.as_deref())?;
-    made.check_names_and_values()?;
-    let values: Values = made
+    draft.read_flags(options)?;
+
+    draft.resolve_variables(others)?;
+    draft.complete(options.listen.as_deref())?;
+    draft.check_names_and_values()?;
+
+    let values: Values = draft
         .entries
         .iter()
         .map(|(name, (value, _))| (name.clone(), value.clone()))
@@ -280,30 +283,32 @@ pub fn load_with(options: &Options, others: &mut OtherProviders<'_>) -> Result<L
         origin: Origin::BuiltIn,
         error,
     })?;
+
     let node = NodeConfig::new(&layers).map_err(Problem::from)?;
     let broker = BrokerConfig::new(&layers).map_err(Problem::from)?;
     broker
         .check_cordoned(&node.log_dirs)
         .map_err(Problem::from)?;
-    made.check_listener_names(&node);
+
+    draft.check_listener_names(&node);
     Ok(Loaded {
-        layers: layers.with_variables(made.variables),
+        layers: layers.with_variables(draft.variables),
         node,
         broker,
-        warnings: made.warnings,
+        warnings: draft.warnings,
     })
 }
 
-/// Settings made so far, the last value of each name, and where it comes from.
+/// The settings collected so far: the last value of each name, and its origin.
 #[derive(Default)]
-struct Made {
+struct Draft {
     entries: BTreeMap<String, (String, Origin)>,
     /// The values that had variables, as they were written.
     variables: Values,
     warnings: Vec<Warning>,
 }
 
-impl Made {
+impl Draft {
     fn read_file(&mut self, path: &Path) -> Result<(), Problem> {
         let failed = |reason: String| Problem::File {
             path: path.to_owned(),
@@ -321,14 +326,17 @@ impl Made {
                     note: Note::Misread,
                 });
             }
-            let before = self
+
+            let overridden = self
                 .entries
                 .insert(property.key.clone(), (property.value, origin));
-            self.warnings.extend(before.map(|(_, origin)| Warning {
-                origin,
-                name: property.key,
-                note: Note::Overridden,
-            }));
+            if let Some((_, origin)) = overridden {
+                self.warnings.push(Warning {
+                    origin,
+                    name: property.key,
+                    note: Note::Overridden,
+                });
+            }
         }
         Ok(())
     }
@@ -347,12 +355,16 @@ impl Made {
         Ok(())
     }
 
-    /// Fills in values that stand elsewhere. Only a setting that has an effect needs its value.
+    /// Resolves the variables in the values. An unresolved variable is an error only in a known
+    /// setting.
     fn resolve_variables(&mut self, others: &mut OtherProviders<'_>) -> Result<(), LoadError> {
         let providers =
             Providers::new(|name| self.entries.get(name).map(|(value, _)| value.as_str()));
         let mut problems = Vec::new();
+
         for (name, (value, origin)) in &mut self.entries {
+            // A value from one of the other providers is never read again, so its variable is not
+            // kept.
             let mut is_fixed = false;
             let resolved = providers.resolve_with(value, &mut |class, variable| {
                 let answer = others(class, variable);
@@ -361,10 +373,10 @@ impl Made {
             });
             match resolved {
                 Ok(Some(resolved)) if is_fixed => *value = resolved,
-                Ok(Some(resolved)) => drop(
-                    self.variables
-                        .insert(name.clone(), std::mem::replace(value, resolved)),
-                ),
+                Ok(Some(resolved)) => {
+                    let written = std::mem::replace(value, resolved);
+                    self.variables.insert(name.clone(), written);
+                }
                 Ok(None) => {}
                 Err(error) if names::setting_of(name).is_some() => {
                     problems.push(Problem::Unresolved {
@@ -376,6 +388,7 @@ impl Made {
                 Err(_) => {}
             }
         }
+
         if problems.is_empty() {
             Ok(())
         } else {
@@ -383,7 +396,7 @@ impl Made {
         }
     }
 
-    /// Adds what a node of its own needs, and the second name of its id.
+    /// Adds the defaults of a single node, and sets `node.id` and `broker.id` from each other.
     fn complete(&mut self, listen: Option<&str>) -> Result<(), Problem> {
         if !self.entries.contains_key("process.roles") {
             if let Some((_, origin)) = self.entries.get("zookeeper.connect") {
@@ -399,6 +412,7 @@ impl Made {
                 reason,
             });
         }
+
         for (name, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
             if let Some((value, origin)) = self.entries.get(other).cloned() {
                 self.entries
@@ -416,6 +430,7 @@ impl Made {
         for (name, value) in SINGLE_NODE {
             self.put_missing(name, value);
         }
+
         if self
             .entries
             .contains_key("remote.log.storage.system.enable")
@@ -437,6 +452,7 @@ impl Made {
             text: text.to_owned(),
             reason,
         };
+
         let client: HostPort = text
             .parse()
             .map_err(|error: klamm_text::endpoint::AddressError| failed(error.to_string()))?;
@@ -445,6 +461,7 @@ impl Made {
                 "listeners is set as well; use one of them".to_owned(),
             ));
         }
+
         let controller = HostPort {
             host: "127.0.0.1".to_owned(),
             port: controller_port(client.port),
@@ -453,6 +470,7 @@ impl Made {
             "listeners",
             &format!("PLAINTEXT://{client},CONTROLLER://{controller}"),
         );
+
         if !self
             .entries
             .contains_key("controller.quorum.bootstrap.servers")
@@ -483,7 +501,7 @@ impl Made {
             let is_set = |name: &str| {
                 self.entries
                     .get(name)
-                    .is_some_and(|it| it.1 != Origin::BuiltIn)
+                    .is_some_and(|(_, origin)| *origin != Origin::BuiltIn)
             };
             match check(name, value, origin) {
                 Ok(Some(Note::Near(nearest))) if names::is_unsafe_to_miss(nearest, is_set) => {
@@ -506,6 +524,7 @@ impl Made {
                 Err(problem) => problems.push(problem),
             }
         }
+
         if problems.is_empty() {
             Ok(())
         } else {
@@ -513,7 +532,7 @@ impl Made {
         }
     }
 
-    /// Warns of the settings that would have an effect, but for the listener that they name.
+    /// Warns of settings that have no effect only because of the listener that they name.
     fn check_listener_names(&mut self, node: &NodeConfig) {
         for (name, (_, origin)) in &self.entries {
             let counts = names::setting_of(name).is_some_and(names::counts_for_listeners);
@@ -533,7 +552,8 @@ impl Made {
     }
 }
 
-/// The port after the clients', and none in particular when they have none in particular.
+/// Returns the port after the client port. If the system chooses that one (0), it chooses this one
+/// too.
 fn controller_port(client: u16) -> u16 {
     match client {
         0 => 0,
@@ -561,7 +581,7 @@ fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Probl
             })?;
             Ok((!names::counts_for_listeners(setting)).then_some(Note::NotImplemented))
         }
-        // These say how variables are resolved, and were read for that.
+        // These configure the resolution of variables, which has already read them.
         Name::OfPlugin if name.starts_with("config.providers.") => Ok(None),
         Name::OfAuthorizer => Ok(None),
         Name::OfPlugin => Ok(Some(Note::OfPlugin)),

@@ -1,5 +1,5 @@
-//! Names in a broker's settings that are not simply in the table: for one listener, for a plugin, gone,
-//! mistyped.
+//! Classifies the names in a broker's settings that are not in the table: those for one listener,
+//! those of plugins, removed ones and mistyped ones.
 
 use crate::setting::{Scope, Setting, Status};
 use crate::table;
@@ -18,8 +18,8 @@ pub enum Name {
     OfPlugin,
     /// A setting that Kafka had before 4.0.
     Removed,
-    /// None that exists. Where it is nearly one, that was perhaps meant; others are for programs beside the
-    /// broker.
+    /// No such setting exists. It holds a similar name, if there is one, which was perhaps meant.
+    /// Other unknown names are for programs beside the broker.
     Unknown(Option<&'static str>),
 }
 
@@ -105,8 +105,8 @@ const REMOVED_PREFIXES: &[&str] = &[
     "zookeeper.",
 ];
 
-/// Settings whose default can let somebody in, or puts data into another folder, store or cluster. The names of
-/// one row stand for each other.
+/// Settings whose default can grant access, or put data into another folder, store or cluster. The
+/// names of one row are alternatives to each other.
 const UNSAFE_TO_MISS: &[&[&str]] = &[
     &["authorizer.class.name"],
     &["klamm.console.oidc.issuer.url"],
@@ -145,7 +145,7 @@ pub(crate) fn listener_of(name: &str) -> Option<&str> {
     Some(name.strip_prefix("listener.name.")?.split_once('.')?.0)
 }
 
-/// What `name` stands for in a broker's settings.
+/// Returns what `name` stands for in a broker's settings.
 pub fn classify(name: &str) -> Name {
     let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     if let Some(setting) = table::find(Scope::Broker, name) {
@@ -163,7 +163,7 @@ pub fn classify(name: &str) -> Name {
     }
 }
 
-/// The setting that a name of the table, or a name for one listener, stands for.
+/// Returns the setting that a name of the table, or a name for one listener, stands for.
 pub(crate) fn setting_of(name: &str) -> Option<&'static Setting> {
     match classify(name) {
         Name::Known(setting) | Name::OfListener(setting) => Some(setting),
@@ -171,20 +171,20 @@ pub(crate) fn setting_of(name: &str) -> Option<&'static Setting> {
     }
 }
 
-/// Whether Klamm acts on this setting where it is made for one listener: those of TLS and SASL.
+/// Whether Klamm acts on this setting if it is set for one listener. It does for those of TLS and
+/// SASL.
 pub(crate) fn counts_for_listeners(setting: &Setting) -> bool {
-    let is_security = [
+    let security_prefixes = [
         "ssl.",
         "klamm.ssl.",
         "klamm.sasl.",
         "sasl.",
         "connections.max.reauth",
         "principal.",
-    ]
-    .iter();
+    ];
     setting.status == Status::Done
-        && is_security
-            .copied()
+        && security_prefixes
+            .into_iter()
             .any(|prefix| setting.name.starts_with(prefix))
 }
 

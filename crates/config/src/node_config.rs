@@ -24,7 +24,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// The protocol of that name.
+    /// Returns the protocol of that name.
     pub fn from_name(name: &str) -> Option<Self> {
         [
             Self::Plaintext,
@@ -33,7 +33,7 @@ impl SecurityProtocol {
             Self::SaslSsl,
         ]
         .into_iter()
-        .find(|p| p.name() == name)
+        .find(|protocol| protocol.name() == name)
     }
 
     /// Whether its connections are encrypted.
@@ -57,12 +57,12 @@ impl SecurityProtocol {
     }
 }
 
-/// Where a node listens, or says that it does.
+/// An address on which a node listens, or which it advertises.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
     /// Name, in capitals.
     pub name: String,
-    /// Host; `None` is every interface, and of an advertised listener the machine's own name.
+    /// The host. `None` means every interface, or the machine's own name in an advertised listener.
     pub host: Option<String>,
     /// TCP port; 0 lets the system choose.
     pub port: u16,
@@ -160,11 +160,12 @@ pub(crate) fn shown(layers: &Layers, name: &str) -> Option<String> {
 }
 
 impl NodeConfig {
-    /// Puts a node's settings together; fails when they do not make a node.
+    /// Builds a node's settings. Fails if they do not describe a valid node.
     pub fn new(layers: &Layers) -> Result<Self, Conflict> {
         let raw = Raw::read(|setting| layers.value(setting));
         let roles = roles(&raw)?;
         let protocols = Protocols::new(layers, &raw)?;
+
         let is_controllers = |listener: &Listener| raw.is_controllers(&listener.name);
         let (controller_listeners, broker_listeners) = protocols
             .listeners("listeners", &raw.listeners)?
@@ -174,11 +175,13 @@ impl NodeConfig {
             Some(addresses) => Some(protocols.listeners("advertised.listeners", addresses)?),
             None => None,
         };
+
         let log_dirs = raw.log_dirs();
         let metadata_log_dir = raw
             .metadata_log_dir
             .as_deref()
             .map_or_else(|| log_dirs[0].clone(), absolute_log_dir);
+
         let mut config = Self {
             node_id: node_id(&raw)?,
             roles,
@@ -197,6 +200,8 @@ impl NodeConfig {
             metrics_listener: metrics_listener(&raw.klamm_metrics_listener)?,
             worker_threads: raw.klamm_worker_threads.unsigned_abs() as usize,
         };
+
+        // The advertised listeners derive from the node's own listeners and from the voters.
         config.advertised_broker_listeners = config.advertised_brokers(&raw, advertised.as_deref());
         config.advertised_controller_listeners =
             config.advertised_controllers(&raw, advertised.as_deref());
@@ -210,7 +215,7 @@ impl NodeConfig {
             .broker_listeners
             .iter()
             .chain(&self.controller_listeners)
-            .map(|it| &it.name);
+            .map(|listener| &listener.name);
         own.chain(&self.controller_listener_names)
             .any(|name| name.to_lowercase() == lower_case)
     }
@@ -219,15 +224,16 @@ impl NodeConfig {
         match advertised {
             Some(listeners) => listeners
                 .iter()
-                .filter(|l| !raw.is_controllers(&l.name))
+                .filter(|listener| !raw.is_controllers(&listener.name))
                 .cloned()
                 .collect(),
             None => self.broker_listeners.clone(),
         }
     }
 
-    /// A controller's listener that is not advertised itself, and listens everywhere, is found where the
-    /// voters say.
+    /// Returns the advertised controller listeners. If the first one is not in
+    /// `advertised.listeners` and listens on every interface, it gets this node's address from the
+    /// voters.
     fn advertised_controllers(&self, raw: &Raw, advertised: Option<&[Listener]>) -> Vec<Listener> {
         let own = self
             .voters
@@ -235,19 +241,21 @@ impl NodeConfig {
             .find(|voter| voter.id == self.node_id)
             .map(|voter| &voter.address);
         let names = raw.controller_listener_names.iter().flatten().enumerate();
-        let listeners = names.filter_map(|(i, name)| {
+        let listeners = names.filter_map(|(index, name)| {
             let named = |listener: &&Listener| listener.name.eq_ignore_ascii_case(name);
             if let Some(listener) = advertised.into_iter().flatten().find(named) {
                 return Some(listener.clone());
             }
+
             let mut listener = self.controller_listeners.iter().find(named)?.clone();
             let everywhere = listener
                 .host
                 .as_deref()
                 .is_none_or(|host| host == "0.0.0.0");
             match own {
-                Some(own) if i == 0 && everywhere => {
-                    (listener.host, listener.port) = (Some(own.host.clone()), own.port);
+                Some(own) if index == 0 && everywhere => {
+                    listener.host = Some(own.host.clone());
+                    listener.port = own.port;
                 }
                 _ if everywhere => listener.host = None,
                 _ => {}
@@ -265,11 +273,13 @@ impl NodeConfig {
                 .to_owned()
             },
         )?;
+
         if self.roles.controller {
             self.check_controller(raw)?;
         } else {
             self.check_without_controller(raw)?;
         }
+
         if self.roles.broker {
             self.check_broker()?;
         } else {
@@ -280,6 +290,7 @@ impl NodeConfig {
                 )
             })?;
         }
+
         let mut advertised = self
             .advertised_broker_listeners
             .iter()
@@ -303,6 +314,7 @@ impl NodeConfig {
                 )
             },
         )?;
+
         require(!self.controller_listener_names.is_empty(), || {
             "controller.listener.names must name the listener of the controller".to_owned()
         })?;
@@ -324,6 +336,7 @@ impl NodeConfig {
                 "controller.quorum.voters must not hold this node, {id}, since process.roles does not hold controller"
             )
         })?;
+
         require(
             raw.controller_listener_names.iter().flatten().count() > 0,
             || {
@@ -342,13 +355,14 @@ impl NodeConfig {
         let advertised: BTreeSet<_> = self
             .advertised_broker_listeners
             .iter()
-            .map(|l| l.name.as_str())
+            .map(|listener| listener.name.as_str())
             .collect();
         let names = || advertised.iter().copied().collect::<Vec<_>>().join(", ");
         require(!advertised.is_empty(), || {
             "a broker needs a listener: all of listeners are in controller.listener.names"
                 .to_owned()
         })?;
+
         let inter_broker = self.inter_broker_listener.as_str();
         require(advertised.contains(inter_broker), || {
             format!(
@@ -356,10 +370,11 @@ impl NodeConfig {
                 names()
             )
         })?;
+
         let listeners: BTreeSet<_> = self
             .broker_listeners
             .iter()
-            .map(|l| l.name.as_str())
+            .map(|listener| listener.name.as_str())
             .collect();
         require(advertised.is_subset(&listeners), || {
             format!(
@@ -373,14 +388,14 @@ impl NodeConfig {
 impl Raw {
     fn log_dirs(&self) -> Vec<PathBuf> {
         // `/a` and `/a/` are different texts, but equal paths.
-        let mut seen = BTreeSet::new();
-        let paths = self
-            .log_dirs
-            .as_ref()
-            .unwrap_or(&self.log_dir)
-            .iter()
-            .map(|path| absolute_log_dir(path));
-        paths.filter(|path| seen.insert(path.clone())).collect()
+        let mut paths = Vec::new();
+        for text in self.log_dirs.as_ref().unwrap_or(&self.log_dir) {
+            let path = absolute_log_dir(text);
+            if !paths.contains(&path) {
+                paths.push(path);
+            }
+        }
+        paths
     }
 
     fn is_controllers(&self, name: &str) -> bool {
@@ -409,6 +424,7 @@ fn node_id(raw: &Raw) -> Result<i32, Conflict> {
         .or((raw.broker_id >= 0).then_some(raw.broker_id));
     let node_id = node_id
         .ok_or_else(|| Conflict::new("node.id is missing: it must be unique in the cluster"))?;
+
     require(raw.broker_id < 0 || raw.broker_id == node_id, || {
         format!(
             "node.id ({node_id}) and its old name broker.id ({}) must be the same",
@@ -427,7 +443,7 @@ fn metrics_listener(text: &str) -> Result<Option<HostPort>, Conflict> {
         .map_err(|error| Conflict::new(format!("klamm.metrics.listener: {error}")))
 }
 
-/// Entries that their setting's validity has checked.
+/// Parses entries that their setting's validity has already checked.
 fn parsed<T: std::str::FromStr>(entries: &[String]) -> Vec<T> {
     entries
         .iter()
@@ -439,15 +455,15 @@ fn parsed<T: std::str::FromStr>(entries: &[String]) -> Vec<T> {
 struct Protocols(BTreeMap<String, SecurityProtocol>);
 
 impl Protocols {
-    /// Reads the map. Where it is not set and no listener asks for more, controllers' listeners are
-    /// plaintext.
+    /// Reads `listener.security.protocol.map`. If it is not set and no listener is named after a
+    /// secured protocol, the controller listeners are plaintext.
     fn new(layers: &Layers, raw: &Raw) -> Result<Self, Conflict> {
         let mut map = BTreeMap::new();
         for entry in raw
             .listener_security_protocol_map
             .split(',')
             .map(str::trim)
-            .filter(|e| !e.is_empty())
+            .filter(|entry| !entry.is_empty())
         {
             let (name, protocol) = entry.rsplit_once(':').ok_or_else(|| {
                 Conflict::new(format!(
@@ -457,11 +473,12 @@ impl Protocols {
             let protocol = protocol_of(protocol.trim(), "listener.security.protocol.map")?;
             map.insert(name.trim().to_uppercase(), protocol);
         }
+
         let is_set = layers.text("listener.security.protocol.map").is_some();
         let listener_names = raw
             .listeners
             .iter()
-            .filter_map(|l| l.split_once(':'))
+            .filter_map(|listener| listener.split_once(':'))
             .map(|(name, _)| name);
         let controllers = raw.controller_listener_names.iter().flatten();
         let mut names = listener_names.chain(controllers.clone().map(String::as_str));
@@ -482,8 +499,9 @@ impl Protocols {
             .iter()
             .map(|address| self.listener(setting, address))
             .collect::<Result<_, _>>()?;
-        for (i, listener) in listeners.iter().enumerate() {
-            for other in &listeners[..i] {
+
+        for (index, listener) in listeners.iter().enumerate() {
+            for other in &listeners[..index] {
                 require(other.name != listener.name, || {
                     format!("{setting} holds {} twice", listener.name)
                 })?;
@@ -534,12 +552,14 @@ impl Protocols {
             )?;
             return Ok(protocol.name().to_owned());
         };
+
         require(
             layers.text("security.inter.broker.protocol").is_none(),
             || {
                 "only one of inter.broker.listener.name and security.inter.broker.protocol can be set".to_owned()
             },
         )?;
+
         let name = name.to_uppercase();
         require(self.0.contains_key(&name), || {
             format!(
@@ -559,7 +579,8 @@ fn protocol_of(name: &str, setting: &str) -> Result<SecurityProtocol, Conflict> 
     })
 }
 
-/// Two listeners may share a port only when one is bound to an IPv4 address and the other to an IPv6 address.
+/// Whether two listeners collide. They may share a port only when one is bound to an IPv4 address
+/// and the other to an IPv6 address.
 fn same_port(one: &Listener, other: &Listener) -> bool {
     let is_v6 = |listener: &Listener| {
         let host: Option<std::net::IpAddr> =

@@ -33,14 +33,15 @@ impl OffsetReset {
     }
 }
 
-/// The milliseconds of an ISO 8601 duration of days, hours, minutes and seconds, such as `P1DT2H30M0.5S`;
-/// `None` if it is none.
+/// Returns the milliseconds of an ISO 8601 duration of days, hours, minutes and seconds, such as
+/// `P1DT2H30M0.5S`. `None` for any other text.
 pub fn duration_ms(text: &str) -> Option<i64> {
     let rest = text.strip_prefix('P')?;
     let (days, time) = match rest.split_once('T') {
         Some((days, time)) => (days, Some(time)),
         None => (rest, None),
     };
+
     let days_ms = if days.is_empty() {
         0
     } else {
@@ -55,7 +56,8 @@ pub fn duration_ms(text: &str) -> Option<i64> {
     }
 }
 
-/// At least one number with a unit, the units in this order, only seconds with a fraction.
+/// Returns the milliseconds of one or more numbers with units. The units must be in the order of
+/// `units`, and only seconds may have a fraction.
 fn units_ms(text: &str, units: &[(char, i64)]) -> Option<i64> {
     let mut units = units.iter();
     let mut rest = text;
@@ -64,6 +66,7 @@ fn units_ms(text: &str, units: &[(char, i64)]) -> Option<i64> {
         let number = &rest[..end];
         let unit = rest.as_bytes()[end] as char;
         let (_, unit_ms) = units.find(|(known, _)| *known == unit)?;
+
         let is_whole = !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit());
         let has_fraction = unit == 'S' && number.starts_with(|c: char| c.is_ascii_digit());
         let ms = match number.parse::<f64>() {
@@ -71,6 +74,7 @@ fn units_ms(text: &str, units: &[(char, i64)]) -> Option<i64> {
             Ok(count) if is_whole || has_fraction => (count * *unit_ms as f64) as i64,
             _ => return None,
         };
+
         total_ms = total_ms.saturating_add(ms);
         rest = &rest[end + 1..];
     }

@@ -24,6 +24,7 @@ impl RackSubnets {
                 ))
             })
         };
+
         let mut subnets = entries.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         subnets.sort_by_key(|(subnet, _)| std::cmp::Reverse(subnet.prefix_len()));
         Ok(Self(subnets))

@@ -20,7 +20,7 @@ command line (`--set name=value`), and adds its own under `klamm.`. This page is
   Klamm has nothing it would tune.
 ";
 
-/// The whole page, in Markdown.
+/// Returns the whole page, in Markdown.
 pub fn markdown() -> String {
     let mut page = HEAD.to_owned();
     let scopes = [
@@ -29,6 +29,7 @@ pub fn markdown() -> String {
         (Scope::Group, "Group"),
         (Scope::ClientMetrics, "Client metrics"),
     ];
+
     for (scope, title) in scopes {
         let sections: Vec<_> = SECTIONS
             .iter()
@@ -61,6 +62,7 @@ fn write_section(page: &mut String, section: &Section) {
             "\n| Setting | Type | Default | Valid | {last} | Klamm | |\n|---|---|---|---|---|---|---|"
         ),
     );
+
     for setting in section
         .settings
         .iter()
@@ -98,12 +100,14 @@ fn default(setting: &Setting) -> String {
     }
 }
 
-/// A large number in a larger unit, where the setting's name tells the unit and the number is whole in it.
+/// Returns a large number in a larger unit, if the setting's name gives its unit and it divides
+/// evenly.
 fn readable(name: &str, text: &str) -> Option<String> {
     let number: u64 = text.parse().ok()?;
     if number == i64::MAX as u64 || number == i32::MAX as u64 {
         return Some("the largest".to_owned());
     }
+
     let bytes = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     let times = [
         (86_400_000, "d"),
@@ -116,6 +120,7 @@ fn readable(name: &str, text: &str) -> Option<String> {
         Some("ms") => times.as_slice(),
         _ => return None,
     };
+
     let (unit, symbol) = units
         .iter()
         .find(|(unit, _)| number >= *unit && number.is_multiple_of(*unit))?;

@@ -87,6 +87,7 @@ impl TopicConfig {
                 "remote.storage.enable cannot be true for a compacted topic: cleanup.policy must be delete or empty",
             ));
         }
+
         let ms = self.effective_local_retention_ms();
         let bytes = self.effective_local_retention_bytes();
         self.check_limits("ms", self.remote_copy_lag_ms, ms, self.retention_ms)?;
@@ -100,21 +101,18 @@ impl TopicConfig {
 
     fn check_limits(&self, unit: &str, lag: i64, local: i64, total: i64) -> Result<(), Conflict> {
         let local_text = format!("local.retention.{unit} ({local})");
-        Err(Conflict::new(
-            if total >= 0 && !(0..=total).contains(&local) {
-                format!(
-                    "{local_text} must not be unlimited or greater than retention.{unit} ({total})"
-                )
-            } else if local >= 0 && lag > local {
-                format!("remote.copy.lag.{unit} ({lag}) must not be greater than {local_text}")
-            } else if self.remote_log_copy_disable && local != total {
-                format!(
-                    "with remote.log.copy.disable=true, {local_text} must be -2 or equal retention.{unit} ({total})"
-                )
-            } else {
-                return Ok(());
-            },
-        ))
+        let problem = if total >= 0 && !(0..=total).contains(&local) {
+            format!("{local_text} must not be unlimited or greater than retention.{unit} ({total})")
+        } else if local >= 0 && lag > local {
+            format!("remote.copy.lag.{unit} ({lag}) must not be greater than {local_text}")
+        } else if self.remote_log_copy_disable && local != total {
+            format!(
+                "with remote.log.copy.disable=true, {local_text} must be -2 or equal retention.{unit} ({total})"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Conflict::new(problem))
     }
 
     /// Checks the new settings of a topic that was tiered so far (KIP-950).

@@ -1,8 +1,9 @@
 //! The present values of a listener's security settings, where config providers supply them.
 //!
-//! The file's variables are resolved at the start, and again here, so that a renewed key or password takes
-//! effect. A stored setting's variables are resolved only here, and only in passwords: no answer and no error
-//! shows those, so whoever may change settings cannot read the node's files through them.
+//! The file's variables are resolved at the start, and again here, so that a renewed key or
+//! password takes effect. A stored setting's variables are resolved only here, and only in
+//! passwords. No response and no error shows a password, so a user who may change settings cannot
+//! read the node's files through them.
 
 use std::sync::Arc;
 
@@ -23,8 +24,8 @@ pub struct SecretError {
 }
 
 impl Layers {
-    /// Returns the layers with what the variables of a listener's security settings stand for now. Waits for
-    /// the disk if there are any.
+    /// Returns the layers with the current values of the variables in a listener's security
+    /// settings. Waits for the disk if there are any.
     pub fn with_current_secrets(&self, listener: &str) -> Result<Self, SecretError> {
         let mut current = self.clone();
         let listener = listener.to_lowercase();
@@ -32,6 +33,7 @@ impl Layers {
             let is_own = names::listener_of(name).is_none_or(|named| named == listener);
             names::setting_of(name).filter(|setting| is_own && TEXT_NAMES.contains(&setting.name))
         };
+
         let in_file = |name: &str| self.file.get(name).map(String::as_str);
         let of_file = Providers::new(in_file);
         for (name, text) in self.variables.iter() {
@@ -40,6 +42,7 @@ impl Layers {
                     .insert(name.clone(), resolve(&of_file, setting, text)?);
             }
         }
+
         // Without providers, `${a:b}` in a stored password is part of the password.
         if self
             .text("config.providers")

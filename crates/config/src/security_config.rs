@@ -82,12 +82,12 @@ pub(crate) const TEXT_NAMES: &[&str] = &[
 ];
 
 impl SecurityConfig {
-    /// The settings of a node, whatever listeners say.
+    /// Returns the node's settings, without those of its listeners.
     pub fn new(layers: &Layers) -> Self {
         Self::read(|setting| layers.effective(setting))
     }
 
-    /// The settings of a listener.
+    /// Returns the settings of a listener.
     pub fn for_listener(layers: &Layers, listener: &str) -> Self {
         Self::read(|setting| of_listener(layers, listener, setting))
     }
@@ -102,6 +102,7 @@ impl SecurityConfig {
             .into_iter()
             .chain([of_listener, String::new()])
             .collect();
+
         let text = |name| {
             prefixes
                 .iter()
@@ -114,8 +115,9 @@ impl SecurityConfig {
     }
 }
 
-/// Returns the text of the value that was checked, so that a second reader cannot see another value in it.
-/// Lists of rules may repeat an entry, and a password counts as it was written.
+/// Returns the text of the value that was checked, so that a second parser cannot read another
+/// value from it. A list is only trimmed, because lists of rules may repeat an entry. A password
+/// stays as it was written.
 fn as_parsed(name: &str, text: &str) -> String {
     let setting = table::known(Scope::Broker, name);
     match setting.kind {

@@ -2,7 +2,7 @@
 
 use crate::validity::Validity;
 
-/// What a setting is a setting of.
+/// The kind of resource that a setting belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Scope {
     /// A node, whether broker or controller.
@@ -39,7 +39,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The number that DescribeConfigs answers carry for this type.
+    /// Returns the number that DescribeConfigs answers carry for this type.
     pub const fn code(self) -> i8 {
         match self {
             Kind::Boolean => 1,
@@ -54,7 +54,7 @@ impl Kind {
         }
     }
 
-    /// The type's name as users write it.
+    /// Returns the type's name as users write it.
     pub const fn name(self) -> &'static str {
         match self {
             Kind::Boolean => "boolean",
@@ -70,7 +70,7 @@ impl Kind {
     }
 }
 
-/// The value of a setting that nobody set.
+/// The value of a setting that is not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Default {
     /// There is none: a node does not start without a value.
@@ -123,7 +123,7 @@ pub struct Setting {
     pub name: &'static str,
     /// Type of its value.
     pub kind: Kind,
-    /// Value when nobody set it.
+    /// The value if it is not set.
     pub default: Default,
     /// Which values of the type are allowed.
     pub validity: Validity,
@@ -133,19 +133,20 @@ pub struct Setting {
     pub status: Status,
     /// What it does, in Markdown.
     pub doc: &'static str,
-    /// Whether users see it unasked.
+    /// Whether it is shown to users who have not set it.
     pub shown: Shown,
-    /// Broker setting whose value counts when this one has none, and by what that value is multiplied.
+    /// The broker setting that applies if this one has no value, and the factor that converts its
+    /// unit.
     pub fallback: Option<(&'static str, i64)>,
-    /// Of a topic's or group's setting, the broker's setting that applies to those without a value of their
-    /// own.
+    /// For a topic's or group's setting: the broker setting that applies if the topic or group has
+    /// no value of its own.
     pub broker_name: Option<&'static str>,
-    /// Least value that it may be given while the broker runs, where that is more than a file may say.
+    /// The lowest value that may be set while the broker runs, if a file may set a lower one.
     pub run_time_min: Option<i64>,
 }
 
 impl Setting {
-    /// The default as written in a file; `None` for null, and where there is none.
+    /// Returns the default as written in a file; `None` for null, and where there is none.
     pub const fn default_text(&self) -> Option<&'static str> {
         match self.default {
             Default::Value(text) => Some(text),
@@ -172,10 +173,6 @@ impl Setting {
         status: Status,
         doc: &'static str,
     ) -> Self {
-        let shown = Shown::Always;
-        let fallback = None;
-        let broker_name = None;
-        let run_time_min = None;
         Self {
             name,
             kind,
@@ -184,10 +181,10 @@ impl Setting {
             mode,
             status,
             doc,
-            shown,
-            fallback,
-            broker_name,
-            run_time_min,
+            shown: Shown::Always,
+            fallback: None,
+            broker_name: None,
+            run_time_min: None,
         }
     }
 

@@ -30,7 +30,7 @@ use klamm_text::spelling;
 pub struct Section {
     /// The title.
     pub title: &'static str,
-    /// What the settings are settings of.
+    /// The kind of resource that the settings belong to.
     pub scope: Scope,
     /// The settings, in the order they are documented in.
     pub settings: &'static [Setting],
@@ -88,7 +88,7 @@ const fn broker(title: &'static str, settings: &'static [Setting]) -> Section {
     }
 }
 
-/// The settings of `scope`, in the order they are documented in.
+/// Returns the settings of `scope`, in the order they are documented in.
 pub fn all(scope: Scope) -> impl Iterator<Item = &'static Setting> {
     SECTIONS
         .iter()
@@ -96,7 +96,7 @@ pub fn all(scope: Scope) -> impl Iterator<Item = &'static Setting> {
         .flat_map(|section| section.settings)
 }
 
-/// The setting of that name.
+/// Returns the setting of that name.
 pub fn find(scope: Scope, name: &str) -> Option<&'static Setting> {
     static BY_NAME: LazyLock<HashMap<(Scope, &'static str), &'static Setting>> =
         LazyLock::new(|| {
@@ -106,22 +106,23 @@ pub fn find(scope: Scope, name: &str) -> Option<&'static Setting> {
                     section
                         .settings
                         .iter()
-                        .map(|s| ((section.scope, s.name), s))
+                        .map(|setting| ((section.scope, setting.name), setting))
                 })
                 .collect()
         });
     BY_NAME.get(&(scope, name)).copied()
 }
 
-/// A setting that this crate itself names, and whose name a test has therefore looked up.
+/// Returns a setting that this crate itself names. A test has looked up every such name.
 pub(crate) fn known(scope: Scope, name: &str) -> &'static Setting {
     find(scope, name).expect("the crate names only settings of its own table")
 }
 
-/// The setting of `scope` whose name is most like `name`, if one is near enough to be what was meant.
+/// Returns the setting of `scope` whose name is most like `name`, if one is near enough to be what
+/// was meant.
 pub fn nearest(scope: Scope, name: &str) -> Option<&'static str> {
-    let far = 2.max(name.chars().count() / 5);
-    spelling::nearest(name, all(scope).map(|setting| setting.name), far)
+    let distance_max = 2.max(name.chars().count() / 5);
+    spelling::nearest(name, all(scope).map(|setting| setting.name), distance_max)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::table;
 use crate::value::{FromValue, InvalidValue, Value, not_in_the_table};
 
 snapshot! {
-    /// A topic's settings; immutable, built anew when one of them changes.
+    /// A topic's settings. They are immutable, and built again when one of them changes.
     pub TopicConfig of Topic {
         cleanup_policy: CleanupPolicy = "cleanup.policy",
         compression_gzip_level: i32 = "compression.gzip.level",
@@ -77,7 +77,7 @@ pub enum TopicConfigError {
     /// A value is not valid by itself.
     #[error(transparent)]
     Value(#[from] InvalidValue),
-    /// Two values do not go together.
+    /// Two values conflict.
     #[error(transparent)]
     Conflict(#[from] Conflict),
 }
@@ -89,12 +89,14 @@ pub(crate) fn did_you_mean(nearest: Option<&str>) -> String {
 }
 
 impl TopicConfig {
-    /// The settings of a topic that sets none itself.
+    /// Returns the settings of a topic that sets none itself.
     pub fn defaults(layers: &Layers) -> Self {
         let mut config = Self::read(|setting| inherited(layers, setting));
         config.retention_ms = config.retention_ms.max(-1);
+
         let has_tier = table::known(Scope::Broker, "remote.log.storage.system.enable");
         config.node_has_tier = bool::from_value(layers.effective(has_tier));
+
         let is_set = |name| {
             layers
                 .text(name)
@@ -105,7 +107,7 @@ impl TopicConfig {
         config
     }
 
-    /// The settings of a topic that sets these itself, over `self` as the settings of a topic that sets none.
+    /// Returns the settings of a topic with these overrides. `self` has the defaults.
     pub fn with_overrides(&self, overrides: &Values) -> Result<Self, TopicConfigError> {
         let mut config = self.clone();
         for (name, text) in overrides {
@@ -116,7 +118,8 @@ impl TopicConfig {
         Ok(config)
     }
 
-    /// The same, leaving out and telling what is refused: for records that are already in the metadata log.
+    /// Like `with_overrides`, but leaves out the refused settings and returns their errors. This is
+    /// for records that are already in the metadata log.
     pub fn with_valid_overrides(&self, overrides: &Values) -> (Self, Vec<TopicConfigError>) {
         let mut config = self.clone();
         let mut refused = Vec::new();
@@ -130,7 +133,7 @@ impl TopicConfig {
         (config, refused)
     }
 
-    /// Size at which a segment is closed.
+    /// Returns the size at which a segment is closed.
     pub fn segment_size(&self) -> i32 {
         self.internal_segment_bytes.unwrap_or(self.segment_bytes)
     }
@@ -143,6 +146,7 @@ impl TopicConfig {
                 "min.compaction.lag.ms ({min}) must not be greater than max.compaction.lag.ms ({max})"
             )));
         }
+
         self.check_validation()?;
         if self.is_relayed && !self.node_has_tier {
             return Err(Conflict::new(
@@ -151,28 +155,27 @@ impl TopicConfig {
                  all brokers",
             ));
         }
+
         if self.remote_storage_enable {
-            self.check_tiering()
-        } else {
-            Ok(())
+            self.check_tiering()?;
         }
+        Ok(())
     }
 
     fn check_validation(&self) -> Result<(), Conflict> {
-        let problem = match self.validates_keys || self.validates_values {
-            true if !self.node_has_registry => {
-                "Schema validation needs confluent.schema.registry.url in the settings of every broker and controller"
-            }
-            false if self.validates_content => {
-                "klamm.schema.validation.content needs confluent.value.schema.validation or confluent.key.schema.validation"
-            }
-            _ => return Ok(()),
+        let validates = self.validates_keys || self.validates_values;
+        let problem = if validates && !self.node_has_registry {
+            "Schema validation needs confluent.schema.registry.url in the settings of every broker and controller"
+        } else if !validates && self.validates_content {
+            "klamm.schema.validation.content needs confluent.value.schema.validation or confluent.key.schema.validation"
+        } else {
+            return Ok(());
         };
         Err(Conflict::new(problem.to_owned()))
     }
 }
 
-/// The value of a topic's setting when the topic sets none.
+/// Returns the value of a topic's setting when the topic sets none.
 pub(crate) fn inherited(layers: &Layers, setting: &Setting) -> Value {
     match setting.broker_name {
         Some(name) => layers.effective(table::known(Scope::Broker, name)),

@@ -6,16 +6,17 @@ use crate::offset_reset::OffsetReset;
 pub use crate::offset_reset::duration_ms;
 use klamm_text::endpoint::{HostCounts, HostPort, Voter};
 
-/// What is asked of a value beyond its type. Null is never checked: only a default can be null.
+/// The requirement on a value beyond its type. Null is never checked, because only a default can be
+/// null.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Validity {
     /// Nothing.
     Any,
     /// A number no less than this.
     AtLeast(i64),
-    /// A number from the one to the other.
+    /// A number between these bounds, inclusive.
     Between(i64, i64),
-    /// A floating point number from the one to the other.
+    /// A floating point number between these bounds, inclusive.
     Fraction(f64, f64),
     /// One of these words.
     OneOf(&'static [&'static str]),
@@ -119,7 +120,7 @@ fn is_offset_reset(text: &str) -> bool {
 }
 
 impl fmt::Display for Validity {
-    /// Goes on from "must be".
+    /// Writes the words that follow "must be" in an error.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Validity::Any => f.write_str("anything"),

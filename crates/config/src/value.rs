@@ -41,7 +41,7 @@ pub enum Value {
     Double(f64),
     /// Of a string, class or password.
     Text(String),
-    /// Of a list: no text is empty, none is there twice.
+    /// Of a list. It has no empty and no repeated entries.
     List(Vec<String>),
 }
 
@@ -80,7 +80,7 @@ impl Setting {
         })
     }
 
-    /// The same for a value that is set while the broker runs.
+    /// Reads and checks a value that is set while the broker runs.
     pub fn parse_at_run_time(&self, text: &str) -> Result<Value, InvalidValue> {
         let value = self.parse(text)?;
         match (self.run_time_min, &value) {
@@ -92,7 +92,7 @@ impl Setting {
         }
     }
 
-    /// The value when nobody set one; null also where the table demands that somebody does.
+    /// Returns the default. It is null for a required setting.
     pub fn default_value(&self) -> Value {
         match self.default_text() {
             Some(text) => parse(self.kind, text).expect("a test parses every default of the table"),
@@ -138,6 +138,7 @@ fn parse_list(text: &str) -> Result<Vec<String>, String> {
     if text.is_empty() {
         return Ok(list);
     }
+
     for entry in text.split(',').map(str::trim) {
         if entry.is_empty() {
             return Err("entries of the list must not be empty".to_owned());
@@ -150,7 +151,7 @@ fn parse_list(text: &str) -> Result<Vec<String>, String> {
 }
 
 impl Value {
-    /// The value as Kafka shows it; `None` for null.
+    /// Returns the value as Kafka shows it; `None` for null.
     pub fn to_text(&self) -> Option<String> {
         match self {
             Value::Null => None,
@@ -163,7 +164,8 @@ impl Value {
     }
 }
 
-/// A number as Java writes it: with a fraction always, and with an exponent outside of 0.001 to 10,000,000.
+/// Formats a number as Java does: always with a fraction, and with an exponent outside of 0.001 to
+/// 10,000,000.
 fn java_double(value: f64) -> String {
     let size = value.abs();
     if size != 0.0 && !(1e-3..1e7).contains(&size) && value.is_finite() {
@@ -173,6 +175,7 @@ fn java_double(value: f64) -> String {
             _ => text,
         };
     }
+
     if size.is_infinite() {
         return if value > 0.0 {
             "Infinity".to_owned()
@@ -185,12 +188,13 @@ fn java_double(value: f64) -> String {
 
 /// A type that a field of a snapshot may have.
 pub(crate) trait FromValue {
-    /// Turns a checked value into the field's type; only a row whose type does not match its field gets here
-    /// wrongly.
+    /// Converts a checked value to the field's type. It panics only if a row's type does not match
+    /// its field.
     fn from_value(value: Value) -> Self;
 }
 
-/// Stands where a field's type would otherwise fall back to a default. A test tries every word of the table.
+/// Panics on a word that the table allows but the field's type lacks, instead of falling back to a
+/// default. A test tries every word of the table.
 pub(crate) fn not_in_the_table(text: &str) -> ! {
     unreachable!("the table allows {text:?}, but the type of its field has no such value")
 }
