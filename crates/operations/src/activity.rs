@@ -1,7 +1,8 @@
 //! The activity of brokers, topics, groups and clients: rates between two samples of a cluster.
 //!
-//! Records are counted by the partitions' end offsets, which every broker tells. Bytes and clients come from
-//! [`nodes`], so they are unknown on Apache Kafka. A rate counts only what both samples have.
+//! Records are counted by the partitions' end offsets, which every broker reports. Bytes and
+//! clients come from [`nodes`], so they are unknown on Apache Kafka. A rate counts only what both
+//! samples have.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -37,7 +38,7 @@ pub struct Sample {
     gaps: Vec<String>,
 }
 
-/// Rates for each second, the busiest first. `None` is unknown.
+/// Rates per second, the busiest first. `None` is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the names say it")]
@@ -53,7 +54,7 @@ pub struct Activity {
     pub gaps: Vec<String>,
 }
 
-/// The traffic of clients for each second. Markers of transactions count as records.
+/// The traffic of clients per second. Transaction markers count as records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the names say it")]
@@ -102,7 +103,7 @@ pub struct GroupActivity {
     pub state: String,
     pub lag: Option<i64>,
     pub lag_seconds: Option<f64>,
-    /// The offsets that it commits for each second.
+    /// The offsets that it commits per second.
     pub records_read: Option<f64>,
 }
 
@@ -119,18 +120,20 @@ pub struct ClientActivity {
 }
 
 impl Sample {
-    /// Asks the cluster. A part that fails or takes long is left out and named.
+    /// Samples the cluster. A part that fails or takes too long is left out, and named in
+    /// [`Activity::gaps`].
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
             let topics = admin.list_topics(true).await?;
             let cluster = admin.describe_cluster(true).await?;
+
             let led = topics.iter().flat_map(|topic| {
                 topic
                     .partitions
                     .iter()
-                    .filter(|it| it.leader.is_some())
-                    .map(|it| TopicPartition::new(&topic.name, it.index))
+                    .filter(|partition| partition.leader.is_some())
+                    .map(|partition| TopicPartition::new(&topic.name, partition.index))
             });
             let at = Instant::now();
             let led = led.collect();
@@ -145,6 +148,7 @@ impl Sample {
                     in_time(async { Ok(admin.describe_log_dirs(id).await?) }).await,
                 )
             });
+
             let (ends, disks, traffic, clients, groups) = tokio::join!(
                 in_time(offsets::known(admin, led, OffsetSpec::Latest)),
                 join_all(disks),
@@ -154,30 +158,30 @@ impl Sample {
             );
             let traffic = traffic?;
             let clients = clients?;
+
             let mut gaps = Vec::new();
-            gaps.extend(
-                ends.as_ref()
-                    .err()
-                    .map(|reason| format!("records: {reason}")),
-            );
-            gaps.extend(
-                groups
-                    .as_ref()
-                    .err()
-                    .map(|reason| format!("groups: {reason}")),
-            );
-            gaps.extend(disks.iter().find_map(|(id, it)| {
-                Some(format!("the disks of broker {id}: {}", it.as_ref().err()?))
-            }));
-            gaps.extend(clients.iter().find_map(|(id, it)| {
+            if let Err(reason) = &ends {
+                gaps.push(format!("records: {reason}"));
+            }
+            if let Err(reason) = &groups {
+                gaps.push(format!("groups: {reason}"));
+            }
+            gaps.extend(disks.iter().find_map(|(id, answer)| {
                 Some(format!(
-                    "bytes and clients: broker {id} {}",
-                    it.why_unknown()?
+                    "the disks of broker {id}: {}",
+                    answer.as_ref().err()?
                 ))
             }));
+            gaps.extend(clients.iter().find_map(|(id, answer)| {
+                Some(format!(
+                    "bytes and clients: broker {id} {}",
+                    answer.why_unknown()?
+                ))
+            }));
+
             let directories = disks
                 .into_iter()
-                .filter_map(|(id, it)| Some((id, it.ok()?)))
+                .filter_map(|(id, answer)| Some((id, answer.ok()?)))
                 .collect();
             let ends = ends.unwrap_or_default();
             let groups = groups.unwrap_or_default();
@@ -208,6 +212,7 @@ impl Sample {
             };
             brokers.insert(node.broker.id, row);
         }
+
         for topic in &self.topics {
             let mut row = TopicActivity {
                 topic: topic.name.to_string(),
@@ -225,7 +230,10 @@ impl Sample {
                     .zip(earlier.ends.get(&name))
                     .map(|(new, old)| (new - old).max(0) as f64 / seconds);
                 add(&mut row.rates.records_in, records);
+
                 for id in &partition.replicas {
+                    // A replica can be on a broker that the cluster does not list. That broker is
+                    // shown as fenced.
                     let broker = brokers.entry(*id).or_insert(BrokerActivity {
                         broker: *id,
                         fenced: true,
@@ -241,24 +249,28 @@ impl Sample {
             }
             topics.insert(&*topic.name, row);
         }
+
         for (id, broker) in &mut brokers {
             for directory in self.directories.get(id).into_iter().flatten() {
                 let used = (directory.total_bytes - directory.usable_bytes).max(0) as u128 * 100;
                 broker.disk_percent = broker.disk_percent.max(
                     used.checked_div(directory.total_bytes.max(0) as u128)
-                        .map(|it| it as u64),
+                        .map(|percent| percent as u64),
                 );
+
+                // A broker whose directories are empty has the size 0, not an unknown size.
                 add(&mut broker.size_bytes, Some(0));
                 for replica in &directory.replicas {
                     let size = u64::try_from(replica.size_bytes).ok();
                     add(&mut broker.size_bytes, size);
-                    topics
-                        .get_mut(&*replica.partition.topic)
-                        .into_iter()
-                        .for_each(|topic| add(&mut topic.size_bytes, size));
+                    if let Some(topic) = topics.get_mut(&*replica.partition.topic) {
+                        add(&mut topic.size_bytes, size);
+                    }
                 }
             }
-            let counts = |it: &Traffic| (it.topic.clone(), [it.bytes_in, it.bytes_out]);
+
+            let counts =
+                |traffic: &Traffic| (traffic.topic.clone(), [traffic.bytes_in, traffic.bytes_out]);
             let Some(rates) = rates(*id, &earlier.traffic, &self.traffic, counts) else {
                 continue;
             };
@@ -270,13 +282,14 @@ impl Sample {
                 }
             }
         }
+
         let mut topics: Vec<_> = topics.into_values().collect();
-        let load = |it: &Rates| {
-            (it.bytes_in.unwrap_or(0.0)
-                + it.bytes_out.unwrap_or(0.0)
-                + it.records_in.unwrap_or(0.0)) as u64
+        let load = |rates: &Rates| {
+            (rates.bytes_in.unwrap_or(0.0)
+                + rates.bytes_out.unwrap_or(0.0)
+                + rates.records_in.unwrap_or(0.0)) as u64
         };
-        topics.sort_by_key(|it| Reverse((load(&it.rates), it.size_bytes)));
+        topics.sort_by_key(|topic| Reverse((load(&topic.rates), topic.size_bytes)));
         Activity {
             cluster_id: self.cluster.cluster_id.clone(),
             brokers: brokers.into_values().collect(),
@@ -290,15 +303,14 @@ impl Sample {
     fn groups_since(&self, earlier: &Self, seconds: f64) -> Vec<GroupActivity> {
         let mut before = BTreeMap::new();
         for lag in &earlier.groups {
-            before.extend(
-                lag.positions
-                    .iter()
-                    .filter_map(|it| Some(((&lag.group.id, &it.partition), it.offset?))),
-            );
+            before.extend(lag.positions.iter().filter_map(|position| {
+                Some(((&lag.group.id, &position.partition), position.offset?))
+            }));
         }
+
         let row = |lag: &GroupLag| {
-            let read = lag.positions.iter().filter_map(|it| {
-                Some((it.offset? - before.get(&(&lag.group.id, &it.partition))?).max(0))
+            let read = lag.positions.iter().filter_map(|position| {
+                Some((position.offset? - before.get(&(&lag.group.id, &position.partition))?).max(0))
             });
             GroupActivity {
                 group: lag.group.id.clone(),
@@ -310,18 +322,20 @@ impl Sample {
                     .map(|read| read as f64 / seconds),
             }
         };
+
         let mut rows: Vec<_> = self.groups.iter().map(row).collect();
-        rows.sort_by_key(|it| Reverse((it.lag_seconds.unwrap_or(0.0) as u64, it.lag)));
+        rows.sort_by_key(|row| Reverse((row.lag_seconds.unwrap_or(0.0) as u64, row.lag)));
         rows
     }
 
     fn clients_since(&self, earlier: &Self) -> Vec<ClientActivity> {
-        let counts = |it: &ClientTraffic| {
+        let counts = |client: &ClientTraffic| {
             (
-                (it.user.clone(), it.client_id.clone()),
-                [it.bytes_in, it.bytes_out, it.requests],
+                (client.user.clone(), client.client_id.clone()),
+                [client.bytes_in, client.bytes_out, client.requests],
             )
         };
+
         let mut sums = BTreeMap::<_, [f64; 3]>::new();
         for (client, rates) in self
             .clients
@@ -329,12 +343,11 @@ impl Sample {
             .filter_map(|id| rates(*id, &earlier.clients, &self.clients, counts))
             .flatten()
         {
-            sums.entry(client)
-                .or_default()
-                .iter_mut()
-                .zip(rates)
-                .for_each(|(sum, rate)| *sum += rate);
+            for (sum, rate) in sums.entry(client).or_default().iter_mut().zip(rates) {
+                *sum += rate;
+            }
         }
+
         let rows = sums
             .into_iter()
             .map(
@@ -346,15 +359,17 @@ impl Sample {
                     requests,
                 },
             );
-        let mut rows: Vec<_> = rows.filter(|it| it.requests + it.bytes_out > 0.0).collect();
-        rows.sort_by_key(|it| Reverse((it.bytes_in + it.bytes_out) as u64));
+        let mut rows: Vec<_> = rows
+            .filter(|row| row.requests + row.bytes_out > 0.0)
+            .collect();
+        rows.sort_by_key(|row| Reverse((row.bytes_in + row.bytes_out) as u64));
         rows
     }
 }
 
 async fn groups(admin: &Admin) -> Result<Vec<GroupLag>, Error> {
     let mut groups = GroupLag::of(admin, admin.list_groups(&[], &[]).await?).await?;
-    groups.sort_by_cached_key(|it| Reverse(it.records()));
+    groups.sort_by_cached_key(|group| Reverse(group.records()));
     let timed = groups.len().min(TIMED_GROUPS_MAX);
     GroupLag::measure_times(admin, &mut groups[..timed], time::now_ms()).await?;
     Ok(groups)
@@ -378,6 +393,8 @@ fn rates<T, K: Ord, const N: usize>(
     let later = later.get(&node)?.known()?;
     let seconds =
         (later.at_ms > earlier.at_ms).then(|| (later.at_ms - earlier.at_ms) as f64 / 1000.0)?;
+
+    // Counters that were reset in between, as by a restart, have no earlier values.
     let before: BTreeMap<_, _> = earlier
         .rows
         .iter()

@@ -42,7 +42,7 @@ pub enum ResetError {
     /// A request to the cluster failed.
     #[error(transparent)]
     Cluster(#[from] Error),
-    /// The application's group has so many members.
+    /// The application's group still has this many members.
     #[error("the application still has {0} thread{plural}", plural = if *.0 == 1 { "" } else { "s" })]
     Running(usize),
     /// The consumer that converts the group has failed.
@@ -54,7 +54,7 @@ pub enum ResetError {
         /// The failure.
         source: klamm_client::Error,
     },
-    /// The consumer that converts the group has got no assignment in time.
+    /// The consumer that converts the group got no assignment in time.
     #[error("cannot join group {group}: {source}")]
     #[non_exhaustive]
     NotJoined {

@@ -1,7 +1,8 @@
 //! The state of a cluster's backups, as they report it to the cluster itself.
 //!
-//! Each backup keeps one record in the compacted topic [`TOPIC`], with its place as the key and a [`Backup`]
-//! in JSON as the value. Reading it needs no access to the store. A restore never relies on it.
+//! Each backup keeps one record in the compacted topic [`TOPIC`], with its location as the key and
+//! a [`Backup`] in JSON as the value. Reading it needs no access to the store. A restore never
+//! relies on it.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ pub const TOPIC: &str = backup_report::TOPIC;
 const SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.ms", "3600000")];
 const FETCH_BYTES: i32 = 1 << 20;
 const COMMIT_TIMEOUT_MS: i32 = 5000;
-/// Reports that are shown, whatever the topic holds.
+/// At most this many reports are shown, whatever the topic holds.
 const BACKUPS_MAX: usize = 1000;
 
 /// The last report of one backup.
@@ -59,7 +60,7 @@ pub struct Backup {
 pub enum State {
     /// The last round made a whole restore point.
     Ok,
-    /// A long round is on its way.
+    /// A long round is in progress.
     Copying,
     /// The last round failed or lacks something, or a gap is not accepted yet.
     Failing,
@@ -147,6 +148,7 @@ async fn store(
         value,
         headers: &[],
     });
+
     let connection = admin.connection(Some(leader(topic)?)).await?;
     let name = TopicPartition::new(TOPIC, 0);
     produce(
@@ -160,17 +162,20 @@ async fn store(
     .map_err(refused)
 }
 
-/// Returns the backups in the order of their places; none if no backup has reported. It needs Read on [`TOPIC`].
+/// Returns the backups in the order of their locations; none if no backup has reported. It needs
+/// Read on [`TOPIC`].
 pub fn list(admin: &Admin) -> Operation<'_, Vec<Backup>> {
     Box::pin(async move {
         let Some(topic) = find_topic(admin).await? else {
             return Ok(Vec::new());
         };
+
         let connection = admin.connection(Some(leader(&topic)?)).await?;
         let mut backups = BTreeMap::new();
         let mut offset = 0;
         let mut end = i64::MAX;
         let name = TopicPartition::new(TOPIC, 0);
+
         while offset < end {
             let from = FetchFrom {
                 name: &name,
@@ -181,6 +186,8 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Backup>> {
             let batches = fetch_one(&connection, from, FETCH_BYTES, 0)
                 .await?
                 .map_err(refused)?;
+
+            // The first high watermark is the end, so new reports cannot keep the loop going.
             end = end.min(batches.high_watermark);
             let Some(next) = replay(&batches.bytes, &mut backups).filter(|next| *next > offset)
             else {
@@ -188,11 +195,13 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Backup>> {
             };
             offset = next;
         }
+
         Ok(backups.into_values().collect())
     })
 }
 
-/// Returns the offset behind the batches. A record that is no report removes its key's, as a tombstone does.
+/// Returns the offset after the batches. A record that is not a report removes its key's report, as
+/// a tombstone does.
 fn replay(bytes: &[u8], backups: &mut BTreeMap<Vec<u8>, Backup>) -> Option<i64> {
     let mut next = None;
     for batch in klamm_records::batches(bytes).flatten() {
@@ -200,17 +209,18 @@ fn replay(bytes: &[u8], backups: &mut BTreeMap<Vec<u8>, Backup>) -> Option<i64> 
         let Ok(mut records) = batch.records(DecompressLimits::default()) else {
             continue;
         };
+
         while let Ok(Some(record)) = records.next_record() {
             let key = record.key.unwrap_or_default().to_vec();
             backups.remove(&key);
             let backup = record
                 .value
                 .and_then(|value| serde_json::from_slice(value).ok());
-            backups.extend(
-                backup
-                    .filter(|_| backups.len() < BACKUPS_MAX)
-                    .map(|backup| (key, backup)),
-            );
+            if let Some(backup) = backup
+                && backups.len() < BACKUPS_MAX
+            {
+                backups.insert(key, backup);
+            }
         }
     }
     next
@@ -236,12 +246,15 @@ async fn create_topic(admin: &Admin) -> Result<std::sync::Arc<Topic>, Error> {
         configs,
         ..NewTopic::new(TOPIC)
     };
+
     let mut outcomes = admin.create_topics(&[topic], false).await?;
-    outcomes.retain(|(_, it)| {
-        it.as_ref()
-            .is_err_and(|it| it.code != ErrorCode::TOPIC_ALREADY_EXISTS)
+    outcomes.retain(|(_, outcome)| {
+        outcome
+            .as_ref()
+            .is_err_and(|refusal| refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS)
     });
     crate::error::all(outcomes, |name| format!("topic {name}"))?;
+
     find_topic(admin)
         .await?
         .ok_or_else(|| refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
@@ -251,7 +264,7 @@ fn leader(topic: &Topic) -> Result<i32, Error> {
     topic
         .partitions
         .first()
-        .and_then(|it| it.leader)
+        .and_then(|partition| partition.leader)
         .ok_or_else(|| refused(ErrorCode::LEADER_NOT_AVAILABLE))
 }
 

@@ -15,7 +15,7 @@ use crate::balance::maintenance;
 use crate::moves::decommission::{is_serving, unregister};
 use crate::{Error, Operation};
 
-/// Between two looks at whether the broker has stopped.
+/// The time between two looks at whether the broker has stopped.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// The decommissioning of one broker.
@@ -31,13 +31,13 @@ pub struct Decommissioning<'a> {
 pub enum Progress<'a> {
     /// The balancer and other drains may still give the broker replicas, for this reason.
     NotAnnounced(&'a Error),
-    /// The broker still holds this. It comes at each look.
+    /// The broker still holds this. It is reported at each look.
     Remaining(&'a Remainder),
     /// The broker holds nothing.
     Emptied,
-    /// The broker's process is to be stopped now. It comes at each look.
+    /// The broker's process is to be stopped now. It is reported at each look.
     MayStop,
-    /// The broker's process must not be stopped yet. It comes at each look.
+    /// The broker's process must not be stopped yet. It is reported at each look.
     MustRun(&'a Objection),
     /// The broker has got replicas again, such as those of a new topic, and is emptied once more.
     Refilled,
@@ -144,7 +144,8 @@ impl<'a> Decommissioning<'a> {
         })
     }
 
-    /// Returns once the broker is unregistered. Somebody has to stop its process after [`Progress::MayStop`].
+    /// Returns once the broker is unregistered. The operator has to stop its process after
+    /// [`Progress::MayStop`].
     ///
     /// `throttle` is in bytes per second for each broker. Once `is_stopped` is set, it fails with
     /// [`Error::BalanceStopped`], and the broker still counts as draining.
@@ -193,7 +194,7 @@ impl<'a> Decommissioning<'a> {
             let holds_any = self.holds_any().await?;
 
             match drain.check_wanted().await {
-                // The question may have gone to the broker that is stopping.
+                // The request may have gone to the broker that is stopping.
                 Err(Error::Admin(_)) if is_serving => {}
                 wanted => wanted?,
             }

@@ -64,13 +64,14 @@ pub enum Error {
     /// A plan is not carried out beside the continuous mode.
     #[error("the cluster balances itself, because klamm.balance.enable is true")]
     BalancesItself,
-    /// The caller has stopped the balancing. The moves under way were taken back, and the throttles off.
+    /// The caller has stopped the balancing. The moves under way were taken back, and the throttles
+    /// were removed.
     #[error("stopped: the moves under way were taken back, and the throttles are off")]
     BalanceStopped,
     /// The rest of a plan was not carried out, for this reason.
     #[error("the plan no longer fits: {0}")]
     BalanceOutdated(&'static str),
-    /// So many steps got no nearer to their end, and were taken back.
+    /// This many steps made no progress, and were taken back.
     #[error("{0} moves made no progress for ten minutes, and were taken back")]
     BalanceStalled(usize),
     /// A transactional id has no open transaction.

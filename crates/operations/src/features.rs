@@ -20,7 +20,8 @@ pub struct Feature {
     pub held_back_by: Vec<i32>,
 }
 
-/// Asks every serving broker. Controllers that are no brokers have their say when a level is changed.
+/// Returns the features, as every serving broker reports them. Controllers that are not brokers
+/// count only when a level is changed.
 #[inline(never)]
 pub fn describe(admin: &Admin) -> Operation<'_, BTreeMap<String, Feature>> {
     Box::pin(async move {
@@ -38,17 +39,19 @@ pub fn describe(admin: &Admin) -> Operation<'_, BTreeMap<String, Feature>> {
                     .await?,
             ));
         }
+
         // A broker that is behind still shows the levels before the last change.
         let newest = answers
             .iter()
-            .map(|(_, it)| it)
-            .max_by_key(|it| it.finalized_features_epoch);
+            .map(|(_, answer)| answer)
+            .max_by_key(|answer| answer.finalized_features_epoch);
         let levels = newest.map_or(&[][..], |answer| &answer.finalized_features);
+
         let mut features = BTreeMap::new();
         for name in answers
             .iter()
-            .flat_map(|(_, it)| &it.supported_features)
-            .map(|it| &it.name)
+            .flat_map(|(_, answer)| &answer.supported_features)
+            .map(|feature| &feature.name)
         {
             let highest = answers.iter().map(|(id, answer)| {
                 (
@@ -56,16 +59,16 @@ pub fn describe(admin: &Admin) -> Operation<'_, BTreeMap<String, Feature>> {
                     answer
                         .supported_features
                         .iter()
-                        .find(|it| it.name == *name)
-                        .map_or(0, |it| it.max_version),
+                        .find(|feature| feature.name == *name)
+                        .map_or(0, |feature| feature.max_version),
                 )
             });
             let most = highest.clone().map(|(_, level)| level).max().unwrap_or(0);
             let feature = Feature {
                 level: levels
                     .iter()
-                    .find(|it| it.name == *name)
-                    .map_or(0, |it| it.max_version_level),
+                    .find(|feature| feature.name == *name)
+                    .map_or(0, |feature| feature.max_version_level),
                 supported_max: highest.clone().map(|(_, level)| level).min().unwrap_or(0),
                 held_back_by: highest
                     .filter(|(_, level)| *level < most)

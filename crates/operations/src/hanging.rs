@@ -24,15 +24,17 @@ pub fn find<'a>(
             })?;
             described.into_iter().map(|(_, topic)| topic).collect()
         };
+
         let mut partitions = Vec::new();
         for topic in topics {
             partitions.extend(
                 topic
                     .partitions
                     .iter()
-                    .map(|it| TopicPartition::new(&topic.name, it.index)),
+                    .map(|partition| TopicPartition::new(&topic.name, partition.index)),
             );
         }
+
         Ok(admin
             .find_hanging_transactions(&partitions, longer_than_ms, now_ms)
             .await?)
@@ -49,6 +51,7 @@ pub fn open(admin: &Admin, partition: TopicPartition) -> Operation<'_, Vec<OpenT
         let producers = all(outcomes, ToString::to_string)?
             .into_iter()
             .flat_map(|(_, producers)| producers);
+
         let open = producers.filter(|producer| producer.current_transaction_start_offset.is_some());
         let transactions = open.map(|producer| OpenTransaction {
             partition: partition.clone(),
@@ -78,6 +81,7 @@ pub fn abort<'a>(admin: &'a Admin, open: &'a OpenTransaction) -> Operation<'a, O
                 return Ok(Some(known.transactional_id));
             }
         }
+
         all(
             admin.abort_transactions(std::slice::from_ref(open)).await?,
             ToString::to_string,

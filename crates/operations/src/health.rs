@@ -17,15 +17,16 @@ use tokio::time::timeout;
 use crate::Operation;
 use crate::nodes::{self, Answer, Answers, Condition, Disk};
 
-/// Without an active controller, a broker keeps a question about the quorum waiting. An election takes less time.
+/// Without an active controller, a broker keeps a request about the quorum waiting. An election
+/// takes less time.
 const QUORUM_ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// A voter that was not at the leader's end for so long is behind, in milliseconds.
+/// A voter that has not caught up with the leader for this long is behind.
 const VOTER_LAG_MS_MAX: i64 = 10_000;
-/// A voter that has not fetched for so long is behind, in milliseconds: one that lives fetches twice a second
-/// where nothing is new.
+/// A voter that has not fetched for this long is behind. A live voter fetches twice a second when
+/// nothing is new.
 const VOTER_SILENCE_MS_MAX: i64 = 3_000;
 
-/// What brokers tell of their cluster.
+/// A cluster as its brokers describe it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Picture {
@@ -73,7 +74,8 @@ pub struct Node {
     pub is_fenced: bool,
     /// Whether it votes in the metadata quorum.
     pub is_voter: bool,
-    /// Where clients reach it, or other controllers if it is no broker.
+    /// The address at which clients reach it. For a node that is not a broker, the address at which
+    /// other controllers do.
     pub address: Option<String>,
     /// Its `broker.rack`.
     pub rack: Option<String>,
@@ -81,7 +83,7 @@ pub struct Node {
     pub metadata_lag: Option<i64>,
 }
 
-/// Partitions by what is wrong with them; one may stand in several lists.
+/// Partitions by what is wrong with them. A partition may be in several lists.
 #[derive(Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Findings {
@@ -97,16 +99,18 @@ pub struct Findings {
     pub offline: Vec<TopicPartition>,
     /// Partitions that refuse writes with acks=all.
     pub under_min_isr: Vec<TopicPartition>,
-    /// Partitions with replicas out of sync, other than those that are on their way to a new place.
+    /// Partitions with replicas out of sync. Replicas that a move is still copying do not count.
     pub under_replicated: Vec<TopicPartition>,
     /// Disks that are full or silent, each with its broker. Only [`check`] asks for them.
     pub stopped_disks: Vec<(i32, Disk)>,
-    /// Serving brokers that refused or failed to tell the state of their disks, each with the reason.
+    /// Serving brokers that refused or failed to report the state of their disks, each with the
+    /// reason.
     pub unchecked_brokers: Vec<(i32, String)>,
 }
 
-/// Returns what is wrong with a cluster in which at least `brokers` have to serve. Unlike a [`Picture`], it also asks
-/// each broker about its disks. The metadata does not show a full one if no leader can move, as when all share the fault.
+/// Returns what is wrong with a cluster in which at least `brokers` have to serve. Unlike a
+/// [`Picture`], it also asks each broker about its disks. The metadata does not show a full disk if
+/// no leader can move, as when all disks are full.
 #[inline(never)]
 pub fn check(admin: &Admin, brokers: usize) -> Operation<'_, Findings> {
     Box::pin(async move {
@@ -121,12 +125,14 @@ impl Picture {
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
-            // The first question fails if no broker answers, and must not count against the quorum's time.
+            // The first request fails if no broker answers, and must not count against the quorum's
+            // time.
             admin.describe_cluster(false).await?;
             let quorum = match timeout(QUORUM_ANSWER_TIME_MAX, quorum(admin)).await {
                 Ok(answer) => answer?,
                 Err(_) => unknown_quorum(-1),
             };
+
             let topics = admin.list_topics(true).await?;
             let cluster = admin.describe_cluster(true).await?;
             let min_isr = min_isr(admin, &topics).await?;
@@ -149,7 +155,7 @@ impl Picture {
             topic
                 .partitions
                 .iter()
-                .map(|p| (TopicPartition::new(&topic.name, p.index), p))
+                .map(|partition| (TopicPartition::new(&topic.name, partition.index), partition))
         })
     }
 
@@ -184,6 +190,7 @@ impl Picture {
             .endpoints
             .get(&id)
             .and_then(|listeners| listeners.first());
+
         Node {
             id,
             is_broker: broker.is_some(),
@@ -222,24 +229,25 @@ impl Picture {
                 .cluster
                 .brokers
                 .iter()
-                .filter(|n| n.is_fenced)
-                .map(|n| n.broker.id)
+                .filter(|node| node.is_fenced)
+                .map(|node| node.broker.id)
                 .collect(),
             has_quorum_leader: self.quorum.leader >= 0,
             voters_behind: voters_behind(&self.quorum),
             ..Findings::default()
         };
+
         for (name, partition) in self.partitions() {
             let faults = self.expectations.faults(&name.topic, partition);
-            findings
-                .offline
-                .extend(faults.is_offline.then(|| name.clone()));
-            findings
-                .under_min_isr
-                .extend(faults.is_under_min_isr.then(|| name.clone()));
-            findings
-                .under_replicated
-                .extend(faults.is_under_replicated.then_some(name));
+            if faults.is_offline {
+                findings.offline.push(name.clone());
+            }
+            if faults.is_under_min_isr {
+                findings.under_min_isr.push(name.clone());
+            }
+            if faults.is_under_replicated {
+                findings.under_replicated.push(name);
+            }
         }
         findings
     }
@@ -263,6 +271,7 @@ impl Expectations {
             .copied()
             .unwrap_or(1)
             .min(partition.replicas.len());
+
         Faults {
             is_offline: partition.leader.is_none(),
             is_under_min_isr: partition.leader.is_none() || partition.isr.len() < min_isr,
@@ -304,12 +313,13 @@ impl Findings {
         }
     }
 
-    /// What is wrong, each as a few words; empty where all is well.
+    /// Returns each problem in a few words. The list is empty if all is well.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if !self.has_quorum_leader {
             problems.push("the metadata quorum has no leader".to_owned());
         }
+
         let mut count = |number: usize, one: &str, many: &str| match number {
             0 => {}
             1 => problems.push(format!("1 {one}")),
@@ -381,8 +391,8 @@ pub fn min_isr<'a>(
     })
 }
 
-/// Describes the quorum. A broker that is cut off refuses that, and its metadata is outdated. This and all later
-/// questions then go to one of the brokers that it names.
+/// Describes the quorum. A broker that is cut off refuses that, and its metadata is outdated. This
+/// and all later requests then go to one of the brokers that it names.
 #[inline(never)]
 pub(crate) fn quorum(admin: &Admin) -> BoxFuture<'_, Result<Quorum, AdminError>> {
     let is_cut_off = |answer: &Result<Quorum, AdminError>| matches!(answer, Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::NOT_CONTROLLER);
@@ -397,6 +407,7 @@ pub(crate) fn quorum(admin: &Admin) -> BoxFuture<'_, Result<Quorum, AdminError>>
             }
             answer = admin.describe_quorum().await;
         }
+
         if is_cut_off(&answer) {
             Ok(unknown_quorum(-1))
         } else {
@@ -422,6 +433,7 @@ pub(crate) fn voters_behind(quorum: &Quorum) -> Vec<i32> {
     let Some(leader) = quorum.voters.iter().find(|voter| voter.id == quorum.leader) else {
         return Vec::new();
     };
+
     let is_behind = |voter: &QuorumReplica| {
         leader.last_caught_up_ms - voter.last_caught_up_ms > VOTER_LAG_MS_MAX
             || leader.last_fetch_ms - voter.last_fetch_ms > VOTER_SILENCE_MS_MAX
@@ -433,7 +445,7 @@ pub(crate) fn voters_behind(quorum: &Quorum) -> Vec<i32> {
         .collect()
 }
 
-/// Host and port as one would write them.
+/// Returns `host:port`, with an IPv6 address in brackets.
 pub fn address(host: &str, port: u16) -> String {
     if host.contains(':') {
         format!("[{host}]:{port}")

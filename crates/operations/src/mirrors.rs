@@ -59,7 +59,7 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
         let mut all = BTreeMap::new();
         for (topic, state) in policies
             .iter()
-            .filter_map(|(topic, it)| Some((topic, it.mirror.as_ref()?)))
+            .filter_map(|(topic, policy)| Some((topic, policy.mirror.as_ref()?)))
         {
             let peer = state.peer_alias.clone();
             let role = state.role;
@@ -75,11 +75,12 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
                 },
             );
         }
-        let mut peers: Vec<_> = all.values().map(|it| it.peer.clone()).collect();
+
+        let mut peers: Vec<_> = all.values().map(|exact| exact.peer.clone()).collect();
         peers.sort();
         peers.dedup();
         for peer in peers {
-            let is_copy = |it: &&mut Exact| it.peer == peer && it.role.is_mirrored();
+            let is_copy = |exact: &&mut Exact| exact.peer == peer && exact.role.is_mirrored();
             let mut seen_ms = None;
             let offsets = admin
                 .list_group_offsets(&format!("{GROUP_PREFIX}{peer}"), None)
@@ -100,9 +101,10 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
                 copy.lag = Some(copy.lag.unwrap_or(0).saturating_add(lag));
                 copy.problem = copy.problem.take().or(recorded.problem);
             }
-            all.values_mut()
-                .filter(is_copy)
-                .for_each(|copy| copy.seen_ms = seen_ms);
+
+            for copy in all.values_mut().filter(is_copy) {
+                copy.seen_ms = seen_ms;
+            }
         }
         Ok(all.into_values().collect())
     })
@@ -115,13 +117,14 @@ pub fn flows<'a>(admin: &'a Admin, topics: &'a [Arc<Topic>]) -> Operation<'a, Ve
         let mut flows = Vec::new();
         for source in topics
             .iter()
-            .filter_map(|it| it.name.strip_suffix(".checkpoints.internal"))
+            .filter_map(|topic| topic.name.strip_suffix(".checkpoints.internal"))
         {
             let own = || {
-                topics
-                    .iter()
-                    .filter_map(|it| Some((it.name.strip_prefix(source)?.strip_prefix('.')?, it)))
+                topics.iter().filter_map(|topic| {
+                    Some((topic.name.strip_prefix(source)?.strip_prefix('.')?, topic))
+                })
             };
+
             let mut times = [None; 2];
             for (time_ms, name) in times.iter_mut().zip(["heartbeats", "checkpoints.internal"]) {
                 let Some((_, topic)) = own().find(|(rest, _)| *rest == name) else {
@@ -135,8 +138,11 @@ pub fn flows<'a>(admin: &'a Admin, topics: &'a [Arc<Topic>]) -> Operation<'a, Ve
                 let listed = admin
                     .list_offsets(&specs, IsolationLevel::ReadUncommitted)
                     .await?;
-                *time_ms = listed.into_iter().find_map(|(_, it)| it.ok()?.timestamp_ms);
+                *time_ms = listed
+                    .into_iter()
+                    .find_map(|(_, outcome)| outcome.ok()?.timestamp_ms);
             }
+
             let topics = own()
                 .filter(|(rest, _)| *rest != "heartbeats" && !rest.ends_with(".internal"))
                 .count();

@@ -202,14 +202,15 @@ pub struct Disk {
     pub total_bytes: u64,
     /// The room that is left.
     pub usable_bytes: u64,
-    /// The room that was lost during `growth_ms`; negative if room was won.
+    /// The room that was lost during `growth_ms`; negative if room was gained.
     pub growth_bytes: i64,
     /// The time over which the growth was measured: since the start, and at most six hours.
     pub growth_ms: i64,
 }
 
 impl Disk {
-    /// Returns when the volume is full if it goes on growing like this; `None` if it does not grow.
+    /// Returns the time until the volume is full if it goes on growing like this; `None` if it does
+    /// not grow.
     pub fn full_in(&self) -> Option<Duration> {
         let growth = u128::try_from(self.growth_bytes)
             .ok()
@@ -287,6 +288,7 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(
     let brokers = admin.describe_cluster(true).await?.brokers;
     // A client can connect only to the brokers that its metadata names.
     admin.describe_topics([""; 0]).await?;
+
     let answers = brokers.into_iter().map(|node| async move {
         let id = node.broker.id;
         if node.is_fenced {

@@ -14,8 +14,8 @@ const SHARE: &str = "share";
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// Looks offsets up to act on them, so the refusal of one partition fails the call. A partition is left out
-/// if it has no such offset, as for a time after its last record.
+/// Looks up offsets that the caller will act on, so the refusal of one partition fails the call. A
+/// partition is left out if it has no such offset, as for a time after its last record.
 #[inline(never)]
 pub fn look_up<'a>(
     admin: &'a Admin,
@@ -40,7 +40,7 @@ pub fn look_up<'a>(
     })
 }
 
-/// Looks offsets up to show them, so a partition that is refused is left out.
+/// Looks up offsets that are only shown, so a partition that is refused is left out.
 pub(crate) async fn known(
     admin: &Admin,
     partitions: Vec<TopicPartition>,
@@ -84,7 +84,7 @@ impl<'a> GroupOffsets<'a> {
             let listed = admin.list_groups(&[], &[]).await?;
             let is_share = listed
                 .iter()
-                .any(|it| it.id == group && it.kind.eq_ignore_ascii_case(SHARE));
+                .any(|listing| listing.id == group && listing.kind.eq_ignore_ascii_case(SHARE));
             Ok(Self {
                 admin,
                 group,
@@ -99,21 +99,23 @@ impl<'a> GroupOffsets<'a> {
         Box::pin(async move {
             let mut progress = BTreeMap::new();
             if self.is_share {
-                for (partition, it) in self.admin.list_share_group_offsets(self.group).await? {
+                for (partition, share) in self.admin.list_share_group_offsets(self.group).await? {
                     progress.insert(
                         partition,
                         Progress {
-                            offset: it.start_offset,
-                            share_lag: it.lag,
+                            offset: share.start_offset,
+                            share_lag: share.lag,
                         },
                     );
                 }
             } else {
-                for (partition, it) in self.admin.list_group_offsets(self.group, None).await? {
+                for (partition, committed) in
+                    self.admin.list_group_offsets(self.group, None).await?
+                {
                     progress.insert(
                         partition,
                         Progress {
-                            offset: Some(it.offset),
+                            offset: Some(committed.offset),
                             share_lag: None,
                         },
                     );
@@ -123,7 +125,7 @@ impl<'a> GroupOffsets<'a> {
         })
     }
 
-    /// Returns the committed offsets, or where a share group begins.
+    /// Returns the committed offsets, or a share group's start offsets.
     #[inline(never)]
     pub fn list(self) -> Operation<'a, Offsets> {
         Box::pin(async move {
@@ -132,7 +134,7 @@ impl<'a> GroupOffsets<'a> {
             offsets.extend(
                 progress
                     .into_iter()
-                    .filter_map(|(partition, it)| Some((partition, it.offset?))),
+                    .filter_map(|(partition, progress)| Some((partition, progress.offset?))),
             );
             Ok(offsets)
         })
@@ -148,6 +150,7 @@ impl<'a> GroupOffsets<'a> {
                     .alter_share_group_offsets(self.group, &offsets)
                     .await?);
             }
+
             let mut commits = BTreeMap::new();
             commits.extend(
                 offsets
@@ -173,6 +176,7 @@ impl<'a> GroupOffsets<'a> {
                     .map(|(name, outcome)| (name.to_string(), outcome))
                     .collect());
             }
+
             let mut topics = BTreeSet::new();
             topics.extend(
                 partitions
@@ -180,11 +184,12 @@ impl<'a> GroupOffsets<'a> {
                     .map(|partition| partition.topic.to_string()),
             );
             let mut known = self.progress().await?.into_keys();
-            if let Some(spared) =
-                known.find(|it| topics.contains(&*it.topic) && !partitions.contains(it))
-            {
+            if let Some(spared) = known.find(|partition| {
+                topics.contains(&*partition.topic) && !partitions.contains(partition)
+            }) {
                 return Err(Error::PartOfTopic(spared));
             }
+
             Ok(self
                 .admin
                 .delete_share_group_offsets(self.group, topics)
@@ -193,7 +198,7 @@ impl<'a> GroupOffsets<'a> {
     }
 }
 
-/// How far a group of any kind is with a partition.
+/// The progress of a group of any kind in a partition.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Progress {

@@ -17,7 +17,7 @@ pub use crate::error::TooFewBrokers;
 pub struct Place {
     /// Its `broker.rack`.
     pub rack: Option<String>,
-    /// Whether replicas that are not there yet may come. One that is down keeps what it has, and gets nothing
+    /// Whether it may get new replicas. A broker that is down keeps what it has, and gets nothing
     /// new.
     pub takes_more: bool,
 }
@@ -32,7 +32,7 @@ impl Place {
 /// Brokers by id.
 pub type Places = BTreeMap<i32, Place>;
 
-/// How many replicas each broker holds.
+/// The number of replicas that each broker holds.
 pub type Load = BTreeMap<i32, usize>;
 
 /// The replicas of partitions, the preferred leader first.
@@ -61,7 +61,8 @@ pub fn load_of(assignment: &Assignment) -> Load {
     load
 }
 
-/// New replicas of these partitions on these brokers; `replicas` of each, or as many as it has.
+/// Returns new replicas for these partitions on these brokers. Each partition gets `replicas` of
+/// them, or else as many as it has.
 pub fn place(
     current: &Assignment,
     places: &Places,
@@ -81,6 +82,7 @@ pub fn place(
                 brokers: after.len(),
             });
         }
+
         let after = if after.first() == before.first() {
             after
         } else {
@@ -94,7 +96,8 @@ pub fn place(
     Ok(planned)
 }
 
-/// Fewer than `count` where there are not enough brokers.
+/// Returns the new replicas of one partition. They are fewer than `count` if there are not enough
+/// brokers.
 fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> Vec<i32> {
     let mut after: Vec<i32> = before
         .iter()
@@ -105,6 +108,7 @@ fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> 
         load.entry(dropped)
             .and_modify(|held| *held = held.saturating_sub(1));
     }
+
     while after.len() < count {
         let racks: Vec<_> = after
             .iter()
@@ -116,6 +120,7 @@ fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> 
                 .as_ref()
                 .is_some_and(|rack| racks.contains(&rack))
         };
+
         let free = places
             .iter()
             .filter(|(id, place)| place.takes_more && !after.contains(id));
@@ -128,7 +133,7 @@ fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> 
     after
 }
 
-/// The same replicas with the one in front that leads the least.
+/// Moves the replica to the front whose broker leads the fewest partitions.
 fn led_by_the_least(mut replicas: Vec<i32>, leads: &Load) -> Vec<i32> {
     let least =
         (0..replicas.len()).min_by_key(|at| leads.get(&replicas[*at]).copied().unwrap_or(0));

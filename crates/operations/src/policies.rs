@@ -58,10 +58,16 @@ pub fn of_topics<'a>(admin: &'a Admin, topics: &'a [String]) -> Operation<'a, Po
                 ..Default::default()
             };
             let results = admin.connection(None).await?.call(&request).await?.results;
-            for result in results.iter().filter(|it| it.error_code.check().is_ok()) {
+
+            for result in results
+                .iter()
+                .filter(|result| result.error_code.check().is_ok())
+            {
                 let value = |name: &str| {
-                    let entry = result.configs.iter().find(|it| it.name == name);
-                    entry.and_then(|it| it.value.as_deref()).unwrap_or_default()
+                    let entry = result.configs.iter().find(|config| config.name == name);
+                    entry
+                        .and_then(|config| config.value.as_deref())
+                        .unwrap_or_default()
                 };
                 let [cleanup, retention, remote, mirror] = NAMES.map(value);
                 let policy = Policy {

@@ -6,7 +6,7 @@ use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use crate::offsets::{Offsets, look_up};
 use crate::{Error, Operation};
 
-/// What the offsets are reset to.
+/// The target of a reset.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Target {
@@ -14,19 +14,19 @@ pub enum Target {
     Earliest,
     /// The end offset.
     Latest,
-    /// Where they are, or the end where there is none.
+    /// The committed offset, or the end if there is none.
     Current,
     /// This offset.
     Offset(i64),
-    /// So many records forwards, or backwards where negative.
+    /// This many records forwards, or backwards if negative.
     ShiftBy(i64),
-    /// The first record at or after a time, in milliseconds since 1970; the end where there is none.
+    /// The first record at or after a time, in milliseconds since 1970; the end if there is none.
     Time(i64),
     /// An offset for each partition. One that is not listed is treated as by `Current`.
     Listed(Offsets),
 }
 
-/// What is known about one partition.
+/// The offsets of one partition that a plan depends on.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct PartitionState {
@@ -65,7 +65,7 @@ pub struct Reset {
     pub before: Option<i64>,
     /// The new offset.
     pub after: i64,
-    /// What was asked for, where the partition does not reach so far.
+    /// The offset that was asked for, if it is outside the partition's range.
     pub out_of_range: Option<i64>,
 }
 
@@ -86,6 +86,7 @@ pub fn prepare<'a>(
             Target::Time(ms) => list(OffsetSpec::Timestamp(ms.max(0))).await?,
             _ => Offsets::new(),
         };
+
         let states = partitions.iter().map(|partition| PartitionState {
             partition: partition.clone(),
             committed: committed.get(partition).copied(),
@@ -132,6 +133,7 @@ fn reset(target: &Target, state: PartitionState) -> Result<Reset, Error> {
             None => return Err(Error::NothingToShift(state.partition)),
         },
     };
+
     let after = wanted.min(state.latest).max(state.earliest);
     let out_of_range = (after != wanted).then_some(wanted);
     Ok(Reset {

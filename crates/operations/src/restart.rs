@@ -33,7 +33,7 @@ pub fn interrupted<'a>(
         let resources: Vec<_> = picture
             .topics
             .iter()
-            .map(|it| ConfigResource::topic(&*it.name))
+            .map(|topic| ConfigResource::topic(&*topic.name))
             .collect();
         let mut bounds = std::collections::BTreeMap::new();
         for resources in resources.chunks(1_000) {
@@ -41,23 +41,26 @@ pub fn interrupted<'a>(
                 let entry = entries
                     .unwrap_or_default()
                     .into_iter()
-                    .find(|it| it.name == "min.insync.replicas");
+                    .find(|entry| entry.name == "min.insync.replicas");
                 bounds.insert(
                     topic.name,
-                    entry.and_then(|it| it.value?.parse().ok()).unwrap_or(1),
+                    entry
+                        .and_then(|entry| entry.value?.parse().ok())
+                        .unwrap_or(1),
                 );
             }
         }
-        let tight = picture.partitions().filter(|(name, it)| {
-            it.replicas.iter().any(|id| ids.contains(id))
-                && it.replicas.len() <= bounds[&*name.topic]
+
+        let tight = picture.partitions().filter(|(name, partition)| {
+            partition.replicas.iter().any(|id| ids.contains(id))
+                && partition.replicas.len() <= bounds[&*name.topic]
         });
         Ok(tight.map(|(name, _)| name).collect())
     })
 }
 
-/// Waits until the cluster has been healthy for a moment, with this many brokers. It never gives up by itself;
-/// `waiting` is told what is wrong, twice a second.
+/// Waits until the cluster has been healthy for a moment, with this many brokers. It never gives up
+/// by itself. `waiting` is called with the problems, twice a second.
 #[inline(never)]
 pub fn until_healthy<'a>(
     admin: &'a Admin,

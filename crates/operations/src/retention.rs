@@ -9,6 +9,7 @@ use crate::error::all;
 
 /// Whether a setting decides which records are kept.
 pub fn concerns(name: &str) -> bool {
+    // Each such setting keeps less for at least one of these changes of its value.
     [
         ("2", "1"),
         ("compact", "delete"),
@@ -21,15 +22,17 @@ pub fn concerns(name: &str) -> bool {
 
 /// Whether a topic or a broker keeps fewer records once a setting goes from one value to another.
 pub fn keeps_less(name: &str, old: &str, new: &str) -> bool {
-    // A negative limit is none.
+    // A negative limit means no limit.
     let limit = |text: &str| text.trim().parse().unwrap_or(u64::MAX);
-    let has = |policies: &str, policy: &str| policies.split(',').any(|it| it.trim() == policy);
+    let has =
+        |policies: &str, policy: &str| policies.split(',').any(|listed| listed.trim() == policy);
     let is_true = |text: &str| text.trim().eq_ignore_ascii_case("true");
+
     match name.strip_prefix("log.").unwrap_or(name) {
         "retention.ms" | "retention.bytes" => limit(new) < limit(old),
         "cleanup.policy" => ["delete", "compact"]
             .iter()
-            .any(|it| has(new, it) && !has(old, it)),
+            .any(|policy| has(new, policy) && !has(old, policy)),
         "remote.log.delete.on.disable" => new.trim().eq_ignore_ascii_case("true") && old != new,
         "unclean.leader.election.enable" => is_true(new) && !is_true(old),
         "remote.storage.enable" => is_true(old) && !is_true(new),
@@ -61,20 +64,23 @@ pub fn deleting<'a>(
             ResourceType::Broker => Scope::Broker,
             _ => return Ok(Vec::new()),
         };
+
         // The default of all brokers shows only what is set there, and a broker shows what applies.
         let mut shown = resource.clone();
         if shown.name.is_empty() {
             let brokers = admin.describe_cluster(false).await?.brokers;
             shown = ConfigResource::broker(brokers.first().map(|node| node.broker.id));
         }
-        let described = all(admin.describe_configs(&[shown], false).await?, |it| {
-            it.name.clone()
+        let described = all(admin.describe_configs(&[shown], false).await?, |resource| {
+            resource.name.clone()
         })?;
         let entries: Vec<_> = described
             .into_iter()
             .flat_map(|(_, entries)| entries)
             .collect();
-        // A topic that becomes compacted is named for that.
+
+        // Compaction's settings delete nothing in a topic that is not compacted. A change of
+        // `cleanup.policy` is reported by itself.
         let is_never_compacted = entries.iter().any(|entry| {
             entry.name == "cleanup.policy"
                 && entry
@@ -85,6 +91,7 @@ pub fn deleting<'a>(
         let relevant = changes
             .iter()
             .filter(|change| !is_never_compacted || !is_of_compaction(&change.name));
+
         let deleting = relevant.filter_map(|change| {
             let entry = entries.iter().find(|entry| entry.name == change.name)?;
             let old = entry.value.clone().or_else(|| inherited(scope, entry))?;
@@ -107,7 +114,7 @@ fn inherited(scope: Scope, entry: &ConfigEntry) -> Option<String> {
         .synonyms
         .iter()
         .skip(own)
-        .find_map(|it| Some((&it.name, it.value.as_ref()?)));
+        .find_map(|synonym| Some((&synonym.name, synonym.value.as_ref()?)));
     let Some((name, value)) = synonym else {
         let week = || entry.name.ends_with("retention.ms").then_some("604800000");
         return table::find(scope, &entry.name)?
@@ -115,6 +122,7 @@ fn inherited(scope: Scope, entry: &ConfigEntry) -> Option<String> {
             .or_else(week)
             .map(str::to_owned);
     };
+
     let unit_ms = match name.rsplit('.').next() {
         Some("hours") => 3_600_000,
         Some("minutes") => 60_000,

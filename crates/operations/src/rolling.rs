@@ -18,7 +18,7 @@ const VOTERS_MIN: usize = 3;
 /// The failure of an [`Operator`], which comes back as [`RestartError::Operator`].
 pub type OperatorError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Does what a client of the cluster cannot do, and learns how far the restart is.
+/// Restarts processes, which a client of the cluster cannot do, and receives the progress.
 pub trait Operator: Send {
     /// Has a node restarted. It may return before the node has stopped.
     fn restart<'a>(&'a mut self, node: &'a Node) -> BoxFuture<'a, Result<(), OperatorError>>;
@@ -26,10 +26,10 @@ pub trait Operator: Send {
     /// Returns a client that asks the controller at this address instead of brokers.
     fn controller_admin(&mut self, address: &str) -> Result<Admin, OperatorError>;
 
-    /// Learns of a step. An error ends the restart.
+    /// Receives a step of the progress. An error ends the restart.
     fn tell(&mut self, progress: Progress<'_>) -> Result<(), OperatorError>;
 
-    /// Learns what is wrong with the cluster, twice a second while the restart waits for it.
+    /// Receives the cluster's problems, twice a second while the restart waits for it.
     fn waiting(&mut self, problems: &str);
 }
 

@@ -1,7 +1,7 @@
 //! Waits until every broker shows a change of topics.
 //!
-//! The controller answers once a change is committed, and each broker learns of it a moment later. Whoever
-//! asks next may be answered by a broker that is behind.
+//! The controller answers once a change is committed, and each broker learns of it a moment later.
+//! The next request may go to a broker that is behind.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,6 +33,7 @@ pub fn by_every_broker<'a>(
         let Ok(cluster) = admin.describe_cluster(false).await else {
             return;
         };
+
         let topic = |name: &'a String| MetadataRequestTopic {
             name: Some(name.into()),
             ..Default::default()
@@ -42,6 +43,7 @@ pub fn by_every_broker<'a>(
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
+
         join_all(
             cluster
                 .brokers
@@ -50,6 +52,7 @@ pub fn by_every_broker<'a>(
         )
         .await;
     };
+
     Box::pin(async move {
         if !topics.is_empty() {
             tokio::time::timeout(PATIENCE, wait)
@@ -72,7 +75,7 @@ async fn by_one(
         let is_shown = response.topics.iter().all(|topic| {
             let partitions = topic.partitions.iter();
             let replicas = partitions
-                .map(|it| (it.partition_index, it.replica_nodes.to_vec()))
+                .map(|partition| (partition.partition_index, partition.replica_nodes.to_vec()))
                 .collect();
             has_change(topic.name.as_deref().unwrap_or_default(), &replicas)
         });

@@ -1,4 +1,4 @@
-//! The Iceberg tables of topics, as the statuses of their connectors tell them.
+//! The Iceberg tables of topics, as the statuses of their connectors report them.
 //!
 //! Each task of an `iceberg-sink` reports its tables in the member `facts` of its status, so a client needs
 //! Connect's REST API and no access to a catalog or a store.
@@ -74,10 +74,12 @@ impl Table {
 /// Returns all tables in the answer to `GET /connectors` with [`QUERY`], ordered by topic.
 pub fn of_connectors(answer: &Value) -> Vec<Table> {
     let connectors = answer.as_object().into_iter().flatten();
-    let sinks =
-        connectors.filter(|(_, it)| it["info"]["config"]["connector.class"] == CONNECTOR_CLASS);
+    let sinks = connectors
+        .filter(|(_, connector)| connector["info"]["config"]["connector.class"] == CONNECTOR_CLASS);
     let mut tables: Vec<Table> = sinks
-        .flat_map(|(name, it)| of_connector(name, &it["info"]["config"], &it["status"]))
+        .flat_map(|(name, connector)| {
+            of_connector(name, &connector["info"]["config"], &connector["status"])
+        })
         .collect();
     tables.sort_by(|a, b| (&a.topic, &a.connector).cmp(&(&b.topic, &b.connector)));
     tables
@@ -88,14 +90,19 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
         .into_iter()
         .chain(items(&status["tasks"]))
         .collect();
+
     let mut tables: BTreeMap<String, Table> = BTreeMap::new();
     let reports = jobs.iter().flat_map(|job| items(&job["facts"]["tables"]));
     for report in reports.filter_map(|report| Table::deserialize(report).ok()) {
         match tables.get_mut(&report.topic) {
             Some(table) => table.merge(report),
-            None => drop(tables.insert(report.topic.clone(), report)),
+            None => {
+                tables.insert(report.topic.clone(), report);
+            }
         }
     }
+
+    // A topic that no task has reported yet gets a table without figures.
     let pattern = config["topics.regex"]
         .as_str()
         .filter(|_| tables.is_empty());
@@ -110,6 +117,7 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
             ..Table::default()
         });
     }
+
     let has = |state: &&str| jobs.iter().any(|job| job["state"] == *state);
     let worst = [
         "FAILED",
@@ -127,6 +135,7 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
         .flat_map(|job| items(&job["warnings"]))
         .filter_map(Value::as_str);
     let warnings: Vec<String> = warnings.map(str::to_owned).collect();
+
     let complete = |table: Table| Table {
         connector: name.to_owned(),
         mode: config["mode"].as_str().unwrap_or("append").to_owned(),
@@ -138,8 +147,9 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
     tables.into_values().map(complete).collect()
 }
 
-/// The start of the message that Kafka's workers put before a sink's own, and that tells a reader nothing. A trace has
-/// no code for it. Klamm's worker writes the same, which its recorded answers of Kafka's check.
+/// The start of the message that Kafka's workers put before a sink's own. It tells a reader
+/// nothing, and a trace has no code for it. Klamm's worker writes the same text, which its tests
+/// check against recorded answers of Kafka.
 const SINK_EXIT: &str = "Exiting WorkerSinkTask";
 
 /// Returns the messages in the trace of a connector's or task's status as one line.

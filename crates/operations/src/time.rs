@@ -15,18 +15,18 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
 const WEEK_MS: i64 = 7 * DAY_MS;
 
-/// A text that is no time or no duration. It says which forms there are.
+/// A text that is not a time or not a duration. The message lists the accepted forms.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ParseError(String);
 
-/// The clock of this machine.
+/// Returns the time of this machine's clock.
 pub fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
-/// A point in time: `now`, an ISO-8601 date or datetime, milliseconds since 1970, or a duration, which means
-/// that long before `now_ms`.
+/// Parses a point in time: `now`, an ISO-8601 date or datetime, milliseconds since 1970, or a
+/// duration, which means that long before `now_ms`.
 pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, ParseError> {
     if text == "now" {
         return Ok(now_ms);
@@ -37,6 +37,7 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, ParseError> {
     if let Some(ms) = parse_datetime(text) {
         return Ok(ms);
     }
+
     match parse_duration(text.strip_suffix(" ago").unwrap_or(text)) {
         Ok(ms) => Ok(now_ms.saturating_sub(ms)),
         Err(_) => Err(ParseError(format!(
@@ -45,8 +46,9 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, ParseError> {
     }
 }
 
-/// An ISO-8601 date or datetime in milliseconds, `None` where it is none: `YYYY-MM-DD`, then optionally `T`
-/// (or a blank) and `hh:mm[:ss[.fraction]]`, then optionally `Z` or `±hh:mm`.
+/// Parses an ISO-8601 date or datetime to milliseconds; `None` for any other text. The form is
+/// `YYYY-MM-DD`, then optionally `T` (or a blank) and `hh:mm[:ss[.fraction]]`, then optionally `Z`
+/// or `±hh:mm`.
 pub fn parse_datetime(text: &str) -> Option<i64> {
     // The parser also takes 20260331, an hour without minutes, a leap second, and a zone's name in brackets,
     // which would be ignored here.
@@ -54,6 +56,7 @@ pub fn parse_datetime(text: &str) -> Option<i64> {
     if !has(4, "-") || (text.len() > 10 && !has(13, ":")) || has(16, ":60") || text.contains('[') {
         return None;
     }
+
     let pieces = Pieces::parse(text).ok()?;
     let local = pieces
         .date()
@@ -68,8 +71,9 @@ pub fn parse_datetime(text: &str) -> Option<i64> {
     )
 }
 
-/// A duration in milliseconds: units `ms s m h d w`, also several as `1h30m`, or ISO-8601 as `PT1H30M` or
-/// `P1DT2H`. Blanks, fractions and whole words work too, as in `1.5 hours`, if whole milliseconds result.
+/// Parses a duration to milliseconds: units `ms s m h d w`, also several as `1h30m`, or ISO-8601 as
+/// `PT1H30M` or `P1DT2H`. Blanks, fractions and whole words work too, as in `1.5 hours`, if whole
+/// milliseconds result.
 pub fn parse_duration(text: &str) -> Result<i64, ParseError> {
     let parsed = match text.strip_prefix('P') {
         Some(iso) => parse_iso_duration(iso),
@@ -101,6 +105,7 @@ fn parse_span(text: &str) -> Option<i64> {
     if has_thousands || text.contains([':', ',']) {
         return None;
     }
+
     let span = text
         .parse::<Span>()
         .ok()
@@ -113,12 +118,13 @@ fn parse_span(text: &str) -> Option<i64> {
         .filter(|_| duration.subsec_nanos() % 1_000_000 == 0)
 }
 
-/// What follows the `P`.
+/// Parses the text after the `P`.
 fn parse_iso_duration(text: &str) -> Option<i64> {
     let (date, time) = text.split_once('T').unwrap_or((text, ""));
     if date.is_empty() && time.is_empty() {
         return None;
     }
+
     let date_ms = if date.is_empty() {
         0
     } else {
@@ -132,7 +138,7 @@ fn parse_iso_duration(text: &str) -> Option<i64> {
     date_ms.checked_add(time_ms)
 }
 
-/// One or more of number and unit, without anything between them.
+/// Parses one or more pairs of a number and a unit, without anything between them.
 fn parse_units(text: &str, units: &[(&str, i64)]) -> Option<i64> {
     let mut rest = text;
     let mut total_ms = 0i64;
@@ -143,6 +149,7 @@ fn parse_units(text: &str, units: &[(&str, i64)]) -> Option<i64> {
             .find(|c: char| c.is_ascii_digit())
             .unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(unit_end);
+
         let (_, unit_ms) = units.iter().find(|(name, _)| *name == unit)?;
         total_ms = total_ms.checked_add(number.parse::<i64>().ok()?.checked_mul(*unit_ms)?)?;
         if tail.is_empty() {
@@ -152,7 +159,8 @@ fn parse_units(text: &str, units: &[(&str, i64)]) -> Option<i64> {
     }
 }
 
-/// `2026-03-31T18:00:00.000Z`; a time before year 0 or after 9999 is shown as its number.
+/// Formats a time as `2026-03-31T18:00:00.000Z`. A time before year 0 or after 9999 is shown as its
+/// number.
 pub fn format_time(ms: i64) -> String {
     match EPOCH.checked_add(SignedDuration::from_millis(ms)) {
         Ok(time) if time.year() >= 0 => format!("{time:.3}Z"),
@@ -160,7 +168,7 @@ pub fn format_time(ms: i64) -> String {
     }
 }
 
-/// A duration for people, in its two largest units: `45s`, `3m20s`, `2h5m`, `3d4h`.
+/// Formats a duration for people, in its two largest units: `45s`, `3m20s`, `2h5m`, `3d4h`.
 pub fn shown_duration(ms: i64) -> String {
     let units = [
         ("d", DAY_MS),
@@ -173,6 +181,7 @@ pub fn shown_duration(ms: i64) -> String {
     else {
         return format!("{}s", ms.max(0) / SECOND_MS);
     };
+
     match ms % large_ms / small_ms {
         0 => format!("{}{large}", ms / large_ms),
         rest => format!("{}{large}{rest}{small}", ms / large_ms),

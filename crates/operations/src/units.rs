@@ -29,7 +29,7 @@ pub const QUOTAS: [&str; 5] = [
     "connection_creation_rate",
 ];
 
-/// What the last part of a setting's name says that its number counts, in milliseconds or bytes.
+/// The unit of a setting's number, which the last part of its name gives.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Counts {
     Time { unit_ms: i64 },
@@ -49,8 +49,8 @@ impl Counts {
     }
 }
 
-/// The value of a setting as a broker takes it: `7d` of `retention.ms` as `604800000`. Anything else stays as
-/// it is.
+/// Returns the value of a setting as a broker takes it: `7d` of `retention.ms` as `604800000`.
+/// Anything else stays as it is.
 pub fn without_unit(scope: Scope, name: &str, value: &str) -> String {
     let is_number = table::find(scope, name)
         .is_none_or(|setting| matches!(setting.kind, Kind::Short | Kind::Int | Kind::Long));
@@ -66,7 +66,7 @@ pub fn without_unit(scope: Scope, name: &str, value: &str) -> String {
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
 }
 
-/// A number with a unit of bytes, as `1GiB` or `500 MB`.
+/// Parses a number with a unit of bytes, as `1GiB` or `500 MB`.
 pub fn parse_bytes(text: &str) -> Option<i64> {
     let end = text
         .find(|c: char| !c.is_ascii_digit())
@@ -77,7 +77,7 @@ pub fn parse_bytes(text: &str) -> Option<i64> {
     number.checked_mul(*factor)
 }
 
-/// The value of a quota; a rate of bytes may have a unit.
+/// Parses the value of a quota. A rate of bytes may have a unit.
 pub fn parse_quota(name: &str, value: &str) -> Result<f64, &'static str> {
     let bytes = parse_bytes(value)
         .filter(|_| name.ends_with("byte_rate"))
@@ -88,7 +88,7 @@ pub fn parse_quota(name: &str, value: &str) -> Result<f64, &'static str> {
     number.ok_or("expected a number above 0; bytes may have a unit, as 10MB")
 }
 
-/// A size for people: three digits and a decimal unit.
+/// Formats a size for people: three digits and a decimal unit.
 pub fn shown_bytes(bytes: u64) -> String {
     let units = ["kB", "MB", "GB", "TB", "PB", "EB"];
     let mut size = bytes as f64;
@@ -97,8 +97,10 @@ pub fn shown_bytes(bytes: u64) -> String {
         if size < 999.5 {
             break;
         }
-        (size, unit) = (size / 1_000.0, next);
+        size /= 1_000.0;
+        unit = next;
     }
+
     match unit {
         "B" => format!("{bytes} B"),
         _ if size < 9.995 => format!("{size:.2} {unit}"),

@@ -1,8 +1,9 @@
 //! The continuous mode: looks at the cluster again and again, plans, and carries the plans out.
 //!
-//! Every broker runs [`run`], and one of them is in charge. That one drains brokers in any case, and does all else
-//! only with `klamm.balance.enable`. It remembers only what makes it more careful, so a
-//! successor begins by finishing the open wave and then waits as long as a new balancer would.
+//! Every broker runs [`run`], and one of them is in charge. That one always drains brokers, and
+//! does everything else only with `klamm.balance.enable`. It remembers only what makes it more
+//! careful. So a successor begins by finishing the open wave, and then waits as long as a new
+//! balancer would.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
         let mut work = Work::default();
         let mut known_drains = Listed::new();
         host.publish(&work);
+
         while let Some(config) = host.config() {
             // A person waits for a new drain, so it does not wait for the interval.
             if std::mem::replace(&mut known_drains, drains(&config)) != known_drains {
@@ -57,6 +59,7 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
             } else {
                 interval.min(DRAIN_LOOK)
             };
+
             let has_work = is_wanted(&config) || !config.klamm_balance_in_flight.is_empty();
             if !has_work || !host.is_in_charge() {
                 if admin.is_some() || !work.failure.is_empty() {
@@ -66,23 +69,31 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
                     };
                     host.publish(&work);
                 }
-                (memory, admin, looked_at) = (Memory::default(), None, None);
+                memory = Memory::default();
+                admin = None;
+                looked_at = None;
             } else if looked_at.is_none_or(|at| at.elapsed() >= interval) {
                 // The client of a round that fails is dropped, so that the next one has the newest credentials.
                 let failure = match admin.take().map_or_else(|| host.connect(), Ok) {
                     Ok(client) => match round(host, &client, &mut memory, &mut work).await {
-                        Ok(()) | Err(Error::BalanceStopped) => admin.replace(client).and(None),
+                        Ok(()) | Err(Error::BalanceStopped) => {
+                            admin = Some(client);
+                            None
+                        }
                         Err(error) => Some(error.to_string()),
                     },
                     Err(reason) => Some(reason),
                 };
+
                 if let Some(reason) = failure.as_ref().filter(|reason| **reason != work.failure) {
                     host.report(true, &format!("the balancer will try again: {reason}"));
                 }
                 (work.plan, work.steps_left, work.bytes_left) = Default::default();
-                (work.failure, looked_at) = (failure.unwrap_or_default(), Some(Instant::now()));
+                work.failure = failure.unwrap_or_default();
+                looked_at = Some(Instant::now());
                 host.publish(&work);
             }
+
             sleep(LOOK.min(interval)).await;
         }
     })
@@ -97,6 +108,7 @@ async fn round(
     let Some(config) = host.config() else {
         return Ok(());
     };
+
     // Beside a drain that has nothing left to move, a person may balance, and those waves are not leftovers.
     let only_drains = !config.klamm_balance_enable && config.klamm_balance_in_flight.is_empty();
     if only_drains
@@ -107,6 +119,7 @@ async fn round(
         work.notes.clear();
         return Ok(());
     }
+
     let overseer = &mut OnHost {
         host,
         work,
@@ -118,28 +131,33 @@ async fn round(
         .meter
         .watch(admin, &mut picture, TRAFFIC_WATCH_MIN)
         .await;
+
     // The settings are read last, so that they exclude each broker whose decommission the picture shows.
     let Some(config) = host.config().filter(|config| is_wanted(config)) else {
         return Ok(());
     };
     overseer.planned_drains = drains(&config);
+
     let options = memory.options(&picture, &config);
     let mut plan = Plan::of(&picture, &options);
     let held = options.placed_by_hand.len();
-    plan.notes.extend(
-        (held > 0).then(|| format!("partitions that a user has moved are not evened out: {held}")),
-    );
-    memory
-        .lasting_notes(&plan)
-        .iter()
-        .for_each(|note| host.report(true, &format!("the balancer finds that {note}")));
+    if held > 0 {
+        plan.notes.push(format!(
+            "partitions that a user has moved are not evened out: {held}"
+        ));
+    }
+
+    for note in memory.lasting_notes(&plan) {
+        host.report(true, &format!("the balancer finds that {note}"));
+    }
     overseer.work.notes.clone_from(&plan.notes);
     if plan.steps.is_empty() {
         return Ok(());
     }
+
     overseer.work.plan = plan.summary();
-    (overseer.work.steps_left, overseer.work.bytes_left) =
-        (plan.steps.len() as u64, plan.copied_bytes());
+    overseer.work.steps_left = plan.steps.len() as u64;
+    overseer.work.bytes_left = plan.copied_bytes();
     host.publish(overseer.work);
     let reasons: BTreeSet<_> = plan.steps.iter().map(|step| step.reason).collect();
     let reasons: Vec<_> = reasons.iter().map(ToString::to_string).collect();
@@ -151,6 +169,7 @@ async fn round(
             reasons.join(", ")
         ),
     );
+
     for step in &plan.steps {
         memory.own_steps.insert(
             step.partition.clone(),
@@ -158,6 +177,7 @@ async fn round(
         );
     }
     let left_out = carry_out(admin, &plan, overseer).await?;
+
     let all = plan.steps.len();
     host.report(
         false,
@@ -202,7 +222,7 @@ impl Memory {
         let is_calm = picture
             .partitions
             .iter()
-            .all(|it| it.is_in_sync() && !it.is_moving);
+            .all(|partition| partition.is_in_sync() && !partition.is_moving);
         let calm_with = is_calm.then(|| picture.brokers_that(State::answers));
         let repairs_only = !config.klamm_balance_enable || !is_calm || calm_with != self.calm_with;
         self.calm_with = calm_with;
@@ -240,9 +260,10 @@ impl Memory {
             picture
                 .brokers
                 .get(id)
-                .is_some_and(|it| it.state == State::Serving)
+                .is_some_and(|broker| broker.state == State::Serving)
                 && !excluded.contains(id)
         };
+
         for partition in picture
             .partitions
             .iter()
@@ -250,13 +271,13 @@ impl Memory {
         {
             let name = &partition.name;
             let replicas = partition.brokers();
-            let is_own = self
-                .own_steps
-                .get(name)
-                .is_some_and(|step| step.contains(&replicas) || !step[1].iter().all(stays));
-            // The moves of a decommission are no user's wish.
+            let is_own = self.own_steps.get(name).is_some_and(|step @ [_, after]| {
+                step.contains(&replicas) || !after.iter().all(stays)
+            });
+            // A move that belongs to a decommission does not count as a user's placement.
             let is_by_hand =
                 |before: &Vec<i32>| *before != replicas && !is_own && before.iter().all(stays);
+
             if self.replicas.get(name).is_some_and(is_by_hand) {
                 self.placed_by_hand.insert(name.clone(), now);
             }
@@ -266,6 +287,7 @@ impl Memory {
                 self.replicas.insert(name.clone(), replicas);
             }
         }
+
         self.replicas
             .retain(|name, _| picture.partition(name).is_some());
         self.own_steps
@@ -274,7 +296,7 @@ impl Memory {
             .retain(|name, at| now - *at < PLACED_BY_HAND_TIME && self.replicas.contains_key(name));
     }
 
-    /// Returns the notes that a second plan in a row has, each once.
+    /// Returns the notes that two plans in a row have. Each note is returned only once.
     fn lasting_notes(&mut self, plan: &Plan) -> Vec<String> {
         let due = plan
             .notes
@@ -291,7 +313,7 @@ impl Memory {
     }
 }
 
-/// Reads the settings anew for each question, so that a change reaches the wave that is under way.
+/// Reads the settings again for each question, so that a change reaches the wave that is under way.
 struct OnHost<'h> {
     host: &'h dyn Host,
     work: &'h mut Work,
@@ -320,11 +342,13 @@ impl Overseer for OnHost<'_> {
         )
     }
 
-    /// Evening out gives way to a new drain. An adopted step has no reason, so a drain's is known by its replicas.
+    /// A new drain stops evening out. An adopted step has no reason, so a drain's step is
+    /// recognised by its replicas.
     fn wants(&self, step: &Step) -> bool {
         let Some(config) = self.host.config() else {
             return true;
         };
+
         let drains = drains(&config);
         let empties_one = drains
             .keys()
@@ -337,10 +361,8 @@ impl Overseer for OnHost<'_> {
     }
 
     fn adopted(&mut self, steps: usize) {
-        (self.work.plan, self.work.steps_left) = (
-            "finish the wave of an earlier balancer".to_owned(),
-            steps as u64,
-        );
+        self.work.plan = "finish the wave of an earlier balancer".to_owned();
+        self.work.steps_left = steps as u64;
         self.host.publish(self.work);
     }
 

@@ -1,9 +1,10 @@
-//! The last means for a broker that no single shift or exchange helps: a detour.
+//! The last resort for a broker that no single shift or exchange helps: a detour.
 //!
-//! A detour begins with a shift that helps the broker and may unbalance anything else. More shifts then mend
-//! that. When none helps, the loads that are still outside count for more, which opens other ways. A detour is
-//! kept only if it halves the broker's excess, and leaves no more important measure worse. No choice of a shift
-//! looks at the steps that are planned already, so the next plan finds no detour that this one has missed.
+//! A detour begins with a shift that helps the broker and may unbalance anything else. More shifts
+//! then fix that. When none helps, the loads that are still outside their bands get more weight,
+//! which opens other ways. A detour is kept only if it halves the broker's excess, and leaves no
+//! more important measure worse. No choice of a shift looks at the steps that are planned already,
+//! so the next plan finds no detour that this one has missed.
 
 use super::bounds::{
     DETOUR_BEGINNINGS_MAX, DETOUR_FAILURES_MAX, DETOUR_ITEMS_MAX, DETOUR_SHIFTS_MAX,
@@ -18,10 +19,12 @@ use super::{Load, Measure, Reason};
 pub(super) fn take(model: &mut Model) -> bool {
     let hosts: Vec<_> = model.serving().collect();
     let mut total = Load::default();
-    hosts
-        .iter()
-        .for_each(|&host| total += model.hosts[host].load);
-    let bands = Measure::ALL.map(|it| Band::around(total.of(it) as f64 / hosts.len() as f64, it));
+    for &host in &hosts {
+        total += model.hosts[host].load;
+    }
+    let bands = Measure::ALL
+        .map(|measure| Band::around(total.of(measure) as f64 / hosts.len() as f64, measure));
+
     let is_uneven = |&measure: &Measure| {
         hosts.iter().any(|&host| {
             bands[measure as usize].excess(model.hosts[host].load.of(measure) as f64) > 0.0
@@ -30,12 +33,15 @@ pub(super) fn take(model: &mut Model) -> bool {
     let Some(measure) = Measure::ALL.into_iter().find(is_uneven) else {
         return false;
     };
-    // The search is dear, so it is left out where chains have failed, or one partition outweighs a broker's share.
+
+    // The search is expensive, so it is skipped where chains have failed, or one partition
+    // outweighs a broker's share.
     let Band { even, width } = bands[measure as usize];
     let outweighs = |item: &Item| item.load(true).of(measure) as f64 > even + width;
     if measure == Measure::Replicas || model.items.iter().any(outweighs) {
         return false;
     }
+
     let mut search = Search {
         model,
         hosts: &hosts,
@@ -77,11 +83,12 @@ impl Search<'_> {
             .hosts
             .iter()
             .copied()
-            .filter(|&it| self.excess(it) > 0.0)
+            .filter(|&host| self.excess(host) > 0.0)
             .collect();
         if outside.is_empty() {
             return false;
         }
+
         outside.sort_by(|&one, &other| self.excess(other).total_cmp(&self.excess(one)));
         self.choose_items();
         outside
@@ -90,15 +97,17 @@ impl Search<'_> {
             .any(|host| self.help(host))
     }
 
-    /// Of a large host it takes the heaviest items, which unbalance it, and the lightest, which mend counts.
+    /// Fills `held`. Of a large host it takes the heaviest items, which unbalance it, and the
+    /// lightest, which fix counts.
     fn choose_items(&mut self) {
         self.held = vec![Vec::new(); self.model.hosts.len()];
         let items = &self.model.items;
         for (index, item) in items.iter().enumerate().filter(|(_, item)| item.is_free) {
-            item.seats
-                .iter()
-                .for_each(|seat| self.held[seat.host].push(index));
+            for seat in &item.seats {
+                self.held[seat.host].push(index);
+            }
         }
+
         let by = if self.measure.is_count() {
             Measure::Traffic
         } else {
@@ -120,6 +129,7 @@ impl Search<'_> {
         let load = |host: usize| self.model.hosts[host].load.of(measure) as f64;
         let gives = load(host) > band.even;
         let needed = self.excess(host) / 4.0;
+
         let mut beginnings = Vec::new();
         self.each_shift(host, |shift| {
             let amount = shift.load.of(measure) as f64;
@@ -127,14 +137,15 @@ impl Search<'_> {
                 beginnings.push((amount * (load(shift.from) - load(shift.to) - amount), shift));
             }
         });
-        beginnings.sort_by(|one, other| other.0.total_cmp(&one.0));
+
+        beginnings.sort_by(|(one, _), (other, _)| other.total_cmp(one));
         beginnings
             .into_iter()
             .take(DETOUR_BEGINNINGS_MAX)
             .any(|(_, shift)| self.follow(host, shift))
     }
 
-    /// Makes the first shift and those that mend it, or takes them all back.
+    /// Makes the first shift and the shifts that fix its harm, or takes them all back.
     fn follow(&mut self, host: usize, first: Shift) -> bool {
         let excess = self.excess(host);
         let unevenness = self.unevenness();
@@ -142,14 +153,16 @@ impl Search<'_> {
         let mut next = Some(first);
         self.stress = vec![[1.0; Measure::ALL.len()]; self.model.hosts.len()];
         self.stress[host][self.measure as usize] = DETOUR_STRESS_FIRST;
+
         let mut looks = 0..DETOUR_SHIFTS_MAX;
         while let Some(shift) = next
             && let Some(seats) = self.seats_after(&shift)
         {
             done.push((shift, self.model.seat(shift.item, seats)));
+
             let now = self.unevenness();
             let at = self.measure as usize;
-            let harms = (0..at).any(|it| now[it] > unevenness[it]);
+            let harms = (0..at).any(|earlier| now[earlier] > unevenness[earlier]);
             if !harms && now[at] < unevenness[at] * 0.999 && self.excess(host) <= excess / 2.0 {
                 for (shift, _) in done {
                     self.model.note(
@@ -163,21 +176,23 @@ impl Search<'_> {
                 }
                 return true;
             }
+
             next = looks.find_map(|_| {
-                let shift = self.mending(&done);
+                let shift = self.best_fix(&done);
                 if shift.is_none() {
                     self.press();
                 }
                 shift
             });
         }
+
         for (shift, seats) in done.into_iter().rev() {
             self.model.seat(shift.item, seats);
         }
         false
     }
 
-    /// Makes the loads that are outside count for more.
+    /// Gives more weight to the loads that are outside their bands.
     fn press(&mut self) {
         for &host in self.hosts {
             for (measure, band) in Measure::ALL.into_iter().zip(self.bands) {
@@ -189,7 +204,7 @@ impl Search<'_> {
     }
 
     /// Returns the best shift for the worst of the touched hosts that has one.
-    fn mending(&self, done: &[(Shift, Vec<Seat>)]) -> Option<Shift> {
+    fn best_fix(&self, done: &[(Shift, Vec<Seat>)]) -> Option<Shift> {
         let harms: Vec<_> = self
             .model
             .hosts
@@ -197,6 +212,7 @@ impl Search<'_> {
             .enumerate()
             .map(|(at, host)| self.harm(at, &host.load))
             .collect();
+
         // The last two shifts are not taken back, or the search would swing between two places.
         let recent = &done[done.len().saturating_sub(2)..];
         let mut touched: Vec<_> = done
@@ -205,6 +221,7 @@ impl Search<'_> {
             .collect();
         touched.sort_by(|&one, &other| harms[other].total_cmp(&harms[one]).then(one.cmp(&other)));
         touched.dedup();
+
         touched
             .into_iter()
             .filter(|&host| harms[host] > 0.0)
@@ -221,10 +238,12 @@ impl Search<'_> {
                         - self.harm(shift.to, &taker);
                     // Of two shifts that are about as good, the one without a copy is taken.
                     let worth = if shift.is_copy() { gain * 0.9 } else { gain };
-                    let is_return =
-                        |(it, _): &(Shift, _)| it.item == shift.item && it.from == shift.to;
+                    let is_return = |(earlier, _): &(Shift, _)| {
+                        earlier.item == shift.item && earlier.from == shift.to
+                    };
                     if worth > most && !recent.iter().any(is_return) && self.is_allowed(&shift) {
-                        (best, most) = (Some(shift), worth);
+                        best = Some(shift);
+                        most = worth;
                     }
                 });
                 best

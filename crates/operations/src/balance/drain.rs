@@ -25,6 +25,7 @@ pub struct Remainder {
     /// The partitions that have a replica on the broker.
     pub partitions: usize,
     /// Their size.
+    /// The size of those partitions.
     pub bytes: u64,
     /// A sentence for each reason why some cannot move until a person acts.
     pub obstacles: Vec<String>,
@@ -69,8 +70,8 @@ impl Remainder {
 }
 
 impl<'d> Drain<'d> {
-    /// `throttle` is in bytes per second for each broker. Once `is_stopped` is set, the moves that this drain has
-    /// under way are taken back.
+    /// Creates the drain. `throttle` is in bytes per second for each broker. Once `is_stopped` is
+    /// set, the moves that this drain has under way are taken back.
     pub fn new(
         admin: &'d Admin,
         broker: i32,
@@ -86,8 +87,9 @@ impl<'d> Drain<'d> {
         }
     }
 
-    /// Tells the cluster of the drain, so that neither the balancer nor another drain gives the broker replicas.
-    /// Without a throttle of its own the drain then takes the balancer's. It can go on after an error.
+    /// Announces the drain to the cluster, so that neither the balancer nor another drain gives the
+    /// broker replicas. A drain without a throttle of its own then takes the balancer's. The drain
+    /// can go on after an error.
     #[inline(never)]
     pub fn announce(&mut self) -> Operation<'_, ()> {
         Box::pin(async move {
@@ -96,6 +98,7 @@ impl<'d> Drain<'d> {
                 // An earlier release knows only the user's list.
                 set_excluded(self.admin, self.broker, true).await?;
             }
+
             let settings = settings::of_cluster(self.admin).await?;
             let of_balancer = settings.get("klamm.balance.throttle.bytes.per.second");
             self.throttle = self
@@ -105,7 +108,7 @@ impl<'d> Drain<'d> {
         })
     }
 
-    /// Returns once the broker holds nothing. `watcher` is told the remainder at each look.
+    /// Returns once the broker holds nothing. `watcher` is called with the remainder at each look.
     ///
     /// It moves all that it can, and then fails with [`Error::Obstacles`] if anything is left.
     #[inline(never)]
@@ -118,12 +121,14 @@ impl<'d> Drain<'d> {
             let mut has_adopted = false;
             let mut blocked_since = None;
             let mut is_watching = false;
+
             loop {
                 if self.order() != Order::Go {
                     return Err(Error::BalanceStopped);
                 }
                 let settings = settings::of_cluster(admin).await?;
                 self.check_listed(&settings)?;
+
                 let status = if self.is_stored {
                     Status::of(admin).await?
                 } else {
@@ -131,21 +136,25 @@ impl<'d> Drain<'d> {
                 };
                 // Once the cluster has a balancer, a moment without one in charge is no reason to step in.
                 is_watching |= status.has_balancer;
-                if !is_watching && !std::mem::replace(&mut has_adopted, true) {
+                if !is_watching && !has_adopted {
+                    has_adopted = true;
                     self.finish_earlier_wave().await?;
                 }
+
                 let picture = Picture::take(admin).await?;
                 let (plan, mut remainder) =
                     plan(&picture, Options::default().with(&settings), self.broker)?;
                 if remainder.partitions == 0 {
                     return Ok(());
                 }
+
                 let mut left: Vec<&Step> = plan
                     .steps
                     .iter()
                     .filter(|step| fits(step, &picture))
                     .collect();
                 let wave = choose_wave(&mut left, &picture, self.throttle(), plan.disk_percent_max);
+
                 if is_watching && status.broker.is_none() {
                     remainder.waits.push(
                         "no broker is in charge of balancing; is there a controller?".to_owned(),
@@ -157,6 +166,7 @@ impl<'d> Drain<'d> {
                     ));
                 }
                 watcher(&remainder);
+
                 // A leader that is being elected, or a disk that is being freed, is an obstacle only for a moment.
                 if wave.is_some() || !remainder.waits.is_empty() {
                     blocked_since = None;
@@ -169,6 +179,7 @@ impl<'d> Drain<'d> {
                         Some(remainder.obstacles).filter(|obstacles| !obstacles.is_empty());
                     return Err(Error::Obstacles(obstacles.unwrap_or_else(|| vec![no_wave])));
                 }
+
                 let completed = match wave.filter(|_| !is_watching) {
                     Some(steps) => Wave::new(admin, steps).run(self, false).await?,
                     None => 0,
@@ -180,7 +191,7 @@ impl<'d> Drain<'d> {
         })
     }
 
-    /// Fails with [`Error::Obstacles`] if somebody has cancelled the drain.
+    /// Fails with [`Error::Obstacles`] if the drain was cancelled.
     #[inline(never)]
     pub fn check_wanted(&self) -> Operation<'_, ()> {
         Box::pin(async move {
@@ -275,6 +286,7 @@ pub fn needed_by_quorum(quorum: &Quorum, node: i32) -> Option<String> {
     if !voters.contains(&node) || others * 2 > voters.len() {
         return None;
     }
+
     Some(match voters.len() {
         1 => format!("node {node} is the only voter of the metadata quorum"),
         all => {
@@ -298,12 +310,12 @@ pub(super) fn plan(
     {
         return Err(Error::NoSuchBroker(broker));
     }
-    (
-        options.leaving_brokers,
-        options.repairs_only,
-        options.drains_only,
-    ) = ([broker].into(), true, true);
+
+    options.leaving_brokers = [broker].into();
+    options.repairs_only = true;
+    options.drains_only = true;
     let plan = Plan::of(picture, &options);
+
     let planned: BTreeSet<_> = plan.steps.iter().map(|step| &step.partition).collect();
     let mut remainder = Remainder::default();
     let mut hindered = BTreeMap::<_, Vec<_>>::new();
@@ -321,6 +333,7 @@ pub(super) fn plan(
                 .push(&partition.name);
         }
     }
+
     for (hindrance, partitions) in hindered {
         let sentence = format!(
             "{}: {}",
@@ -332,6 +345,7 @@ pub(super) fn plan(
             _ => remainder.obstacles.push(sentence),
         }
     }
+
     remainder.warnings = warnings(picture, &plan, broker);
     Ok((plan, remainder))
 }
@@ -349,6 +363,7 @@ fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
         .iter()
         .filter(|step| racks(&step.after) < racks(&step.before));
     let narrowed: Vec<_> = narrowed.map(|step| &step.partition).collect();
+
     let mut warnings = Vec::new();
     if !narrowed.is_empty() {
         warnings.push(format!(
@@ -356,6 +371,7 @@ fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
             names(&narrowed)
         ));
     }
+
     if picture
         .brokers
         .get(&broker)
@@ -388,6 +404,7 @@ fn hindrance(partition: &Partition, plan: &Plan, leaving: i32) -> Hindrance {
         .replicas
         .iter()
         .find(|replica| Some(replica.broker) == partition.leader);
+
     if partition.is_moving {
         Hindrance::Moving
     } else if !candidates.any(|other| other.state == State::Serving) {

@@ -40,10 +40,11 @@ pub(super) fn brokers(model: &mut Model) -> bool {
 pub(super) fn directories(model: &mut Model) -> bool {
     let mut held = vec![Vec::new(); model.hosts.len()];
     for (index, item) in model.items.iter().enumerate() {
-        item.seats
-            .iter()
-            .for_each(|seat| held[seat.host].push(index));
+        for seat in &item.seats {
+            held[seat.host].push(index);
+        }
     }
+
     let mut has_changed = false;
     for host in model.serving().collect::<Vec<_>>() {
         for measure in [Measure::Replicas, Measure::Bytes, Measure::Traffic] {
@@ -57,19 +58,20 @@ fn even_out(model: &mut Model, way: Way, measure: Measure, items: &[usize]) -> b
     let Some(mut scales) = Scales::if_uneven(model, way, measure, items) else {
         return false;
     };
+
     let mut is_due: Vec<_> = (0..scales.pans.len())
         .map(|pan| scales.is_outside(pan))
         .collect();
+    // Where each item weighs exactly 1, an exchange of two items would change nothing.
     let is_unit = measure == Measure::Replicas || (measure, way) == (Measure::Leaders, Way::Lead);
+    let second_means = if is_unit {
+        Means::Chain
+    } else {
+        Means::Exchange
+    };
+
     let mut has_changed = false;
-    for means in [
-        Means::Single,
-        if is_unit {
-            Means::Chain
-        } else {
-            Means::Exchange
-        },
-    ] {
+    for means in [Means::Single, second_means] {
         let count = scales.pans.len();
         let mut round = Round {
             scales: &mut scales,
@@ -112,6 +114,7 @@ impl Round<'_, '_> {
         if self.means == Means::Chain {
             return self.scales.is_outside(pan) && self.pass_on(pan, gives);
         }
+
         let pair = |other| if gives { (pan, other) } else { (other, pan) };
         let mut partners: Vec<_> = (0..self.scales.pans.len()).collect();
         let sign = if gives { -1.0 } else { 1.0 };
@@ -119,6 +122,7 @@ impl Round<'_, '_> {
             let (from, to) = pair(other);
             !self.is_closed[from][to] && self.scales.surplus(from) > self.scales.surplus(to)
         });
+
         while let Some(at) = largest(&partners, |other| sign * self.scales.surplus(other)) {
             let (from, to) = pair(partners.swap_remove(at));
             let Some(leeway) = self.scales.leeway(from, to) else {
@@ -136,20 +140,15 @@ impl Round<'_, '_> {
 
     fn single(&mut self, from: usize, to: usize, leeway: f64) -> bool {
         let scales = &*self.scales;
-        let rated =
-            scales
-                .candidates(from, to, leeway)
-                .into_iter()
-                .filter_map(|(item, carried)| {
-                    Some((
-                        worth(
-                            scales.gain(from, to, &carried, leeway)?,
-                            scales.cost(item, from, to),
-                        ),
-                        item,
-                    ))
-                });
-        best(rated).is_some_and(|item| self.scales.shift(item, from, to).is_some())
+        let candidates = scales.candidates(from, to, leeway);
+        let rated = candidates.into_iter().filter_map(|(item, carried)| {
+            let gain = scales.gain(from, to, &carried, leeway)?;
+            Some((worth(gain, scales.cost(item, from, to)), item))
+        });
+        let Some(item) = best(rated) else {
+            return false;
+        };
+        self.scales.shift(item, from, to).is_some()
     }
 
     fn exchange(&mut self, from: usize, to: usize, leeway: f64) -> bool {
@@ -160,6 +159,7 @@ impl Round<'_, '_> {
         } else {
             scales.candidates(to, from, f64::MAX)
         };
+
         let mut rated = Vec::new();
         for (going, load) in &given {
             for (coming, other) in taken
@@ -173,6 +173,7 @@ impl Round<'_, '_> {
                 }
             }
         }
+
         let Some((going, coming)) = best(rated.into_iter()) else {
             return false;
         };
@@ -184,6 +185,7 @@ impl Round<'_, '_> {
         let pair = |near, far| if gives { (near, far) } else { (far, near) };
         let mut unit = Weights::default();
         unit[self.scales.measure as usize] = 1.0;
+
         let mut reached_from = vec![None; self.scales.pans.len()];
         let mut queue = VecDeque::from([start]);
         while let Some(near) = queue.pop_front() {
@@ -193,6 +195,7 @@ impl Round<'_, '_> {
                 }
                 reached_from[far] = Some(near);
                 queue.push_back(far);
+
                 let (from, to) = pair(start, far);
                 if self
                     .scales
@@ -253,7 +256,8 @@ fn largest(pans: &[usize], key: impl Fn(usize) -> f64) -> Option<usize> {
     for (at, &pan) in pans.iter().enumerate() {
         let value = key(pan);
         if value >= most {
-            (found, most) = (Some(at), value);
+            found = Some(at);
+            most = value;
         }
     }
     found
@@ -261,6 +265,6 @@ fn largest(pans: &[usize], key: impl Fn(usize) -> f64) -> Option<usize> {
 
 fn best<T>(rated: impl Iterator<Item = (f64, T)>) -> Option<T> {
     rated
-        .max_by(|one, other| one.0.total_cmp(&other.0))
+        .max_by(|(one, _), (other, _)| one.total_cmp(other))
         .map(|(_, choice)| choice)
 }

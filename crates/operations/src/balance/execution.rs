@@ -28,14 +28,14 @@ pub(super) trait Overseer: Send + Sync {
     fn wants(&self, _step: &Step) -> bool {
         true
     }
-    /// It has taken over the wave of an earlier balancer.
+    /// Is called when the wave of an earlier balancer has been taken over.
     fn adopted(&mut self, _steps: usize) {}
     /// The node of the continuous mode.
     fn node(&self) -> Option<i32>;
     fn excludes(&self, broker: i32) -> bool;
-    /// Is told the steps that the present wave has done, and the bytes that it has copied.
+    /// Receives the steps that the present wave has done, and the bytes that it has copied.
     fn advanced(&mut self, _steps: usize, _bytes: u64) {}
-    /// Is told the same of a wave that has ended.
+    /// Receives the same for a wave that has ended.
     fn ended(&mut self, _steps: usize, _bytes: u64) {}
 }
 
@@ -48,10 +48,12 @@ pub(super) enum Order {
     HandOver,
 }
 
-/// How far a plan is. It displays as `3 of 5 steps done, 1.5 of 3.0 MB copied`.
+/// The progress of a plan. It displays as `3 of 5 steps done, 1.5 of 3.0 MB copied`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Progress {
+    /// The steps that are done, and all steps.
     steps: (usize, usize),
+    /// The bytes that are copied, and all bytes.
     bytes: (u64, u64),
 }
 
@@ -65,8 +67,9 @@ pub struct Execution<'e> {
 }
 
 impl<'e> Execution<'e> {
-    /// `throttle` is in bytes per second for each broker. Once `is_stopped` is set, the moves that are under
-    /// way are taken back and the throttles off. Dropping a future leaves both to the next execution.
+    /// Creates the execution. `throttle` is in bytes per second for each broker. Once `is_stopped`
+    /// is set, the moves that are under way are taken back and the throttles are removed. Dropping
+    /// a future leaves both to the next execution.
     pub fn new(
         admin: &'e Admin,
         throttle: u64,
@@ -91,6 +94,7 @@ impl<'e> Execution<'e> {
             if settings::balances_itself(&settings) {
                 return Err(Error::BalancesItself);
             }
+
             if let Some(id) =
                 drain::first_holder(self.admin, &modes::among(&settings, DRAINING)).await?
             {
@@ -99,6 +103,7 @@ impl<'e> Execution<'e> {
                 );
                 return Err(Error::Obstacles(vec![reason]));
             }
+
             finish_leftovers(self.admin, self).await
         })
     }
@@ -157,12 +162,12 @@ impl Overseer for Execution<'_> {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (done, all) = self.steps;
         let copied = self.bytes.0 as f64 / 1e6;
         let whole = self.bytes.1 as f64 / 1e6;
         write!(
             f,
-            "{} of {} steps done, {copied:.1} of {whole:.1} MB copied",
-            self.steps.0, self.steps.1
+            "{done} of {all} steps done, {copied:.1} of {whole:.1} MB copied"
         )
     }
 }
@@ -174,20 +179,20 @@ pub(super) async fn finish_leftovers(
 ) -> Result<(), Error> {
     let marked = Marked::find(admin).await?;
     let mut steps = Vec::new();
-    for (partition, it) in admin.list_partition_reassignments(None).await? {
-        if !it.adding.is_empty()
-            && it
+    for (partition, reassignment) in admin.list_partition_reassignments(None).await? {
+        if !reassignment.adding.is_empty()
+            && reassignment
                 .adding
                 .iter()
                 .all(|&broker| marked.has(&partition, broker))
         {
-            let before = it
+            let before = reassignment
                 .replicas
                 .iter()
                 .copied()
-                .filter(|id| !it.adding.contains(id))
+                .filter(|id| !reassignment.adding.contains(id))
                 .collect();
-            let after = it.target();
+            let after = reassignment.target();
             let directories = BTreeMap::new();
             steps.push(Step {
                 partition,
@@ -200,9 +205,11 @@ pub(super) async fn finish_leftovers(
             });
         }
     }
+
     if steps.is_empty() {
         return marked.remove(admin).await;
     }
+
     overseer.adopted(steps.len());
     Wave::new(admin, steps).run(overseer, true).await?;
     Marked::find(admin).await?.remove(admin).await
@@ -219,9 +226,10 @@ pub(super) async fn carry_out(
     let planned_for = plan
         .brokers
         .iter()
-        .filter(|it| it.state.answers())
-        .map(|it| it.id)
+        .filter(|broker| broker.state.answers())
+        .map(|broker| broker.id)
         .collect();
+
     while let Some(first) = left.first() {
         let picture = Picture::take(admin).await?;
         if overseer.order() != Order::Go {
@@ -231,6 +239,7 @@ pub(super) async fn carry_out(
         } else if !picture.under_way.is_empty() && first.reason > Reason::Drain {
             return Err(Error::BalanceOutdated("other reassignments are under way"));
         }
+
         left.retain(|step| {
             fits(step, &picture)
                 && overseer.wants(step)
@@ -243,11 +252,13 @@ pub(super) async fn carry_out(
             plan.disk_percent_max,
         );
         let Some(steps) = chosen else { break };
+
         let count = steps.len();
         let bytes = steps.iter().map(Step::copied_bytes).sum();
         completed += Wave::new(admin, steps).run(overseer, false).await?;
         overseer.ended(count, bytes);
     }
+
     Ok(plan.steps.len() - completed)
 }
 
@@ -259,7 +270,7 @@ pub(super) fn fits(step: &Step, picture: &Picture) -> bool {
     let stays_in_sync = partition
         .replicas
         .iter()
-        .all(|it| it.is_in_sync || !step.after.contains(&it.broker));
+        .all(|replica| replica.is_in_sync || !step.after.contains(&replica.broker));
     partition.brokers() == step.before
         && !partition.is_moving
         && partition.leader.is_some()
@@ -289,6 +300,7 @@ fn next_wave(
     throttle: u64,
     percent_max: u64,
 ) -> Vec<Step> {
+    // The copies and bytes of each broker, as a receiver (`true`) and as a sender (`false`).
     let mut busy = BTreeMap::<_, (usize, u64)>::new();
     let mut added = BTreeMap::<_, u64>::new();
     let mut wave: Vec<Step> = Vec::new();
@@ -296,6 +308,7 @@ fn next_wave(
         let Some(partition) = picture.partition(&step.partition) else {
             return true;
         };
+
         let is_repair = |step: &Step| step.reason <= Reason::Drain;
         let is_of_kind = wave
             .first()
@@ -312,30 +325,36 @@ fn next_wave(
                     && bytes + partition.bytes <= throttle.saturating_mul(WAVE_SECONDS)
             })
         });
+
         let disks = || step.copiers().map(|id| (id, step.directories.get(&id)));
         let has_room = disks().all(|disk @ (id, path)| {
             let mut directories = picture
                 .brokers
                 .get(&id)
                 .into_iter()
-                .flat_map(|it| &it.directories);
+                .flat_map(|broker| &broker.directories);
             let more = added.get(&disk).unwrap_or(&0) + partition.bytes;
-            directories.any(|it| {
-                path.is_none_or(|path| *path == it.path)
-                    && !it.is_cordoned
-                    && it
+            directories.any(|directory| {
+                path.is_none_or(|path| *path == directory.path)
+                    && !directory.is_cordoned
+                    && directory
                         .volume
                         .is_none_or(|volume| volume.percent_with(more) <= percent_max)
             })
         });
+
         if wave.len() == WAVE_STEPS_MAX || !is_of_kind || !has_time || !has_room {
             return true;
         }
+
         for party in parties() {
             let (copies, bytes) = busy.entry(party).or_default();
-            (*copies, *bytes) = (*copies + 1, *bytes + partition.bytes);
+            *copies += 1;
+            *bytes += partition.bytes;
         }
-        disks().for_each(|disk| *added.entry(disk).or_default() += partition.bytes);
+        for disk in disks() {
+            *added.entry(disk).or_default() += partition.bytes;
+        }
         wave.push(step.clone());
         false
     });

@@ -29,6 +29,7 @@ pub fn begin(admin: &Admin, broker: i32) -> Operation<'_, ()> {
         {
             return Err(Error::NoSuchBroker(broker));
         }
+
         if modes::add(admin, MAINTENANCE, broker, None).await? {
             Ok(())
         } else {
@@ -45,6 +46,7 @@ pub fn leaderships(admin: &Admin, broker: i32) -> Operation<'_, Leaderships> {
     Box::pin(async move {
         let resting = modes::among(&settings::of_cluster(admin).await?, MAINTENANCE);
         let mut led = Leaderships::default();
+
         for topic in admin.list_topics(true).await? {
             for partition in topic
                 .partitions
@@ -67,14 +69,15 @@ pub fn leaderships(admin: &Admin, broker: i32) -> Operation<'_, Leaderships> {
     })
 }
 
-/// Ends a broker's maintenance, and gives it back the partitions that prefer it and that it is in sync for. Returns
-/// their number; `None` if it was not in maintenance.
+/// Ends a broker's maintenance, and elects it for the partitions that prefer it and for which it is
+/// in sync. Returns their number; `None` if it was not in maintenance.
 #[inline(never)]
 pub fn end(admin: &Admin, broker: i32) -> Operation<'_, Option<usize>> {
     Box::pin(async move {
         if !modes::remove(admin, MAINTENANCE, broker).await? {
             return Ok(None);
         }
+
         let mut preferring = Vec::new();
         for topic in admin.list_topics(true).await? {
             let own = topic
@@ -87,6 +90,7 @@ pub fn end(admin: &Admin, broker: i32) -> Operation<'_, Option<usize>> {
         if preferring.is_empty() {
             return Ok(Some(0));
         }
+
         let outcomes = admin
             .elect_leaders(ElectionType::Preferred, Some(&preferring))
             .await?;

@@ -85,19 +85,18 @@ impl Model {
             change_count: 0,
         };
         model.add_hosts(picture, options);
+
         for of_topic in picture
             .partitions
             .chunk_by(|one, next| one.name.topic == next.name.topic)
         {
             let is_excluded = options.excludes(&of_topic[0].name.topic);
-            model.topic_counts.push(vec![
-                0;
-                if of_topic.len() > 1 {
-                    model.hosts.len()
-                } else {
-                    0
-                }
-            ]);
+            let columns = if of_topic.len() > 1 {
+                model.hosts.len()
+            } else {
+                0
+            };
+            model.topic_counts.push(vec![0; columns]);
             for partition in of_topic {
                 model.add_item(
                     partition,
@@ -117,6 +116,7 @@ impl Model {
                 && (is_leaving || options.excluded_brokers.contains(&id));
             let first = self.disks.len();
             let next_rack = racks.len();
+
             self.disks
                 .extend(broker.directories.iter().map(|directory| Disk {
                     volume: directory.volume,
@@ -136,6 +136,8 @@ impl Model {
                 disks: first..self.disks.len(),
                 load: Load::default(),
             });
+
+            // This disk holds the host's replicas whose directory is unknown.
             self.disks.push(Disk {
                 volume: None,
                 takes_replicas: false,
@@ -158,6 +160,7 @@ impl Model {
             }
         });
         let seats: Vec<_> = seats.collect();
+
         // The controller refuses every assignment that names a cordoned broker.
         let mut cordoned = seats
             .iter()
@@ -167,7 +170,8 @@ impl Model {
         let stays_cordoned = cordoned.any(|host| !host.is_leaving);
         let has_source = seats
             .iter()
-            .any(|it| it.is_in_sync && Some(self.hosts[it.host].id) == partition.leader);
+            .any(|seat| seat.is_in_sync && Some(self.hosts[seat.host].id) == partition.leader);
+
         self.items.push(Item {
             bytes: partition.bytes,
             traffic: partition.traffic,
@@ -190,11 +194,12 @@ impl Model {
         self.count_out(item);
         let before = std::mem::replace(&mut self.items[item].seats, seats);
         let Item { bytes, seats, .. } = &self.items[item];
+
         for seat in &before {
             let Some(volume) = &mut self.disks[seat.disk].volume else {
                 continue;
             };
-            if seats.iter().all(|it| it.disk != seat.disk) {
+            if seats.iter().all(|new| new.disk != seat.disk) {
                 volume.used = volume.used.saturating_sub(*bytes);
             }
         }
@@ -202,18 +207,20 @@ impl Model {
             let Some(volume) = &mut self.disks[seat.disk].volume else {
                 continue;
             };
-            if before.iter().all(|it| it.disk != seat.disk) {
+            if before.iter().all(|old| old.disk != seat.disk) {
                 volume.used += bytes;
             }
         }
+
         self.count_in(item);
         before
     }
 
     fn count_in(&mut self, item: usize) {
         let item = &mut self.items[item];
-        item.is_free =
-            !item.is_fixed && !item.is_placed_by_hand && item.seats.iter().all(|it| it.is_in_sync);
+        item.is_free = !item.is_fixed
+            && !item.is_placed_by_hand
+            && item.seats.iter().all(|seat| seat.is_in_sync);
         for (position, seat) in item.seats.iter().enumerate() {
             let load = item.load(position == 0);
             self.hosts[seat.host].load += load;
@@ -261,7 +268,7 @@ impl Model {
         Some(self.moved(index, position, to, disk))
     }
 
-    /// Returns an item's seats with that on a host first.
+    /// Returns an item's seats, with its seat on `host` first.
     pub(super) fn led_by(&self, index: usize, host: usize) -> Option<Vec<Seat>> {
         let mut seats = self.items[index].seats.clone();
         seats[..=self.items[index].position_on(host)?].rotate_right(1);
@@ -361,6 +368,7 @@ impl Model {
         if disks.len() == 1 {
             return roomy.next();
         }
+
         let burden = |&disk: &usize| {
             let Disk { load, volume, .. } = &self.disks[disk];
             // A replica that returns to the disk it is on needs no copy.

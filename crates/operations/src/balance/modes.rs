@@ -31,6 +31,7 @@ pub(super) async fn add(
     if !is_known_to_all(admin, list).await? {
         return Ok(false);
     }
+
     let entry = throttle.map_or_else(
         || broker.to_string(),
         |throttle| format!("{broker}:{throttle}"),
@@ -43,6 +44,7 @@ pub(super) async fn add(
             alter(admin, list, ConfigChange::Subtract(outdated)).await?;
         }
     }
+
     until_shown(admin, list, broker, true).await.map(|()| true)
 }
 
@@ -56,7 +58,8 @@ pub(super) async fn remove(admin: &Admin, list: &str, broker: i32) -> Result<boo
     until_shown(admin, list, broker, false).await.map(|()| true)
 }
 
-/// The next step reads the list from a broker, which learns of a change after the controller.
+/// Waits until a broker shows the change. The next step reads the list from a broker, which learns
+/// of a change after the controller.
 async fn until_shown(admin: &Admin, list: &str, broker: i32, is_listed: bool) -> Result<(), Error> {
     let deadline = Instant::now() + MODE_SHOWN_WITHIN;
     while entries_of(admin, list, broker).await?.is_empty() == is_listed {
@@ -84,7 +87,8 @@ async fn entries_of(admin: &Admin, list: &str, broker: i32) -> Result<Vec<String
         .collect())
 }
 
-/// Any serving broker may become the balancer or the controller.
+/// Whether all serving brokers know the list. Any of them may become the balancer or the
+/// controller.
 async fn is_known_to_all(admin: &Admin, list: &str) -> Result<bool, Error> {
     let serving = admin.describe_cluster(false).await?.brokers;
     let brokers: Vec<_> = serving
@@ -94,6 +98,7 @@ async fn is_known_to_all(admin: &Admin, list: &str) -> Result<bool, Error> {
     let described = all(admin.describe_configs(&brokers, false).await?, |broker| {
         format!("broker {}", broker.name)
     })?;
+
     // A broker shows a setting that it does not know as a secret, without its value.
     let is_list = |entry: &ConfigEntry| entry.name == list && entry.value.is_some();
     Ok(described

@@ -85,12 +85,13 @@ pub(super) struct Replica {
 }
 
 impl Picture {
-    /// Asks the cluster. The picture has no traffic, which takes two of them.
+    /// Asks the cluster. The picture has no traffic, since measuring that takes two pictures.
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
             let nodes = admin.describe_cluster(true).await?.brokers;
             let described = join_all(nodes.iter().map(|node| log_dirs(admin, node))).await;
+
             // The assignments are read last, because a stale one would be written back by a move.
             let under_way = admin.list_partition_reassignments(None).await?;
             let mut picture = Self {
@@ -109,6 +110,7 @@ impl Picture {
             picture
                 .partitions
                 .sort_by(|one, other| one.name.cmp(&other.name));
+
             let names = picture
                 .partitions
                 .iter()
@@ -130,6 +132,7 @@ impl Picture {
             };
             self.brokers.entry(id).or_insert_with(unknown);
         }
+
         let replica = |&broker| Replica {
             broker,
             directory: None,
@@ -156,6 +159,7 @@ impl Picture {
         let mut online = described.unwrap_or_default();
         online.retain(|directory| directory.state.is_ok());
         online.sort_by(|one, other| one.path.cmp(&other.path));
+
         for (index, directory) in online.iter().enumerate() {
             for listed in &directory.replicas {
                 let Some(&position) = positions.get(&listed.partition) else {
@@ -175,11 +179,15 @@ impl Picture {
                 }
             }
         }
-        let state = match () {
-            () if node.is_fenced => State::Fenced,
-            () if is_silent || online.is_empty() => State::Silent,
-            () if online.iter().all(|directory| directory.is_cordoned) => State::Cordoned,
-            () => State::Serving,
+
+        let state = if node.is_fenced {
+            State::Fenced
+        } else if is_silent || online.is_empty() {
+            State::Silent
+        } else if online.iter().all(|directory| directory.is_cordoned) {
+            State::Cordoned
+        } else {
+            State::Serving
         };
         let directories = online.into_iter().map(Directory::from).collect();
         self.brokers.insert(

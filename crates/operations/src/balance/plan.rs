@@ -55,7 +55,7 @@ pub struct DirectoryChange {
     pub before: Load,
     /// Its load after all steps.
     pub after: Load,
-    /// How full its volume is now, if the broker tells.
+    /// How full its volume is now, if the broker reports that.
     pub percent_before: Option<u64>,
     /// How full its volume will be.
     pub percent_after: Option<u64>,
@@ -101,7 +101,7 @@ pub enum Reason {
     Leader,
 }
 
-/// How far the serving broker that is furthest from the mean is from it, in percent of the mean.
+/// The largest distance of a serving broker from the mean, in percent of the mean.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Skew {
@@ -137,7 +137,7 @@ impl Plan {
         })
     }
 
-    /// Plans. The same picture always gives the same plan.
+    /// Makes the plan. The same picture always gives the same plan.
     pub fn of(picture: &Picture, options: &Options) -> Self {
         let mut model = Model::new(picture, options);
         // The load of a broker that is away will come back, or go to the others when it is replaced.
@@ -146,6 +146,7 @@ impl Plan {
                 && options.resting_brokers.is_empty()
                 && model.missed().next().is_none()
         };
+
         for _ in 0..PASSES_MAX {
             let mut has_changed =
                 !options.drains_only && repair::rebuild(&mut model) | repair::relieve(&mut model);
@@ -161,6 +162,7 @@ impl Plan {
                 break;
             }
         }
+
         let pairs = picture.partitions.iter().zip(&model.items);
         let mut steps: Vec<_> = pairs
             .filter_map(|(partition, item)| {
@@ -174,6 +176,7 @@ impl Plan {
         // before it: a leader that changed ahead of its turn would be changed back if the plan were given up.
         steps.sort_by_key(|(turn, step)| (step.reason.min(Reason::Racks), *turn));
         let steps = steps.into_iter().map(|(_, step)| step).collect();
+
         let mut notes = notes(picture, &model);
         let resting = options.resting_brokers.iter();
         notes.extend(resting.map(|id| {
@@ -203,17 +206,16 @@ impl Plan {
             let distance = loads()
                 .map(|load| (load - band.even).abs())
                 .fold(0.0, f64::max);
-            (
-                if distance > 0.0 {
-                    distance * 100.0 / band.even
-                } else {
-                    0.0
-                },
-                distance > band.width,
-            )
+            let percent = if distance > 0.0 {
+                distance * 100.0 / band.even
+            } else {
+                0.0
+            };
+            (percent, distance > band.width)
         };
-        let (before, is_uneven) = of(|it| it.before);
-        let (after, stays_uneven) = of(|it| it.after);
+
+        let (before, is_uneven) = of(|broker| broker.before);
+        let (after, stays_uneven) = of(|broker| broker.after);
         Skew {
             before,
             after,
@@ -237,12 +239,14 @@ impl Plan {
             .iter()
             .filter(|step| step.changes_leader())
             .count();
+
         let copy = format!(
             "copy {} ({:.1} MB)",
             counted(copies, "replica"),
             self.copied_bytes() as f64 / 1e6
         );
         let lead = format!("change {}", counted(leaders, "leader"));
+
         match (copies, leaders) {
             (0, 0) => "move nothing".to_owned(),
             (_, 0) => copy,
@@ -312,16 +316,17 @@ fn step(
     let is_home = item
         .seats
         .iter()
-        .all(|seat| item.home.iter().any(|it| it.disk == seat.disk));
+        .all(|seat| item.home.iter().any(|home| home.disk == seat.disk));
     let keeps_order = first.host == item.home[0].host;
     if is_home && keeps_order && (is_led || !may_elect) {
         return None;
     }
+
     let mut directories = BTreeMap::new();
     for seat in item
         .seats
         .iter()
-        .filter(|seat| item.home.iter().all(|it| it.disk != seat.disk))
+        .filter(|seat| item.home.iter().all(|home| home.disk != seat.disk))
     {
         let host = &model.hosts[seat.host];
         if host.disks.len() > 1 {
@@ -329,24 +334,29 @@ fn step(
             directories.insert(host.id, path.clone());
         }
     }
+
     // The controller refuses an assignment that names an unregistered broker.
     let after: Vec<_> = item
         .seats
         .iter()
         .map(|seat| model.hosts[seat.host].id)
         .collect();
-    after
+    if after
         .iter()
-        .all(|id| picture.brokers[id].state != State::Unregistered)
-        .then(|| Step {
-            partition: partition.name.clone(),
-            before: partition.brokers(),
-            after,
-            directories,
-            bytes: item.bytes,
-            traffic: item.traffic,
-            reason: item.reason.filter(|_| !is_home).unwrap_or(Reason::Leader),
-        })
+        .any(|id| picture.brokers[id].state == State::Unregistered)
+    {
+        return None;
+    }
+
+    Some(Step {
+        partition: partition.name.clone(),
+        before: partition.brokers(),
+        after,
+        directories,
+        bytes: item.bytes,
+        traffic: item.traffic,
+        reason: item.reason.filter(|_| !is_home).unwrap_or(Reason::Leader),
+    })
 }
 
 fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
@@ -359,6 +369,7 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
             disks[seat.disk] += item.load(leads);
         }
     }
+
     let brokers = picture.brokers.values().zip(&model.hosts).zip(hosts);
     let change =
         |((broker, host), before): ((&super::picture::Broker, &super::model::Host), Load)| {
@@ -396,6 +407,7 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
         replicas as f64 / model.serving().count().max(1) as f64,
         Measure::Replicas,
     );
+
     for (index, (broker, host)) in picture.brokers.values().zip(&model.hosts).enumerate() {
         let id = host.id;
         let state = host.state;
@@ -421,11 +433,12 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
                 "broker {id} is {state}; nothing is evened out until it serves or holds nothing"
             )),
         });
+
         for (directory, _) in broker
             .directories
             .iter()
             .zip(host.disks.clone())
-            .filter(|it| model.is_full(it.1))
+            .filter(|&(_, disk)| model.is_full(disk))
         {
             notes.push(format!(
                 "{} of broker {id} stays more than {} % full: no other disk has room for its replicas",
@@ -433,6 +446,7 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
             ));
         }
     }
+
     let moving = picture
         .partitions
         .iter()
@@ -441,13 +455,15 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
     let lagging = picture
         .partitions
         .iter()
-        .filter(|it| !it.is_moving && !it.is_in_sync())
+        .filter(|partition| !partition.is_moving && !partition.is_in_sync())
         .count();
     for (count, what) in [
         (moving, "that are being moved"),
         (lagging, "with replicas out of sync"),
     ] {
-        notes.extend((count > 0).then(|| format!("partitions {what} are not evened out: {count}")));
+        if count > 0 {
+            notes.push(format!("partitions {what} are not evened out: {count}"));
+        }
     }
     notes
 }

@@ -34,6 +34,7 @@ pub(super) fn drain(model: &mut Model) -> bool {
         .collect();
     // The largest replicas have the fewest places to go to.
     items.sort_by_key(|&item| std::cmp::Reverse(model.items[item].bytes));
+
     let mut has_moved = false;
     for item in items {
         for position in 0..model.items[item].seats.len() {
@@ -46,7 +47,8 @@ pub(super) fn drain(model: &mut Model) -> bool {
     has_moved
 }
 
-/// Racks count before a disk's margin. The broker must be emptied, so the replica may end without either.
+/// Returns the host and disk for a leaving replica. Racks count before a disk's margin. The broker
+/// must be emptied, so the target may give up both.
 fn drain_target(model: &Model, item: &Item, position: usize) -> Option<(usize, usize)> {
     let seat = item.seats[position];
     // A dead broker shows no disk, so those of the other replicas tell how full the cluster is.
@@ -58,6 +60,7 @@ fn drain_target(model: &Model, item: &Item, position: usize) -> Option<(usize, u
     let highest = measures
         .map(|other| model.ceiling_from(other.disk))
         .fold(model.disk_percent_max.min(DISK_PERCENT_LAST), u64::max);
+
     let wishes = [
         (true, model.ceiling()),
         (true, highest),
@@ -95,17 +98,20 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
                 .iter()
                 .all(|seat| seat.is_in_sync || seat.disk == disk)
     };
+
     let mut by_size: Vec<_> = (0..model.items.len())
         .filter(|&item| may_leave(&model.items[item]))
         .collect();
     by_size.sort_by_key(|&item| model.items[item].bytes);
+
     let ceiling = model.ceiling();
     let mut has_moved = false;
     while let Some(volume) = model.disks[disk]
         .volume
-        .filter(|it| it.percent_with(0) > ceiling)
+        .filter(|volume| volume.percent_with(0) > ceiling)
         && let Some(largest) = by_size.len().checked_sub(1)
     {
+        // The smallest replica that removes the whole excess goes, or else the largest.
         let excess = volume.used.saturating_sub(volume.total / 100 * ceiling);
         let enough = by_size.partition_point(|&item| model.items[item].bytes < excess);
         let item = by_size.remove(enough.min(largest));
@@ -113,6 +119,7 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
         let Some(position) = found.position_on(host) else {
             continue;
         };
+
         // A copy within the broker spares the network, but needs a replica that keeps up.
         let beside = model
             .disk_for(host, found, ceiling)
@@ -136,6 +143,7 @@ pub(super) fn spread_over_racks(model: &mut Model) -> bool {
     if racks.len() < 2 || racks[0] == 0 {
         return false;
     }
+
     let mut has_moved = false;
     for item in 0..model.items.len() {
         let found = &model.items[item];
@@ -153,6 +161,7 @@ pub(super) fn spread_over_racks(model: &mut Model) -> bool {
         else {
             continue;
         };
+
         let most = crowd(position);
         if most > 1
             && racks
@@ -168,7 +177,8 @@ pub(super) fn spread_over_racks(model: &mut Model) -> bool {
     has_moved
 }
 
-/// Returns the host and disk for a replica: in the rack with the fewest of the others, the least loaded.
+/// Returns the host and disk for a replica: the least loaded host in the rack that has the fewest
+/// of the other replicas.
 fn best_target(
     model: &Model,
     item: &Item,
@@ -177,14 +187,17 @@ fn best_target(
     is_allowed: impl Fn(usize) -> bool,
 ) -> Option<(usize, usize)> {
     let own_rack = model.hosts[item.seats[position].host].rack;
-    let (replicas, bytes) = model.hosts.iter().fold((1, 1), |sum, host| {
-        (sum.0 + host.load.replicas, sum.1 + host.load.bytes)
+    // The sums begin at 1, because they are divisors.
+    let (replicas, bytes) = model.hosts.iter().fold((1, 1), |(replicas, bytes), host| {
+        (replicas + host.load.replicas, bytes + host.load.bytes)
     });
+
     let mut best = None;
     for (to, host) in model.hosts.iter().enumerate() {
         if host.state != State::Serving || item.position_on(to).is_some() || !is_allowed(to) {
             continue;
         }
+
         let neighbours = model.in_rack(item, host.rack) - usize::from(host.rack == own_rack);
         // Each load counts as much as this replica adds to it.
         let burden = host.load.replicas as f64 / (replicas as f64).powi(2)

@@ -58,14 +58,16 @@ impl<'m> Scales<'m> {
             pan_of: Vec::new(),
             average: [0.0; 5],
         };
+
         let mut total = Load::default();
-        shares
-            .iter()
-            .for_each(|&(place, _)| total += scales.load_at(place));
+        for &(place, _) in &shares {
+            total += scales.load_at(place);
+        }
         let all_shares: f64 = shares.iter().map(|(_, share)| share).sum();
         for &(place, share) in &shares {
-            let bands =
-                Measure::ALL.map(|it| Band::around(total.of(it) as f64 * share / all_shares, it));
+            let bands = Measure::ALL.map(|measure| {
+                Band::around(total.of(measure) as f64 * share / all_shares, measure)
+            });
             let surplus = scales.load_at(place).of(measure) as f64 - bands[measure as usize].even;
             scales.pans.push(Pan {
                 place,
@@ -74,10 +76,13 @@ impl<'m> Scales<'m> {
                 items: Vec::new(),
             });
         }
+
         if (0..scales.pans.len()).all(|pan| !scales.is_outside(pan)) {
             return None;
         }
-        scales.average = Measure::ALL.map(|it| total.of(it) as f64 / total.replicas as f64);
+
+        scales.average =
+            Measure::ALL.map(|measure| total.of(measure) as f64 / total.replicas as f64);
         scales.pan_of = vec![None; scales.model.disks.len()];
         for (pan, &(place, _)) in shares.iter().enumerate() {
             scales.pan_of[place] = Some(pan);
@@ -85,10 +90,9 @@ impl<'m> Scales<'m> {
         for &item in items {
             scales.on_pans(item, |items, entry| items.push(entry));
         }
-        scales
-            .pans
-            .iter_mut()
-            .for_each(|pan| pan.items.sort_unstable());
+        for pan in &mut scales.pans {
+            pan.items.sort_unstable();
+        }
         Some(scales)
     }
 
@@ -123,6 +127,7 @@ impl<'m> Scales<'m> {
         }
     }
 
+    /// Returns a pan's load and band in a measure.
     fn weighed(&self, pan: usize, measure: Measure) -> (f64, Band) {
         let pan = &self.pans[pan];
         (
@@ -150,12 +155,10 @@ impl<'m> Scales<'m> {
     /// to each other are left alone even if both are far from even, as in a rack with few brokers.
     pub(super) fn leeway(&self, from: usize, to: usize) -> Option<f64> {
         let gap = self.surplus(from) - self.surplus(to);
-        let close = self
-            .weighed(from, self.measure)
-            .1
-            .width
-            .min(self.weighed(to, self.measure).1.width)
-            / 2.0;
+        let (_, giver_band) = self.weighed(from, self.measure);
+        let (_, taker_band) = self.weighed(to, self.measure);
+        let close = giver_band.width.min(taker_band.width) / 2.0;
+
         let most = if self.measure.is_count() {
             gap - 1e-3
         } else {
@@ -186,6 +189,7 @@ impl<'m> Scales<'m> {
         } else {
             &items[..items.partition_point(|&(weight, _)| weight as f64 <= weight_max)]
         };
+
         let from = self.pans[from].place;
         let to = self.pans[to].place;
         let movable = |&(_, item): &(u64, usize)| {
@@ -205,7 +209,8 @@ impl<'m> Scales<'m> {
             .any(|&(_, item)| self.carried(&self.model.items[item], *place, to).is_some())
     }
 
-    /// `None` if the item may not go between these places.
+    /// Returns the load that the item takes along, in the order of [`Measure::ALL`]; `None` if it
+    /// may not go between these places.
     fn carried(&self, item: &Item, from: usize, to: usize) -> Option<Weights> {
         let model = &*self.model;
         let bytes = item.bytes as f64;
@@ -241,12 +246,14 @@ impl<'m> Scales<'m> {
         if !(self.least()..=leeway).contains(&shifted[self.measure as usize]) {
             return None;
         }
+
         let mut gain = 0.0;
         for measure in Measure::ALL {
             let amount = shifted[measure as usize];
             if amount == 0.0 {
                 continue;
             }
+
             let (giver, upper) = self.weighed(from, measure);
             let (taker, lower) = self.weighed(to, measure);
             if measure <= self.measure {
@@ -262,6 +269,7 @@ impl<'m> Scales<'m> {
                     return None;
                 }
             }
+
             let gap = (giver - upper.even) - (taker - lower.even);
             // Leaders can be evened out afterwards without a copy.
             let importance = if measure > self.measure && measure >= Measure::Leaders {
@@ -324,6 +332,7 @@ impl<'m> Scales<'m> {
         self.on_pans(item, |items, entry| {
             items.insert(items.partition_point(|other| *other < entry), entry)
         });
+
         for seat in before.iter().chain(&self.model.items[item].seats) {
             if let Some(pan) = self.pan_at(seat) {
                 let (load, band) = self.weighed(pan, self.measure);

@@ -51,6 +51,7 @@ impl Options {
             let items = settings.get(name).map_or("", String::as_str).split(',');
             items.map(str::trim).filter(|item| !item.is_empty())
         };
+
         self.excluded_topics
             .extend(list("klamm.balance.excluded.topics").map(str::to_owned));
         self.excluded_brokers
@@ -59,6 +60,7 @@ impl Options {
             .extend(modes::among(settings, DRAINING).into_keys());
         self.resting_brokers
             .extend(modes::among(settings, MAINTENANCE).into_keys());
+
         let percent = settings
             .get("klamm.balance.disk.max.percent")
             .and_then(|text| text.parse().ok());
@@ -88,12 +90,16 @@ pub fn set_excluded(admin: &Admin, broker: i32, is_excluded: bool) -> Operation<
         let Some(present) = of_cluster(admin).await?.remove(EXCLUDED_BROKERS) else {
             return Ok(());
         };
+
         let id = broker.to_string();
-        let change = match is_excluded {
-            true => ConfigChange::Append(id),
-            false if present.trim() == id => ConfigChange::Delete,
-            false => ConfigChange::Subtract(id),
+        let change = if is_excluded {
+            ConfigChange::Append(id)
+        } else if present.trim() == id {
+            ConfigChange::Delete
+        } else {
+            ConfigChange::Subtract(id)
         };
+
         let changes = [(
             ConfigResource::broker(None),
             vec![AlterConfig {
@@ -120,6 +126,7 @@ pub(super) async fn of_cluster(admin: &Admin) -> Result<BTreeMap<String, String>
     let Some(broker) = cluster.brokers.iter().map(|node| node.broker.id).min() else {
         return Ok(BTreeMap::new());
     };
+
     let described = admin
         .describe_configs(&[ConfigResource::broker(Some(broker))], false)
         .await?;

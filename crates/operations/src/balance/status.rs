@@ -69,13 +69,15 @@ impl Status {
                 maintenance: listed(MAINTENANCE),
                 ..Self::default()
             };
+
             for (broker, answer) in nodes::ask_all::<Option<Fact>>(admin, facts::BALANCER).await? {
                 let nodes::Answer::Known(Some(fact)) = answer else {
                     continue;
                 };
                 status.has_balancer = true;
                 if fact.is_in_charge {
-                    (status.broker, status.work) = (Some(broker), fact.work);
+                    status.broker = Some(broker);
+                    status.work = fact.work;
                 }
             }
             Ok(status)

@@ -59,17 +59,23 @@ pub(super) async fn set(
     let rate = balancer_rates::with_ending(rate).to_string();
     let wanted = entries(steps);
     let present_lists = lists(admin, wanted.keys().cloned().collect()).await?;
+
     let mut changes = Changes::new();
     for present in rates(admin).await? {
         let mut due = present.to_set(&rate, has_mark(&present_lists));
-        let flag = node.filter(|_| !present.values.contains_key(IN_FLIGHT));
-        due.extend(flag.map(|id| change(IN_FLIGHT, Some(&format!("node {id}")))));
+        if let Some(id) = node
+            && !present.values.contains_key(IN_FLIGHT)
+        {
+            due.push(change(IN_FLIGHT, Some(&format!("node {id}"))));
+        }
         changes.push((present.holder, due));
     }
+
     for (topic, present) in present_lists {
         let mut due = Vec::new();
         for ((name, present), own) in LISTS.iter().zip(&present).zip(&wanted[&topic]) {
-            let list = [parted(present).0, &[MARK.to_owned()], own].concat();
+            let (of_users, _) = parted(present);
+            let list = [of_users, &[MARK.to_owned()], own].concat();
             // A star has all replicas throttled already, and may not stand beside other entries.
             if *present != list && *present != ["*"] {
                 due.push(change(name, Some(&list.join(","))));
@@ -84,12 +90,14 @@ pub(super) async fn set(
 pub(super) async fn clear(admin: &Admin, steps: &[Step]) -> Result<(), Error> {
     let wanted = entries(steps);
     let deadline = Instant::now() + SHOWN_WITHIN;
+
     // A short wave is over before every broker knows of its throttles.
     loop {
         let present = lists(admin, wanted.keys().cloned().collect()).await?;
-        let is_shown = present
-            .iter()
-            .all(|(topic, lists)| parted(&lists[1]).1 == Some(&wanted[topic][1]));
+        let is_shown = present.iter().all(|(topic, [_, followers])| {
+            let [_, wanted_followers] = &wanted[topic];
+            parted(followers).1 == Some(wanted_followers)
+        });
         let has_rates = rates(admin)
             .await?
             .iter()
@@ -121,7 +129,7 @@ impl Marked {
         let own = self
             .0
             .get(&*partition.topic)
-            .and_then(|lists| parted(&lists[1]).1);
+            .and_then(|[_, followers]| parted(followers).1);
         own.is_some_and(|own| own.contains(&format!("{}:{broker}", partition.partition)))
     }
 
@@ -137,13 +145,14 @@ impl Marked {
                 change(
                     name,
                     Some(parted(list).0.join(","))
-                        .filter(|it| !it.is_empty())
+                        .filter(|of_users| !of_users.is_empty())
                         .as_deref(),
                 )
             });
             (ConfigResource::topic(topic), restored.collect())
         };
         alter(admin, self.0.into_iter().map(of_topic).collect()).await?;
+
         let of_holder = |present: Rates| (present.holder.clone(), present.to_remove(is_marked));
         alter(
             admin,
@@ -188,8 +197,11 @@ impl Rates {
         } else {
             own.join(",")
         };
+
         let mut wanted: Vec<(&str, &str)> = own.iter().map(|name| (*name, rate)).collect();
-        wanted.extend(self.keeps_record.then_some((OWN_RATES, record.as_str())));
+        if self.keeps_record {
+            wanted.push((OWN_RATES, record.as_str()));
+        }
         wanted.retain(|(name, value)| self.values.get(*name).map(String::as_str) != Some(*value));
         wanted
             .into_iter()
@@ -250,6 +262,7 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
             resources,
             ..DescribeConfigsRequest::default()
         };
+
         for result in admin.connection(None).await?.call(&request).await?.results {
             let topic = result.resource_name.to_string();
             let code = result.error_code;
@@ -265,12 +278,13 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
                     refusal,
                 )]));
             }
+
             let list = |name| {
                 let value = result
                     .configs
                     .iter()
-                    .find(|it| it.name == name)
-                    .and_then(|it| it.value.as_deref());
+                    .find(|config| config.name == name)
+                    .and_then(|config| config.value.as_deref());
                 let entries = value.unwrap_or_default().split(',').map(str::trim);
                 entries
                     .filter(|entry| !entry.is_empty())
@@ -294,6 +308,7 @@ async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
         .supported
         .get("metadata.version")
         .map(|range| range.max);
+
     let holders = if newest.is_some_and(|level| level >= CLUSTER_RATES_SINCE) {
         vec![ConfigResource::broker(None)]
     } else {
@@ -303,6 +318,7 @@ async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
             .map(|node| ConfigResource::broker(Some(node.broker.id)))
             .collect()
     };
+
     let described = all(admin.describe_configs(&holders, false).await?, name_of)?;
     let present = |(holder, entries): (_, Vec<klamm_client::ConfigEntry>)| {
         let is_wanted =
@@ -337,9 +353,10 @@ async fn alter(admin: &Admin, mut changes: Changes) -> Result<(), Error> {
     if changes.is_empty() {
         return Ok(());
     }
+
     let mut outcomes = admin.alter_configs(&changes, false).await?;
     outcomes.retain(
-        |(_, it)| !matches!(it, Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        |(_, outcome)| !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
     );
     all(outcomes, name_of).map(drop)
 }

@@ -32,7 +32,8 @@ impl Meter {
     /// Fills in the traffic and the reads of the partitions that were watched for `least`.
     pub(super) async fn watch(&mut self, admin: &Admin, picture: &mut Picture, least: Duration) {
         self.measure(picture, Instant::now(), least);
-        // Reads only refine a plan, so a broker that does not tell them counts as having none.
+
+        // Reads only refine a plan, so a broker that does not report them counts as having none.
         let mut totals = BTreeMap::new();
         for (broker, answer) in nodes::partition_traffic(admin).await.unwrap_or_default() {
             for row in answer
@@ -40,12 +41,13 @@ impl Meter {
                 .into_iter()
                 .flat_map(|counters| &counters.rows)
             {
-                let name = row
-                    .partition
-                    .map(|index| TopicPartition::new(&row.topic, index));
-                totals.extend(name.map(|name| ((name, broker), row.bytes_out)));
+                if let Some(index) = row.partition {
+                    let name = TopicPartition::new(&row.topic, index);
+                    totals.insert((name, broker), row.bytes_out);
+                }
             }
         }
+
         self.measure_reads(picture, totals, Instant::now(), least);
     }
 
@@ -116,6 +118,7 @@ impl Gauge {
                 ..self
             };
         };
+
         let watched = self.watched.min(TRAFFIC_MEMORY) + passed;
         let earlier = self.per_second * (watched - passed).as_secs_f64();
         Self {

@@ -21,9 +21,10 @@ use crate::shown::{self, Replicas};
 pub(super) struct Wave<'w> {
     admin: &'w Admin,
     steps: Vec<Step>,
-    /// The steps that were cancelled or changed by somebody else, by their position.
+    /// The steps that were cancelled, or changed by another client, by their position.
     is_dropped: Vec<bool>,
-    /// The brokers that served at the last look. A question to another one would wait for its time-out.
+    /// The brokers that served at the last look. A request to any other broker would wait for its
+    /// timeout.
     serving: Option<Vec<i32>>,
 }
 
@@ -74,15 +75,18 @@ impl<'w> Wave<'w> {
             self.follow(overseer).await
         }
         .await;
+
         if ended.is_err() {
             if overseer.order() == Order::HandOver {
                 return ended.map(|()| 0);
             }
-            // The throttles stay on while a copy might go on. They are the successor's sign, too.
+            // The throttles stay on while a copy might go on. They also show a successor which
+            // moves are the balancer's.
             let under_way = self.admin.list_partition_reassignments(None).await?;
             self.cancel(&under_way, |_| true).await?;
             self.turn_back().await;
         }
+
         if is_throttled {
             throttles::clear(self.admin, &self.steps).await?;
         }
@@ -115,6 +119,7 @@ impl<'w> Wave<'w> {
         if topics.is_empty() {
             return Ok(());
         }
+
         let topic = |(name, partitions): (&str, _)| ReassignableTopic {
             name: name.to_owned().into(),
             partitions,
@@ -126,13 +131,17 @@ impl<'w> Wave<'w> {
             allow_replication_factor_change: false,
             ..AlterPartitionReassignmentsRequest::default()
         };
+
         let connection = self.admin.connection(None).await?;
         let mut answer = connection.call(&request).await;
+
+        // An older version of the request cannot forbid the change. Nothing was sent then.
         if matches!(answer, Err(RequestError::Encode { .. })) {
             request.allow_replication_factor_change = true;
             answer = connection.call(&request).await;
         }
         let answer = answer?;
+
         let mut codes = vec![(
             "the reassignment".to_owned(),
             answer.error_code,
@@ -140,22 +149,24 @@ impl<'w> Wave<'w> {
         )];
         for topic in answer.responses {
             let of = |index| format!("{}-{index}", topic.name);
-            codes.extend(
-                topic
-                    .partitions
-                    .into_iter()
-                    .map(|p| (of(p.partition_index), p.error_code, p.error_message)),
-            );
+            codes.extend(topic.partitions.into_iter().map(|partition| {
+                (
+                    of(partition.partition_index),
+                    partition.error_code,
+                    partition.error_message,
+                )
+            }));
         }
         codes.retain(|(_, code, _)| {
             code.is_error() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         });
+
         let refused = codes.into_iter().map(|(item, code, message)| {
             (
                 item,
                 Err::<(), _>(Refusal {
                     code,
-                    message: message.map(|it| it.to_string()),
+                    message: message.map(|message| message.to_string()),
                 }),
             )
         });
@@ -163,19 +174,22 @@ impl<'w> Wave<'w> {
     }
 
     async fn follow(&mut self, overseer: &mut dyn Overseer) -> Result<(), Error> {
-        let mut least_left = (usize::MAX, u64::MAX);
+        let mut least_open = usize::MAX;
+        let mut least_left = u64::MAX;
         let mut advanced_at = Instant::now();
         let mut first_count = None;
         let mut allowance = 0;
         let has_directories = self.steps.iter().any(|step| !step.directories.is_empty());
+
         for look in 1u32.. {
             if overseer.order() != Order::Go {
                 return Err(Error::BalanceStopped);
             }
+
             let under_way = self.admin.list_partition_reassignments(None).await?;
             let serving = self.admin.describe_cluster(false).await?.brokers;
             let takes =
-                |id: i32| serving.iter().any(|it| it.broker.id == id) && !overseer.excludes(id);
+                |id: i32| serving.iter().any(|node| node.broker.id == id) && !overseer.excludes(id);
             let hopeless: Vec<_> = self
                 .live()
                 .filter(|step| !step.copiers().all(takes) || !overseer.wants(step))
@@ -194,29 +208,25 @@ impl<'w> Wave<'w> {
             let astray = self.steer(&listed).await?;
             let open = self
                 .live()
-                .filter(|it| is_under_way(it, &under_way) || astray.contains(&it.partition));
+                .filter(|step| is_under_way(step, &under_way) || astray.contains(&step.partition));
             let open = open.count();
             if open == 0 {
                 return Ok(());
             }
+
             if counts {
                 let (sizes, left) = self.count(&listed);
-                overseer.advanced(
-                    self.steps.len() - open,
-                    self.steps
-                        .iter()
-                        .map(Step::copied_bytes)
-                        .sum::<u64>()
-                        .saturating_sub(left),
-                );
-                if open < least_left.0 || left < least_left.1 {
-                    (least_left, advanced_at) = (
-                        (open.min(least_left.0), left.min(least_left.1)),
-                        Instant::now(),
-                    );
+                let all_bytes: u64 = self.steps.iter().map(Step::copied_bytes).sum();
+                overseer.advanced(self.steps.len() - open, all_bytes.saturating_sub(left));
+
+                if open < least_open || left < least_left {
+                    least_open = open.min(least_open);
+                    least_left = left.min(least_left);
+                    advanced_at = Instant::now();
                 } else if advanced_at.elapsed() > STALL_TIME_MAX {
                     return Err(Error::BalanceStalled(open));
                 }
+
                 let (first_sizes, since) =
                     first_count.get_or_insert_with(|| (sizes.clone(), Instant::now()));
                 let traffic = self.own_traffic(first_sizes, &sizes, since.elapsed().as_secs_f64());
@@ -228,6 +238,7 @@ impl<'w> Wave<'w> {
                     throttles::set(self.admin, &self.steps, rate, overseer.node()).await?;
                 }
             }
+
             sleep(LOOK).await;
         }
         Ok(())
@@ -247,8 +258,11 @@ impl<'w> Wave<'w> {
             .filter(|(step, _)| test(step))
         {
             *is_dropped = true;
-            targets.extend(is_under_way(step, under_way).then(|| (step.partition.clone(), None)));
+            if is_under_way(step, under_way) {
+                targets.insert(step.partition.clone(), None);
+            }
         }
+
         if !targets.is_empty() {
             // A move that has ended meanwhile, or that only its new replica could lead, is refused and stays.
             self.admin.alter_partition_reassignments(&targets).await?;
@@ -262,7 +276,7 @@ impl<'w> Wave<'w> {
             let is_own = self
                 .steps
                 .iter()
-                .any(|it| it.partition == partition && it.directories.contains_key(&broker));
+                .any(|step| step.partition == partition && step.directories.contains_key(&broker));
             if is_own && copy.future_bytes.is_some() {
                 // A copy that is not turned back ends by itself.
                 let _ = self
@@ -287,25 +301,28 @@ impl<'w> Wave<'w> {
                 .as_ref()
                 .is_none_or(|serving| serving.contains(id))
         });
+
         let asked = brokers
             .iter()
             .map(|&id| timeout(ANSWER_TIME_MAX, self.admin.describe_log_dirs(id)));
         let own: std::collections::BTreeSet<_> =
             self.steps.iter().map(|step| &step.partition).collect();
+
         let mut listed = Listed::new();
         for (&broker, answer) in brokers.iter().zip(join_all(asked).await) {
             for directory in answer.ok().and_then(Result::ok).unwrap_or_default() {
                 for replica in directory
                     .replicas
                     .into_iter()
-                    .filter(|it| own.contains(&it.partition))
+                    .filter(|replica| own.contains(&replica.partition))
                 {
                     let bytes = u64::try_from(replica.size_bytes).unwrap_or(0);
                     let copy = listed.entry((broker, replica.partition)).or_default();
                     if replica.is_future {
-                        copy.future_bytes = Some(bytes)
+                        copy.future_bytes = Some(bytes);
                     } else {
-                        (copy.directory, copy.bytes) = (directory.path.clone(), bytes)
+                        copy.directory = directory.path.clone();
+                        copy.bytes = bytes;
                     }
                 }
             }
@@ -333,14 +350,16 @@ impl<'w> Wave<'w> {
                 }
             }
         }
+
         for (broker, targets) in orders {
             let mut outcomes = self.admin.alter_replica_log_dirs(broker, &targets).await?;
             let passing = [
                 ErrorCode::REPLICA_NOT_AVAILABLE,
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             ];
-            outcomes
-                .retain(|(_, it)| !matches!(it, Err(refusal) if passing.contains(&refusal.code)));
+            outcomes.retain(
+                |(_, outcome)| !matches!(outcome, Err(refusal) if passing.contains(&refusal.code)),
+            );
             all(outcomes, ToString::to_string)?;
         }
         Ok(astray)
@@ -356,12 +375,12 @@ impl<'w> Wave<'w> {
                 .before
                 .iter()
                 .filter_map(|&id| copy(id))
-                .map(|it| it.bytes)
+                .map(|copy| copy.bytes)
                 .max()
                 .unwrap_or(0);
             for copied in step
                 .copiers()
-                .map(|id| copy(id).map_or(0, |it| it.future_bytes.unwrap_or(it.bytes)))
+                .map(|id| copy(id).map_or(0, |found| found.future_bytes.unwrap_or(found.bytes)))
             {
                 left += whole.saturating_sub(copied);
             }
@@ -378,13 +397,14 @@ impl<'w> Wave<'w> {
             .steps
             .iter()
             .zip(first.iter().zip(now))
-            .filter(|it| *it.1.0 > 0)
+            .filter(|&(_, (first, _))| *first > 0)
         {
             let bytes = now.saturating_sub(*first);
             let followers = step.before.len() - 1 + step.copies();
             *grown.entry(step.before[0]).or_default() += bytes * followers as u64;
-            step.copiers()
-                .for_each(|id| *grown.entry(id).or_default() += bytes);
+            for id in step.copiers() {
+                *grown.entry(id).or_default() += bytes;
+            }
         }
         (grown.into_values().max().unwrap_or(0) as f64 / seconds.max(1.0)) as u64
     }
@@ -397,36 +417,39 @@ impl<'w> Wave<'w> {
             .collect();
         topics.sort();
         topics.dedup();
+
         let has_arrived = |topic: &str, replicas: &Replicas| {
             let mut own = self.live().filter(|step| *step.partition.topic == *topic);
             own.all(|step| {
                 replicas
                     .get(&step.partition.partition)
-                    .is_none_or(|it| *it == step.after)
+                    .is_none_or(|present| *present == step.after)
             })
         };
         // The next picture must not come from a broker that is behind.
         shown::by_every_broker(self.admin, &topics, &has_arrived).await;
+
         let mut arrived = Vec::new();
         for topic in self
             .admin
             .describe_topics(topics)
             .await?
             .into_iter()
-            .filter_map(|(_, it)| it.ok())
+            .filter_map(|(_, outcome)| outcome.ok())
         {
             for step in self
                 .live()
                 .filter(|step| step.partition.topic == topic.name)
             {
                 let mut partitions = topic.partitions.iter();
-                if partitions
-                    .any(|it| it.index == step.partition.partition && it.replicas == step.after)
-                {
+                if partitions.any(|partition| {
+                    partition.index == step.partition.partition && partition.replicas == step.after
+                }) {
                     arrived.push(step.partition.clone());
                 }
             }
         }
+
         if !arrived.is_empty() {
             let mut outcomes = self
                 .admin
@@ -434,7 +457,7 @@ impl<'w> Wave<'w> {
                 .await?;
             // A leader that is not available now is elected by a later plan.
             outcomes.retain(
-                |(_, it)| matches!(it, Err(it) if it.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+|(_, outcome)| matches!(outcome, Err(refusal) if refusal.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
             );
             all(outcomes, ToString::to_string)?;
         }
@@ -442,7 +465,8 @@ impl<'w> Wave<'w> {
     }
 }
 
-/// A reassignment with another target is a user's, which has replaced the step's.
+/// Whether the step's reassignment is running. One with another target is a user's, and has
+/// replaced the step's.
 fn is_under_way(step: &Step, under_way: &UnderWay) -> bool {
     under_way
         .get(&step.partition)

@@ -42,7 +42,7 @@ impl Prices {
     /// Reads a price as people type it.
     ///
     /// # Errors
-    /// If it is no number, or below 0.
+    /// If it is not a number, or is below 0.
     pub fn parse(text: &str) -> Result<f64, &'static str> {
         let price = text
             .trim()
@@ -170,7 +170,7 @@ pub struct Bill {
     pub prices: Prices,
     /// The number of racks that have a broker.
     pub racks: usize,
-    /// The topics with traffic, the dearest first.
+    /// The topics with traffic, the most expensive first.
     pub topics: Vec<TopicCost>,
     /// Their sum, and the requests that belong to no topic. It has no name.
     pub total: TopicCost,
@@ -188,7 +188,7 @@ impl Measurement {
     /// Returns the bill.
     ///
     /// # Errors
-    /// A sentence, if there is nothing to measure between.
+    /// A sentence, if the brokers are in fewer than two racks, or none has reported its traffic.
     pub fn bill(&self, prices: Prices) -> Result<Bill, String> {
         if self.racks < 2 {
             return Err(
@@ -202,6 +202,7 @@ impl Measurement {
                 self.gaps.join("; ")
             ));
         }
+
         let add = |one: f64, other: f64| one + other;
         let requests = self
             .brokers
@@ -213,14 +214,13 @@ impl Measurement {
         for on_broker in self.brokers.iter().flat_map(|broker| &broker.topics) {
             let sum = topics.entry(&on_broker.topic).or_default();
             sum.topic.clone_from(&on_broker.topic);
-            (sum.is_relayed, sum.bytes) = (
-                sum.is_relayed || on_broker.is_relayed,
-                sum.bytes.with(on_broker.bytes, add),
-            );
+            sum.is_relayed |= on_broker.is_relayed;
+            sum.bytes = sum.bytes.with(on_broker.bytes, add);
         }
         topics.retain(|_, TopicCounters { bytes, .. }| {
             bytes.produced.sum() + bytes.consumed.sum() + bytes.replicated.sum() > 0.0
         });
+
         let all = topics
             .values()
             .fold(Bytes::default(), |sum, topic| sum.with(topic.bytes, add));
@@ -235,6 +235,7 @@ impl Measurement {
         };
         let mut costs: Vec<_> = topics.values().map(cost).collect();
         costs.sort_by(|one, other| other.per_month.total_cmp(&one.per_month));
+
         let mut advice: Vec<_> = topics
             .values()
             .flat_map(|topic| self.advise(topic, &prices))
@@ -253,6 +254,7 @@ impl Measurement {
             ),
         }));
         advice.sort_by(|one, other| other.saves_per_month.total_cmp(&one.saves_per_month));
+
         let total = self.cost(
             &TopicCounters {
                 bytes: all,
@@ -335,6 +337,7 @@ impl Measurement {
         if gets_no_advice(topic) || prices.of_bytes(direct) < SAVING_MIN {
             return None;
         }
+
         if topic.is_relayed {
             let share = direct / (direct + store);
             let text = format!(
@@ -345,20 +348,17 @@ impl Measurement {
             );
             return (share > DIRECT_SHARE_MAX).then_some((0.0, text));
         }
-        Some(
-            match self.relay_saving(prices, |other| other.topic == topic.topic) {
-                saving if saving >= SAVING_MIN => {
-                    (saving, self.relay_text("klamm.replication.relay=true"))
-                }
-                _ => (
-                    0.0,
-                    format!(
-                        "relaying it would not pay: that needs {} on a broker",
-                        self.shown_relay_rate_min()
-                    ),
-                ),
-            },
-        )
+
+        let saving = self.relay_saving(prices, |other| other.topic == topic.topic);
+        if saving >= SAVING_MIN {
+            Some((saving, self.relay_text("klamm.replication.relay=true")))
+        } else {
+            let text = format!(
+                "relaying it would not pay: that needs {} on a broker",
+                self.shown_relay_rate_min()
+            );
+            Some((0.0, text))
+        }
     }
 
     /// Topics that are too small by themselves may pay together, since they share the objects.
@@ -401,6 +401,7 @@ impl Measurement {
                         .map(|topic| bytes(&topic.bytes))
                         .sum()
                 };
+
             let now = puts_per_second(
                 broker,
                 sum(&|topic| topic.is_relayed, |bytes| bytes.produced.sum()),
@@ -410,6 +411,7 @@ impl Measurement {
             if then == 0.0 {
                 return 0.0;
             }
+
             // A topic that is relayed already goes directly while the broker has too few such bytes.
             let is_new =
                 |topic: &TopicCounters| is_added(topic) && (!topic.is_relayed || now == 0.0);
@@ -439,6 +441,7 @@ impl Measurement {
         // Consumers in a rack without a replica have to read across in any case.
         let unavoidable = topic.bytes.consumed.sum() * (1.0 - self.coverage.get(&topic.topic)?);
         let saving = prices.of_bytes(consumed.total() - unavoidable);
+
         let selector = if self
             .brokers
             .iter()
@@ -485,12 +488,12 @@ fn puts_per_second(broker: &Counters, rate: f64) -> f64 {
     if rate < relay_rate_min(broker) {
         return 0.0;
     }
-    1000.0
-        / if rate >= broker.busy_bytes_per_second {
-            broker.busy_beat_ms
-        } else {
-            broker.beat_ms
-        }
+    let beat_ms = if rate >= broker.busy_bytes_per_second {
+        broker.busy_beat_ms
+    } else {
+        broker.beat_ms
+    };
+    1000.0 / beat_ms
 }
 
 fn gets_no_advice(topic: &TopicCounters) -> bool {

@@ -19,7 +19,7 @@ pub(super) const DELETED: &str = "(deleted)";
 /// The traffic of all brokers that could be measured.
 #[derive(Debug, Clone)]
 pub struct Measurement {
-    /// Their counters hold bytes and requests for each second.
+    /// Their counters hold bytes and requests per second.
     pub(super) brokers: Vec<Counters>,
     /// The number of racks that have a broker.
     pub(super) racks: usize,
@@ -108,10 +108,12 @@ impl Counters {
             .filter(|earlier| earlier.since_ms == self.since_ms)
             .unwrap_or(&start);
         let seconds = (self.uptime_ms - earlier.uptime_ms).max(1) as f64 / 1000.0;
+
         // The counters of a topic that was created again have fallen, and count from 0.
         let growth = |now: f64, before: f64| if now >= before { now - before } else { now };
         let less = |one: f64, other: f64| (one - other).max(0.0);
         let rate = |count: f64, _| count / seconds;
+
         // A deletion moves bytes from one counter to another, so only the growth of their sum tells the new ones.
         let mut rest = self.all_bytes().with(earlier.all_bytes(), less);
         let before: BTreeMap<_, _> = earlier
@@ -124,8 +126,10 @@ impl Counters {
                 before.get(&topic.topic).copied().unwrap_or_default(),
                 growth,
             );
-            (rest, topic.bytes) = (rest.with(new, less), new.with(new, rate));
+            rest = rest.with(new, less);
+            topic.bytes = new.with(new, rate);
         }
+
         let bytes = rest.with(rest, rate);
         self.topics.push(TopicCounters {
             topic: DELETED.to_owned(),
@@ -154,6 +158,7 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
             earlier = ask_all(admin, facts::RACKS).await?;
             tokio::time::sleep(time).await;
         }
+
         let mut brokers = Vec::<Counters>::new();
         let mut gaps = Vec::new();
         let mut named_racks = BTreeSet::new();
@@ -167,12 +172,13 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
                     named_racks.extend(now.subnet_racks.iter().cloned());
                     brokers.push(
                         now.clone()
-                            .rates_since(earlier.get(&id).and_then(|it| it.known())),
+                            .rates_since(earlier.get(&id).and_then(|answer| answer.known())),
                     )
                 }
                 None => {}
             }
         }
+
         let nodes = admin.describe_cluster(true).await?.brokers.into_iter();
         let rack_of: BTreeMap<_, _> = nodes
             .filter_map(|node| Some((node.broker.id, node.broker.rack?)))
@@ -180,6 +186,7 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
         let racks = rack_of.values().collect::<BTreeSet<_>>().len();
         let is_strange = |rack: &String| !rack_of.values().any(|known| known == rack);
         let strange_racks = named_racks.into_iter().filter(is_strange).collect();
+
         let topics = admin.list_topics(true).await?;
         // The traffic of topics that the user may not see still belongs to the sum.
         let visible: BTreeSet<_> = topics.iter().map(|topic| &*topic.name).collect();
@@ -188,6 +195,7 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
                 HIDDEN.clone_into(&mut counted.topic);
             }
         }
+
         let coverage = topics.iter().map(|topic| {
             (
                 topic.name.to_string(),

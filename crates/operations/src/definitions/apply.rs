@@ -31,10 +31,14 @@ impl Plan {
             if !self.obstacles.is_empty() {
                 return Err(Error::Obstacles(self.obstacles.clone()));
             }
+
             for batch in batches(&self.changes) {
                 make(cluster, batch, false).await?;
-                batch.iter().for_each(&mut *done);
+                for change in batch {
+                    done(change);
+                }
             }
+
             // The next command may ask a broker that is behind.
             let counts = self.changes.iter().filter_map(|change| match change {
                 Change::CreateTopic(name, _) => Some((name.clone(), 1..=usize::MAX)),
@@ -48,7 +52,7 @@ impl Plan {
             let has_change = |name: &str, replicas: &Replicas| {
                 counts
                     .get(name)
-                    .is_none_or(|it| it.contains(&replicas.len()))
+                    .is_none_or(|count| count.contains(&replicas.len()))
             };
             by_every_broker(
                 cluster.admin,
@@ -113,6 +117,7 @@ pub(super) async fn make(
             _ => {}
         }
     }
+
     let topic = |name: &String| format!("topic {name}");
     match &batch[0] {
         Change::Settings(..) => done(
@@ -134,10 +139,12 @@ pub(super) async fn make(
             done(admin.delete_acls(&filters).await?, |_| "an ACL".to_owned())
         }
         Change::Quotas(entity, differences) => {
-            let value = |it: &Difference| it.new.as_ref().and_then(|text| text.parse().ok());
+            let value = |difference: &Difference| {
+                difference.new.as_ref().and_then(|text| text.parse().ok())
+            };
             let changes: Vec<_> = differences
                 .iter()
-                .map(|it| (it.name.as_str(), value(it)))
+                .map(|difference| (difference.name.as_str(), value(difference)))
                 .collect();
             Ok(admin.alter_client_quotas(entity, &changes).await?)
         }
@@ -152,6 +159,7 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
     let client = cluster
         .registry
         .ok_or_else(|| failed(&"no schema registry is named"))?;
+
     let outcome = match change {
         Change::SubjectSettings(subject, differences) => {
             registry::change_settings(client, subject, differences).await
@@ -163,6 +171,7 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
         _ => Ok(()),
     };
     outcome.map_err(|error| failed(&error))?;
+
     if let Change::RegisterSchema(subject, version) = change
         && has_rules(&version.schema)
     {
@@ -179,9 +188,9 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
 }
 
 pub(super) fn alterations(differences: &[Difference]) -> Vec<AlterConfig> {
-    let alteration = |it: &Difference| AlterConfig {
-        name: it.name.clone(),
-        change: it
+    let alteration = |difference: &Difference| AlterConfig {
+        name: difference.name.clone(),
+        change: difference
             .new
             .clone()
             .map_or(ConfigChange::Delete, ConfigChange::Set),

@@ -68,6 +68,7 @@ impl fmt::Display for Change {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
+
         match self {
             Self::Settings(resource, differences) => {
                 write!(f, "~ {}: {}", name_of(resource), all(differences))
@@ -108,10 +109,13 @@ impl fmt::Display for Change {
             }
             Self::RegisterSchema(name, version) => {
                 write!(f, "+ subject {name}: {} schema", version.schema.schema_type)?;
-                version
-                    .version
-                    .map_or(Ok(()), |number| write!(f, ", version {number}"))?;
-                version.id.map_or(Ok(()), |id| write!(f, ", id {id}"))
+                if let Some(number) = version.version {
+                    write!(f, ", version {number}")?;
+                }
+                if let Some(id) = version.id {
+                    write!(f, ", id {id}")?;
+                }
+                Ok(())
             }
             Self::DeleteSchema(name, number) => write!(f, "- subject {name}: version {number}"),
             Self::CreateAcl(acl) => write!(f, "+ ACL: {acl}"),

@@ -127,7 +127,8 @@ pub struct Schemas {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Subject {
-    /// `mode`, and the fields of its config, such as `compatibility`. A value that is no text is JSON.
+    /// `mode`, and the fields of its config, such as `compatibility`. A value that is not a text is
+    /// JSON.
     pub settings: Settings,
     /// Its versions, the oldest first.
     pub versions: Vec<Version>,

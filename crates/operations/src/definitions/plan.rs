@@ -17,7 +17,8 @@ use super::{
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// Whether it is removed, in each part that they have. Topics whose names begin with `_` stay.
+    /// Whether such things are removed, in each part that the wanted definitions have. Topics whose
+    /// names begin with `_` stay.
     pub prunes: bool,
 }
 
@@ -52,6 +53,7 @@ impl Plan {
             prunes: options.prunes,
             ..Self::default()
         };
+
         let resources = [
             (ResourceType::Broker, &have.brokers, &want.brokers),
             (ResourceType::Group, &have.groups, &want.groups),
@@ -66,6 +68,7 @@ impl Plan {
                 plan.resources(kind, have.as_ref().unwrap_or(&BTreeMap::new()), want);
             }
         }
+
         if let Some(want) = &want.topics {
             plan.topics(have.topics.as_ref().unwrap_or(&BTreeMap::new()), want);
         }
@@ -76,6 +79,7 @@ impl Plan {
                 .push("there are schemas, and no schema registry is named".to_owned()),
             (_, None) => {}
         }
+
         if let Some(want) = &want.quotas {
             plan.quotas(have.quotas.as_deref().unwrap_or_default(), want);
         }
@@ -116,6 +120,7 @@ impl Plan {
                 }
             }
         };
+
         let none = Settings::new();
         for (name, wanted) in want {
             match have.get(name) {
@@ -130,10 +135,11 @@ impl Plan {
                 }
             }
         }
+
         for (name, present) in have.iter().filter(|(name, _)| !want.contains_key(*name)) {
-            settings(resource(name), present, &none)
-                .into_iter()
-                .for_each(|change| self.prune(change));
+            if let Some(change) = settings(resource(name), present, &none) {
+                self.prune(change);
+            }
         }
     }
 
@@ -145,6 +151,7 @@ impl Plan {
         let new = want.iter().filter(|(name, _)| !have.contains_key(*name));
         self.changes
             .extend(new.map(|(name, topic)| Change::CreateTopic(name.clone(), topic.clone())));
+
         for (name, present) in have {
             let Some(wanted) = want.get(name) else {
                 continue;
@@ -154,6 +161,7 @@ impl Plan {
                 &present.settings,
                 &wanted.settings,
             ));
+
             match present.partitions.zip(wanted.partitions) {
                 Some((from, to)) if from < to => {
                     self.changes
@@ -174,10 +182,13 @@ impl Plan {
                 ));
             }
         }
+
         let unnamed = have
             .keys()
             .filter(|name| !want.contains_key(*name) && !name.starts_with('_'));
-        unnamed.for_each(|name| self.prune(Change::DeleteTopic(name.clone())));
+        for name in unnamed {
+            self.prune(Change::DeleteTopic(name.clone()));
+        }
     }
 
     fn quotas(&mut self, have: &[Quota], want: &[Quota]) {
@@ -186,7 +197,7 @@ impl Plan {
                 quota
                     .limits
                     .iter()
-                    .map(|(name, it)| (name.clone(), it.to_string()))
+                    .map(|(name, limit)| (name.clone(), limit.to_string()))
                     .collect()
             };
             quotas
@@ -194,6 +205,7 @@ impl Plan {
                 .map(|quota| (quota.to_entity(), limits(quota)))
                 .collect()
         };
+
         let mut have = by_entity(have);
         let none = Settings::new();
         for (entity, wanted) in by_entity(want) {
@@ -202,9 +214,11 @@ impl Plan {
                 &wanted,
                 |_, a, b| a == b,
             );
-            self.changes
-                .extend((!differences.is_empty()).then_some(Change::Quotas(entity, differences)));
+            if !differences.is_empty() {
+                self.changes.push(Change::Quotas(entity, differences));
+            }
         }
+
         for (entity, present) in have {
             self.prune(Change::Quotas(
                 entity,
@@ -219,11 +233,12 @@ impl Plan {
         let mut unnamed: Vec<_> = have.difference(want).collect();
         new.sort_by_key(|acl| !acl.denies());
         unnamed.sort_by_key(|acl| acl.denies());
+
         self.changes
             .extend(new.into_iter().cloned().map(Change::CreateAcl));
-        unnamed
-            .into_iter()
-            .for_each(|acl| self.prune(Change::DeleteAcl(acl.clone())));
+        for acl in unnamed {
+            self.prune(Change::DeleteAcl(acl.clone()));
+        }
     }
 }
 
@@ -243,9 +258,12 @@ fn settings(resource: ConfigResource, have: &Settings, want: &Settings) -> Optio
         a == b || parsed(a).is_some_and(|value| Some(value) == parsed(b))
     };
     let mut differences = differences(have, want, are_same);
+
     // The controller sets the cluster's minimum by itself, and refuses to remove it.
-    let is_fixed = |it: &Difference| {
-        resource.name.is_empty() && it.name == "min.insync.replicas" && it.new.is_none()
+    let is_fixed = |difference: &Difference| {
+        resource.name.is_empty()
+            && difference.name == "min.insync.replicas"
+            && difference.new.is_none()
     };
     differences.retain(|difference| is_managed(&difference.name) && !is_fixed(difference));
     (!differences.is_empty()).then_some(Change::Settings(resource, differences))

@@ -98,15 +98,20 @@ async fn topics(
         .map(|topic| ConfigResource::topic(&*topic.name))
         .collect();
     let mut settings = settings(admin, resources, unread).await?;
-    // A partition that moves has the replicas of both places. Few users have the right to ask for moves.
+
+    // A partition that is moving has both its old and its new replicas. Few users have the right to
+    // list moves.
     let moves = admin
         .list_partition_reassignments(None)
         .await
         .unwrap_or_default();
+
     let topics = topics.iter().filter_map(|topic| {
         let replicas = topic.partitions.iter().map(|partition| {
             let moving = moves.get(&TopicPartition::new(&topic.name, partition.index));
-            moving.map_or(partition.replicas.len(), |it| it.target().len())
+            moving.map_or(partition.replicas.len(), |reassignment| {
+                reassignment.target().len()
+            })
         });
         let definition = TopicDefinition {
             partitions: topic.partitions.len().try_into().ok(),
@@ -118,7 +123,7 @@ async fn topics(
     Ok(topics.collect())
 }
 
-/// Has an entry for each broker that serves, also for one without settings.
+/// Returns an entry for each broker that serves, also for one without settings.
 async fn brokers(
     admin: &Admin,
     unread: &mut Vec<String>,
@@ -134,6 +139,7 @@ async fn brokers(
             resources.push(ConfigResource::broker(Some(node.broker.id)))
         }
     }
+
     let mut brokers = settings(admin, resources, unread).await?;
     let of_all = brokers.remove("").unwrap_or_default();
     brokers.insert(ALL_BROKERS.to_owned(), of_all);
@@ -159,6 +165,7 @@ async fn listed(
         }
         sent => sent?.response().await?,
     };
+
     let response = frame.decode::<ListConfigResourcesRequest>()?;
     if response.error_code.is_error() && response.error_code != ErrorCode::UNSUPPORTED_VERSION {
         let refusal = Refusal {
@@ -170,10 +177,14 @@ async fn listed(
             refusal,
         )]));
     }
-    let resources = response.config_resources.iter().map(|it| ConfigResource {
-        kind,
-        name: it.resource_name.to_string(),
-    });
+
+    let resources = response
+        .config_resources
+        .iter()
+        .map(|resource| ConfigResource {
+            kind,
+            name: resource.resource_name.to_string(),
+        });
     let mut found = settings(admin, resources.collect(), unread).await?;
     found.retain(|_, settings| !settings.is_empty());
     Ok(found)
@@ -188,10 +199,12 @@ async fn settings(
     let mut found = BTreeMap::new();
     for chunk in resources.chunks(RESOURCES_MAX) {
         let mut outcomes = admin.describe_configs(chunk, false).await?;
-        outcomes.retain(|(_, it)| {
-            !it.as_ref()
-                .is_err_and(|it| it.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        outcomes.retain(|(_, outcome)| {
+            !outcome
+                .as_ref()
+                .is_err_and(|refusal| refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         });
+
         for (resource, entries) in all(outcomes, name_of)? {
             let mut own = Settings::new();
             let record = entries
@@ -202,12 +215,15 @@ async fn settings(
                 .unwrap_or_default();
             let is_users =
                 |name: &str| is_managed(name) && !of_balancer.split(',').any(|rate| rate == name);
+
             for entry in entries
                 .into_iter()
                 .filter(|entry| is_own(&resource, entry) && is_users(&entry.name))
             {
                 match entry.value {
-                    Some(value) if !entry.is_sensitive => drop(own.insert(entry.name, value)),
+                    Some(value) if !entry.is_sensitive => {
+                        own.insert(entry.name, value);
+                    }
                     _ => unread.push(format!(
                         "{} keeps the value of {} secret",
                         name_of(&resource),

@@ -49,6 +49,7 @@ pub(super) async fn read(client: &Client, mut names: BTreeSet<String>) -> Result
             .filter(|name| *name != ".")
             .map(|name| format!(":{name}:")),
     );
+
     let subjects = stream::iter(names).map(|name| async move {
         let subject = Subject {
             settings: settings(client, &name).await?,
@@ -63,6 +64,7 @@ pub(super) async fn read(client: &Client, mut names: BTreeSet<String>) -> Result
             .try_collect()
             .await?,
     };
+
     schemas
         .settings
         .retain(|name, value| (name.as_str(), value.as_str()) != (MODE, READ_WRITE));
@@ -105,6 +107,7 @@ async fn versions(client: &Client, subject: &str) -> Result<Vec<Version>, Error>
     if subject.ends_with(':') || !get(client, &["config", subject], "").await?["alias"].is_null() {
         return Ok(versions);
     }
+
     let numbers = |list: Value| -> Vec<i32> { serde_json::from_value(list).unwrap_or_default() };
     let all = numbers(get(client, &path, "deleted=true").await?);
     let live = numbers(get(client, &path, "").await?);
@@ -150,25 +153,29 @@ pub(super) async fn change_settings(
     subject: &str,
     differences: &[Difference],
 ) -> Result<(), Error> {
-    let (mode, fields): (Vec<_>, Vec<_>) = differences.iter().partition(|it| it.name == MODE);
+    let (mode, fields): (Vec<_>, Vec<_>) = differences
+        .iter()
+        .partition(|difference| difference.name == MODE);
     if let Some(mode) = mode.first() {
         set_mode(client, subject, mode.new.as_deref()).await?;
     }
     if fields.is_empty() {
         return Ok(());
     }
+
     let path = path("config", subject);
     if fields
         .iter()
-        .any(|it| it.name == COMPATIBILITY && it.new.is_none())
+        .any(|difference| difference.name == COMPATIBILITY && difference.new.is_none())
     {
         return client
             .request("DELETE", &path, "", Value::Null)
             .await
             .map(drop);
     }
-    let value = |it: &Difference| match &it.new {
-        Some(text) if !TEXT_FIELDS.contains(&&*it.name) => {
+
+    let value = |difference: &Difference| match &difference.new {
+        Some(text) if !TEXT_FIELDS.contains(&&*difference.name) => {
             text.parse().unwrap_or_else(|_| json!(text))
         }
         text => json!(text),
@@ -178,7 +185,10 @@ pub(super) async fn change_settings(
             "PUT",
             &path,
             "",
-            fields.into_iter().map(|it| (&it.name, value(it))).collect(),
+            fields
+                .into_iter()
+                .map(|difference| (&difference.name, value(difference)))
+                .collect(),
         )
         .await
         .map(drop)
@@ -195,7 +205,11 @@ pub(super) async fn register(
     let Some(id) = version.id else {
         return client.request("POST", &path, "", body).await.map(drop);
     };
-    (body["id"], body["version"]) = (json!(id), json!(version.version));
+
+    body["id"] = json!(id);
+    body["version"] = json!(version.version);
+
+    // The earlier mode is restored even if the import fails.
     let before = get(client, &[MODE, subject], "").await?;
     set_mode(client, subject, Some("IMPORT")).await?;
     let imported = client.request("POST", &path, "", body).await;

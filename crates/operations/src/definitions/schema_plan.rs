@@ -18,16 +18,16 @@ impl Plan {
         let mut present = have.settings.clone();
         present.retain(|name, _| want.settings.contains_key(name));
         self.subject_settings("", &present, &want.settings, &mut locks);
+
         let mut ids = BTreeMap::new();
         for (name, subject) in &have.subjects {
-            ids.extend(
-                subject
-                    .versions
-                    .iter()
-                    .filter_map(|it| Some(((context(name), it.id?), (name, &it.schema)))),
-            );
+            ids.extend(subject.versions.iter().filter_map(|version| {
+                Some(((context(name), version.id?), (name, &version.schema)))
+            }));
         }
-        let (mut new, mut deleted) = (Vec::new(), Vec::new());
+
+        let mut new = Vec::new();
+        let mut deleted = Vec::new();
         for (name, wanted) in &want.subjects {
             let present = have.subjects.get(name).unwrap_or(&none);
             self.subject_settings(name, &present.settings, &wanted.settings, &mut locks);
@@ -43,6 +43,7 @@ impl Plan {
                         continue;
                     }
                 }
+
                 match find(present, version) {
                     Err(obstacle) => self.obstacles.push(format!("subject {name}: {obstacle}")),
                     Ok(Some(found)) if has_rules(&version.schema) && !has_rules(&found.schema) => {
@@ -52,7 +53,7 @@ impl Plan {
                     }
                     Ok(Some(found)) if found.is_deleted == version.is_deleted => {}
                     Ok(Some(found)) if version.is_deleted => {
-                        deleted.extend(found.version.map(|it| (found.id, name, it)))
+                        deleted.extend(found.version.map(|number| (found.id, name, number)))
                     }
                     Ok(_) => {
                         new.push((name, version));
@@ -60,12 +61,13 @@ impl Plan {
                             version
                                 .version
                                 .filter(|_| version.is_deleted)
-                                .map(|it| (version.id, name, it)),
+                                .map(|number| (version.id, name, number)),
                         );
                     }
                 }
             }
         }
+
         self.register(new);
         // A schema has a higher id than those that it refers to, and has to go before them.
         deleted.sort();
@@ -79,6 +81,8 @@ impl Plan {
         self.changes.extend(locks.into_iter().rev());
     }
 
+    /// Adds the changes of a subject's settings. A change to a mode other than `READWRITE` goes to
+    /// `locks`, which the plan makes last.
     fn subject_settings(
         &mut self,
         name: &str,
@@ -90,25 +94,30 @@ impl Plan {
             MODE | COMPATIBILITY => a.eq_ignore_ascii_case(b),
             _ => without_spaces(a) == without_spaces(b),
         });
+
         // A subject with any config shows a level, and a registry without a mode takes changes.
         let has_config = want.keys().any(|name| name != MODE);
-        differences.retain(|it| match (it.name.as_str(), &it.old, &it.new) {
-            (COMPATIBILITY, _, None) => !has_config,
-            (MODE, None, Some(mode)) => !(name.is_empty() && mode.eq_ignore_ascii_case(READ_WRITE)),
-            _ => true,
+        differences.retain(|difference| {
+            match (difference.name.as_str(), &difference.old, &difference.new) {
+                (COMPATIBILITY, _, None) => !has_config,
+                (MODE, None, Some(mode)) => {
+                    !(name.is_empty() && mode.eq_ignore_ascii_case(READ_WRITE))
+                }
+                _ => true,
+            }
         });
-        let (last, first): (Vec<_>, Vec<_>) = differences.into_iter().partition(|it| {
-            it.name == MODE
-                && it
+
+        let (last, first): (Vec<_>, Vec<_>) = differences.into_iter().partition(|difference| {
+            difference.name == MODE
+                && difference
                     .new
                     .as_ref()
                     .is_some_and(|mode| !mode.eq_ignore_ascii_case(READ_WRITE))
         });
         for (changes, differences) in [(&mut self.changes, first), (locks, last)] {
-            changes.extend(
-                (!differences.is_empty())
-                    .then(|| Change::SubjectSettings(name.to_owned(), differences)),
-            );
+            if !differences.is_empty() {
+                changes.push(Change::SubjectSettings(name.to_owned(), differences));
+            }
         }
     }
 
@@ -116,6 +125,8 @@ impl Plan {
     /// with ids go first, so that the registry gives none of their ids away.
     fn register(&mut self, mut waiting: Vec<(&String, &Version)>) {
         while !waiting.is_empty() {
+            // The first waiting version of each subject. In reverse order it is the last to be
+            // inserted.
             let mut heads: BTreeMap<&str, &Version> = BTreeMap::new();
             heads.extend(
                 waiting
@@ -123,37 +134,43 @@ impl Plan {
                     .rev()
                     .map(|(name, version)| (name.as_str(), *version)),
             );
+
             let is_ready = |name: &str, version: &Version| {
                 let mut references = version.schema.references.iter();
                 std::ptr::eq(heads[name], version)
-                    && !references.any(|it| {
+                    && !references.any(|reference| {
                         let head = heads
-                            .get(&*format!("{}{}", context(name), it.subject))
-                            .or(heads.get(&*it.subject));
+                            .get(&*format!("{}{}", context(name), reference.subject))
+                            .or(heads.get(&*reference.subject));
                         head.is_some_and(|head| {
                             !std::ptr::eq(*head, version)
                                 && head
                                     .version
-                                    .is_none_or(|n| n <= it.version || it.version < 0)
+                                    .is_none_or(|n| n <= reference.version || reference.version < 0)
                         })
                     })
             };
+
             let imports = waiting
                 .iter()
-                .any(|(name, it)| it.id.is_some() && is_ready(name, it));
-            let (ready, rest): (Vec<_>, Vec<_>) = waiting
-                .iter()
-                .partition(|(name, it)| it.id.is_some() == imports && is_ready(name, it));
+                .any(|(name, version)| version.id.is_some() && is_ready(name, version));
+            let (ready, rest): (Vec<_>, Vec<_>) = waiting.iter().partition(|(name, version)| {
+                version.id.is_some() == imports && is_ready(name, version)
+            });
             if ready.is_empty() {
                 return self.obstacles.push(format!(
                     "the references of subject {} form a circle",
                     waiting[0].0
                 ));
             }
-            self.changes
-                .extend(ready.into_iter().map(|(name, it): (&String, &Version)| {
-                    Change::RegisterSchema(name.clone(), it.clone())
-                }));
+
+            self.changes.extend(
+                ready
+                    .into_iter()
+                    .map(|(name, version): (&String, &Version)| {
+                        Change::RegisterSchema(name.clone(), version.clone())
+                    }),
+            );
             waiting = rest;
         }
     }
@@ -174,14 +191,15 @@ impl Plan {
                 subject
                     .versions
                     .iter()
-                    .filter(|it| !it.is_deleted)
-                    .filter_map(|it| Some((it.id, name, it.version?))),
+                    .filter(|version| !version.is_deleted)
+                    .filter_map(|version| Some((version.id, name, version.version?))),
             );
         }
+
         live.sort();
-        live.into_iter()
-            .rev()
-            .for_each(|(_, name, number)| self.prune(Change::DeleteSchema(name.clone(), number)));
+        for (_, name, number) in live.into_iter().rev() {
+            self.prune(Change::DeleteSchema(name.clone(), number));
+        }
     }
 }
 
@@ -191,13 +209,13 @@ fn find<'s>(subject: &'s Subject, wanted: &Version) -> Result<Option<&'s Version
         let same = subject
             .versions
             .iter()
-            .filter(|it| are_same(&it.schema, &wanted.schema));
-        return Ok(same.min_by_key(|it| it.is_deleted));
+            .filter(|version| are_same(&version.schema, &wanted.schema));
+        return Ok(same.min_by_key(|version| version.is_deleted));
     };
     match subject
         .versions
         .iter()
-        .find(|it| it.version == Some(number))
+        .find(|version| version.version == Some(number))
     {
         Some(found) if !are_same(&found.schema, &wanted.schema) => Err(format!(
             "version {number} is another schema; a changed schema is a new version"
@@ -220,8 +238,8 @@ pub(crate) fn has_rules(schema: &Schema) -> bool {
     let mut lists = schema
         .rule_set
         .iter()
-        .filter_map(|it| it.as_object())
-        .flat_map(|it| it.values());
+        .filter_map(|rule_set| rule_set.as_object())
+        .flat_map(|rule_set| rule_set.values());
     lists.any(|list| list.as_array().is_some_and(|rules| !rules.is_empty()))
 }
 

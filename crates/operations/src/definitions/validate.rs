@@ -28,6 +28,7 @@ impl Plan {
             {
                 adopt_spellings(client, have, want).await?;
             }
+
             let mut plan = Self::between(&have, &want, options);
             for batch in batches(&plan.changes) {
                 match make(cluster, batch, true).await {
@@ -43,13 +44,12 @@ impl Plan {
                 plan.obstacles
                     .extend(check_schemas(client, have, &plan.changes).await?);
             }
+
             for change in &plan.changes {
                 let consequence = consequence(cluster, change).await?;
-                plan.destructive.extend(
-                    consequence
-                        .clone()
-                        .filter(|_| !matches!(change, Change::AddPartitions(..))),
-                );
+                if !matches!(change, Change::AddPartitions(..)) {
+                    plan.destructive.extend(consequence.clone());
+                }
                 plan.irreversible.extend(consequence);
             }
             Ok(plan)
@@ -67,7 +67,7 @@ async fn adopt_spellings(client: &Client, have: &Schemas, want: &mut Schemas) ->
             if !present
                 .versions
                 .iter()
-                .any(|it| are_same(&it.schema, &version.schema))
+                .any(|registered| are_same(&registered.schema, &version.schema))
                 && let Some(stored) = registry::stored(client, name, &version.schema).await?
             {
                 version.schema = stored;
@@ -86,30 +86,34 @@ async fn check_schemas(
     let mut obstacles = Vec::new();
     let mut changed = BTreeSet::new();
     let mut added = BTreeMap::new();
+
     for change in changes {
         match change {
-            Change::SubjectSettings(name, _) => drop(changed.insert(name.as_str())),
+            Change::SubjectSettings(name, _) => {
+                changed.insert(name.as_str());
+            }
             Change::RegisterSchema(name, version) => {
                 let earlier = have
                     .subjects
                     .get(name)
-                    .and_then(|it| it.versions.last()?.version)
+                    .and_then(|subject| subject.versions.last()?.version)
                     .unwrap_or(0);
                 let last = added.get(name.as_str()).copied().unwrap_or(earlier);
                 let next = last.saturating_add(1);
                 if let Some(number) = version
                     .version
-                    .filter(|it| version.id.is_none() && *it != next)
+                    .filter(|number| version.id.is_none() && *number != next)
                 {
                     obstacles.push(format!(
                         "subject {name}: the next version is {next}, not {number}"
                     ));
                 }
+
                 let is_free = !version
                     .schema
                     .references
                     .iter()
-                    .any(|it| added.contains_key(&*it.subject));
+                    .any(|reference| added.contains_key(&*reference.subject));
                 let has_new_rules = changed.contains("") || changed.contains(name.as_str());
                 // An import is not checked for compatibility.
                 let checks_history = version.id.is_none() && !has_new_rules && last == earlier;
@@ -129,6 +133,7 @@ async fn check_schemas(
                         Err(error) => return Err(error.into()),
                     }
                 }
+
                 added.insert(name.as_str(), version.version.unwrap_or(next).max(last));
             }
             _ => {}
@@ -149,7 +154,9 @@ async fn consequence(cluster: Cluster<'_>, change: &Change) -> Result<Option<Str
             topic(name)
         )),
         Change::Settings(resource, differences)
-            if differences.iter().any(|it| retention::concerns(&it.name)) =>
+            if differences
+                .iter()
+                .any(|difference| retention::concerns(&difference.name)) =>
         {
             let deleting =
                 retention::deleting(cluster.admin, resource, &alterations(differences)).await?;

@@ -1,8 +1,8 @@
 //! Connectors whose topics lack changes of their database.
 //!
-//! A task reports its gaps in its status, and so does a connector that has no task. Connect keeps the statuses in a
-//! topic. The cluster does not say which topic that is, so those with `status` in their name are tried, and their keys
-//! tell.
+//! A task reports its gaps in its status, and so does a connector that has no task. Connect keeps
+//! the statuses in a topic. The cluster does not say which topic that is, so the topics with
+//! `status` in their name are tried, and their keys decide.
 
 use std::collections::BTreeMap;
 
@@ -49,6 +49,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         if !is_compacted(patient, topic).await {
             continue;
         }
+
         match statuses(patient, topic).await {
             Ok(Some(statuses)) => {
                 // A connector that has just been stopped or resumed may have its gaps in two statuses.
@@ -70,6 +71,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         }
         has_statuses = true;
     }
+
     // The examination of the groups reports it if they cannot be listed.
     let listed = timeout(ANSWER_TIME_MAX, patient.admin.list_groups(&[], &[])).await;
     let groups = listed.ok().and_then(Result::ok).unwrap_or_default();
@@ -112,6 +114,7 @@ async fn statuses(
         if is_foreign {
             return Ok(None);
         }
+
         let mut note = |record: &Record<'_>| {
             let key = String::from_utf8_lossy(record.key.unwrap_or_default());
             let status: Status = record
@@ -157,6 +160,7 @@ fn judge(
         .take(SHOWN_WARNINGS_MAX)
         .map(|warning| format!(" It reports: {warning}."))
         .collect();
+
     let finding = Finding::new(
         Warning,
         "capture-gap",

@@ -22,6 +22,7 @@ const GROWTH_MS_MIN: i64 = 10 * 60_000;
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
     let conditions = nodes::conditions(patient.admin).await?;
+
     let mut later = BTreeMap::new();
     if patient.options.sample.is_zero() {
         report.note_untold(
@@ -34,7 +35,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         tokio::time::sleep(patient.options.sample).await;
         for (id, answer) in log_directories(patient.admin, &patient.picture).await {
             match answer {
-                Some(Ok(found)) => drop(later.insert(id, found)),
+                Some(Ok(found)) => {
+                    later.insert(id, found);
+                }
                 failed => report.missed(
                     &format!("the growth of broker {id}"),
                     failed.and_then(Result::err),
@@ -42,30 +45,33 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             }
         }
     }
+
     for (id, directories) in &patient.directories {
         let remembered = conditions
             .get(id)
-            .and_then(|it| it.known())
-            .map_or(&[][..], |it| &it.disks);
+            .and_then(|answer| answer.known())
+            .map_or(&[][..], |condition| &condition.disks);
         for directory in directories {
             let total_bytes = directory.total_bytes.max(0) as u64;
             let usable_bytes = directory.usable_bytes.max(0) as u64;
+
+            // The growth during the sample is preferred to the growth that the node remembers.
             let sampled = later
                 .get(id)
                 .into_iter()
                 .flatten()
-                .find(|it| it.path == directory.path && it.usable_bytes >= 0);
-            let sampled = sampled.map(|it| {
+                .find(|again| again.path == directory.path && again.usable_bytes >= 0);
+            let sampled = sampled.map(|again| {
                 (
-                    directory.usable_bytes - it.usable_bytes,
+                    directory.usable_bytes - again.usable_bytes,
                     now_ms() - patient.now_ms,
                 )
             });
             let remembered = remembered
                 .iter()
-                .find(|it| it.path == directory.path && it.growth_ms >= GROWTH_MS_MIN);
+                .find(|disk| disk.path == directory.path && disk.growth_ms >= GROWTH_MS_MIN);
             let (growth_bytes, growth_ms) = sampled
-                .or(remembered.map(|it| (it.growth_bytes, it.growth_ms)))
+                .or(remembered.map(|disk| (disk.growth_bytes, disk.growth_ms)))
                 .unwrap_or_default();
             let disk = Disk {
                 total_bytes,
@@ -74,6 +80,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 growth_ms,
                 ..Disk::default()
             };
+
             if directory.state.is_ok() && total_bytes == 0 {
                 report.unchecked.push(format!(
                     "the room in {}: broker {id} does not tell it",
@@ -88,9 +95,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             }
         }
     }
+
     for (id, condition) in conditions
         .iter()
-        .filter_map(|(id, it)| Some((id, it.known()?)))
+        .filter_map(|(id, answer)| Some((id, answer.known()?)))
     {
         report.findings.extend(condition.troubles.iter().map(|trouble| {
             Finding::new(
@@ -102,6 +110,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .run("klamm cluster events")
             .step(format!("fix the disk or the network of node {id}"))
         }));
+
         report
             .findings
             .extend(judge_look_ups(*id, &condition.look_up_troubles));
@@ -109,6 +118,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         report
             .findings
             .extend(growth::judge_uncleanable(*id, &condition.uncleanable));
+
         report.findings.extend(condition.losses.iter().map(|loss| {
             Finding::new(Critical, "records-lost", format!("When node {id} started, {loss}"))
                 .because("Unless the replica was still catching up, its journal was missing, or its disk has lost synced writes. The records are gone if this node was their last leader.")
@@ -119,9 +129,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             condition
                 .certificates
                 .iter()
-                .filter_map(|it| judge_certificate(*id, it, patient.now_ms)),
+                .filter_map(|certificate| judge_certificate(*id, certificate, patient.now_ms)),
         );
     }
+
     let known: Vec<_> = conditions
         .values()
         .filter_map(|answer| answer.known())
@@ -144,7 +155,8 @@ pub(super) fn judge_look_ups(id: i32, troubles: &[String]) -> Option<Finding> {
     Some(finding)
 }
 
-/// All nodes were asked at the same time, and have answered within a few seconds.
+/// Compares the nodes' clocks. All nodes were asked at the same time, and have answered within a
+/// few seconds.
 pub(super) fn judge_clocks(conditions: &Answers<Condition>) -> Option<Finding> {
     let clocks = conditions
         .iter()
@@ -185,19 +197,21 @@ pub(super) fn judge_disk(
                 .run("klamm broker log-dirs"),
         );
     }
+
     let percent = 100
         - (u128::from(disk.usable_bytes) * 100)
             .checked_div(disk.total_bytes.into())?
             .min(100);
     let full_in_ms = disk
         .full_in()
-        .map(|it| i64::try_from(it.as_millis()).unwrap_or(i64::MAX))
+        .map(|left| i64::try_from(left.as_millis()).unwrap_or(i64::MAX))
         .filter(|ms| *ms < 7 * DAY_MS);
     let severity = if percent >= 95 || full_in_ms.is_some_and(|ms| ms < 6 * HOUR_MS) {
         Critical
     } else {
         Warning
     };
+
     let free = shown_bytes(disk.usable_bytes);
     let consequence = "A full disk takes no records.";
     let finding = match full_in_ms {
@@ -217,6 +231,7 @@ pub(super) fn judge_disk(
         .because(format!("It has {free} left. {consequence}")),
         None => return None,
     };
+
     Some(
         finding
             .step("add room, or move replicas to emptier disks:")
@@ -224,7 +239,8 @@ pub(super) fn judge_disk(
     )
 }
 
-/// Returns none if the settings cannot be read, since the finding matters more than its advice.
+/// Returns the directory's compacted topics; none if the settings cannot be read, since the finding
+/// matters more than its advice.
 async fn compacted_topics(patient: &Patient<'_>, directory: &LogDir) -> BTreeSet<String> {
     let names = BTreeSet::from_iter(
         directory
@@ -249,10 +265,10 @@ pub(super) fn advise_retention(
     compacted: &BTreeSet<String>,
 ) -> Finding {
     let mut topics = BTreeMap::<&str, i64>::new();
-    directory
-        .replicas
-        .iter()
-        .for_each(|it| *topics.entry(&it.partition.topic).or_default() += it.size_bytes);
+    for replica in &directory.replicas {
+        *topics.entry(&replica.partition.topic).or_default() += replica.size_bytes;
+    }
+
     // Retention would delete an inbox's unread records, and does nothing in a compacted topic.
     let holds_state = |name: &str| {
         name.starts_with('_')
@@ -264,6 +280,7 @@ pub(super) fn advise_retention(
         .into_iter()
         .filter(|(name, _)| !holds_state(name))
         .min_by_key(|(_, bytes)| Reverse(*bytes));
+
     match largest {
         Some((topic, bytes)) => finding
             .step(format!(
@@ -294,6 +311,7 @@ pub(super) fn judge_certificate(
     } else {
         "has expired".to_owned()
     };
+
     let finding = Finding::new(
         if left_ms < 7 * DAY_MS {
             Critical

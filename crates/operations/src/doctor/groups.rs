@@ -1,4 +1,4 @@
-//! Groups that are behind or ahead, have lost records to retention, or do not come to rest.
+//! Groups that are behind or ahead, have lost records to retention, or keep rebalancing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const RECENT_MS: i64 = 10 * 60_000;
 /// A deployment takes a few rebalances, and is over within a minute or two.
 const REBALANCES_MIN: usize = 6;
 const FLAPPING_MS_MIN: i64 = 2 * 60_000;
-/// The changes of a group's members during a sample.
+/// A group is flapping if its members change this often during a sample.
 const CHANGES_MIN: usize = 4;
 const LOOK: Duration = Duration::from_millis(500);
 
@@ -31,16 +31,18 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     listed.retain(|group| !group.id.starts_with("__"));
     let mut lags = GroupLag::of(admin, listed).await?;
     GroupLag::measure_times(admin, &mut lags, patient.now_ms).await?;
+
     let lagging = lags
         .iter()
-        .flat_map(|it| &it.positions)
-        .filter(|it| it.lag > Some(0));
+        .flat_map(|lag| &lag.positions)
+        .filter(|position| position.lag > Some(0));
     let starts = offsets::known(
         admin,
-        lagging.map(|it| it.partition.clone()).collect(),
+        lagging.map(|position| position.partition.clone()).collect(),
         OffsetSpec::Earliest,
     )
     .await?;
+
     for lag in &lags {
         report
             .findings
@@ -48,10 +50,11 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         report.findings.extend(judge_loss(lag, &starts));
         report.findings.extend(judge_lead(lag));
     }
+
     let unknown: Vec<_> = lags
         .iter()
-        .filter(|it| it.behind_ms().is_none())
-        .map(|it| &it.group.id)
+        .filter(|lag| lag.behind_ms().is_none())
+        .map(|lag| &lag.group.id)
         .collect();
     if !unknown.is_empty() {
         report.unchecked.push(format!(
@@ -59,6 +62,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             names(&unknown)
         ));
     }
+
     let answers = nodes::events(admin).await?;
     let mut flapping = flapping(&nodes::in_order(&answers), patient.now_ms);
     if patient.options.sample.is_zero() {
@@ -70,7 +74,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     } else {
         let watched = lags
             .iter()
-            .map(|it| async move { (&it.group.id, changes(patient, &it.group.id).await) });
+            .map(|lag| async move { (&lag.group.id, changes(patient, &lag.group.id).await) });
         for (group, count) in join_all(watched)
             .await
             .into_iter()
@@ -83,6 +87,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 .or_insert_with(|| flaps(group, &what, ""));
         }
     }
+
     report.findings.extend(flapping.into_values());
     Ok(report)
 }
@@ -91,20 +96,26 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
     let (behind_ms, worst) = lag
         .positions
         .iter()
-        .filter_map(|it| Some((it.behind_ms?, it)))
+        .filter_map(|position| Some((position.behind_ms?, position)))
         .max_by_key(|(ms, _)| *ms)?;
     if behind_ms <= lag_ms_max {
         return None;
     }
+
     let id = &lag.group.id;
     let group = word(&lag.group.id);
-    let records: i64 = lag.positions.iter().filter_map(|it| it.lag).sum();
+    let records: i64 = lag
+        .positions
+        .iter()
+        .filter_map(|position| position.lag)
+        .sum();
     let what = format!(
         "Group {id} is {} and {records} records behind, most on {}",
         shown_duration(behind_ms),
         worst.partition
     );
     let describe = format!("klamm group describe {}{group}", end_of_options(id));
+
     if lag.group.state == "Empty" {
         let severity = if id.starts_with("console-consumer-") {
             Notice
@@ -119,10 +130,11 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
                 .run(format!("klamm group delete {}{group}", end_of_options(id))),
         );
     }
+
     let late = lag
         .positions
         .iter()
-        .filter(|it| it.behind_ms > Some(lag_ms_max))
+        .filter(|position| position.behind_ms > Some(lag_ms_max))
         .count();
     let finding = Finding::new(Warning, "group-behind", what);
     Some(if late * 2 < lag.positions.len() {
@@ -144,12 +156,15 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
 }
 
 pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
-    let lost = lag
-        .positions
-        .iter()
-        .filter_map(|it| Some((&it.partition, starts.get(&it.partition)? - it.offset?)));
+    let lost = lag.positions.iter().filter_map(|position| {
+        Some((
+            &position.partition,
+            starts.get(&position.partition)? - position.offset?,
+        ))
+    });
     let (partitions, counts): (Vec<&TopicPartition>, Vec<i64>) =
         lost.filter(|(_, count)| *count > 0).unzip();
+
     let id = &lag.group.id;
     let topic = &partitions.first()?.topic;
     let what = format!(
@@ -158,6 +173,7 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
         names(&partitions)
     );
     let chosen = partition_options(&partitions);
+
     Some(
         Finding::new(Warning, "group-overtaken", what)
             .because("They were deleted before it read them. With auto.offset.reset=latest it will skip the rest too.")
@@ -168,7 +184,8 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
     )
 }
 
-/// The ends were read after the offsets, so a group that merely keeps up is never beyond them.
+/// Reports offsets beyond the log end. The ends were read after the offsets, so a group that merely
+/// keeps up is never beyond them.
 pub(super) fn judge_lead(lag: &GroupLag) -> Option<Finding> {
     let is_ahead = |position: &&Position| {
         position
@@ -182,6 +199,7 @@ pub(super) fn judge_lead(lag: &GroupLag) -> Option<Finding> {
         .filter(is_ahead)
         .map(|position| &position.partition)
         .collect();
+
     let id = &lag.group.id;
     let chosen = partition_options(&partitions);
     (!partitions.is_empty()).then(|| {
@@ -204,10 +222,11 @@ pub(super) fn flapping(events: &[Event], now_ms: i64) -> BTreeMap<String, Findin
     let mut groups = BTreeMap::<&str, Vec<&Event>>::new();
     for event in events
         .iter()
-        .filter(|it| it.kind == "rebalance" && now_ms - it.at_ms < RECENT_MS)
+        .filter(|event| event.kind == "rebalance" && now_ms - event.at_ms < RECENT_MS)
     {
         groups.entry(&event.subject).or_default().push(event);
     }
+
     let findings = groups.into_iter().filter_map(|(group, events)| {
         let (first, last) = events.first().zip(events.last())?;
         let what = format!(
@@ -241,6 +260,7 @@ async fn changes(patient: &Patient<'_>, group: &str) -> usize {
         ids.sort();
         ids
     };
+
     let began = Instant::now();
     let mut seen = Vec::new();
     while began.elapsed() < patient.options.sample {

@@ -16,17 +16,17 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
         .flat_map(|condition| &condition.producer_ids)
     {
         let (per_hour, refused) = clients.entry((&taker.user, &taker.client_id)).or_default();
-        (*per_hour, *refused) = (
-            per_hour.saturating_add(taker.per_hour),
-            refused.saturating_add(taker.refused),
-        );
+        *per_hour = per_hour.saturating_add(taker.per_hour);
+        *refused = refused.saturating_add(taker.refused);
     }
+
     let finding = |((user, client_id), (per_hour, refused)): ((&str, &str), (i64, i64))| {
         let what = format!(
             "Client {client_id:?} of user {user:?} has taken {per_hour} producer ids within an hour"
         );
         let advice =
             "change that program so that it keeps one producer, and opens none for each request";
+
         if refused > 0 {
             let why = format!(
                 "The brokers have refused it {refused} more, so its new producers cannot write."
@@ -40,6 +40,7 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
                     .run("klamm config set --cluster klamm.producer.ids.per.hour.max=NUMBER"),
             );
         }
+
         (per_hour >= PRODUCER_IDS_PER_HOUR_MAX).then(|| {
             Finding::new(Warning, "producer-ids", what)
                 .because(
@@ -64,6 +65,7 @@ pub(super) fn judge_compactions(conditions: &[&Condition]) -> Vec<Finding> {
             .or_default()
             .push(format!("{}-{}", held.topic, held.partition));
     }
+
     let finding = |(id, partitions): (i32, Vec<String>)| {
         Finding::new(
             Warning,

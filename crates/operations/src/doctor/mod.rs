@@ -1,8 +1,8 @@
-//! Says what is wrong or risky in a cluster, why that matters, and how to mend it.
+//! Says what is wrong or risky in a cluster, why that matters, and how to fix it.
 //!
-//! Each file beside this one asks the cluster about one subject, and judges the answers with pure functions.
-//! A subject that cannot be examined is never taken for healthy: a failure is a finding, and a missing right or
-//! a fact that the brokers do not tell stands in [`Report::unchecked`].
+//! Each file beside this one asks the cluster about one subject, and judges the answers with pure
+//! functions. A subject that cannot be examined is never taken for healthy. A failure is a finding.
+//! A missing right, or a fact that the brokers do not report, is listed in [`Report::unchecked`].
 
 mod capture;
 mod disks;
@@ -33,7 +33,7 @@ use crate::names::names;
 use crate::nodes::Answers;
 use crate::{Error, Operation, time};
 
-/// The time for one subject, beside [`Options::sample`].
+/// The time for one subject, in addition to [`Options::sample`].
 const EXAMINATION_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time for one request that a hanging node, or a quorum without a leader, would never answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -72,7 +72,7 @@ pub const CHECKS: [&str; 31] = [
     "not-examined",
 ];
 
-/// The type of [`CHECKS`] is released, so later checks stand here.
+/// The type of [`CHECKS`] is released, so later checks are listed here.
 const LATER_CHECKS: [&str; 20] = [
     "group-ahead",
     "broker-draining",
@@ -119,13 +119,13 @@ pub enum Severity {
 pub struct Finding {
     /// How urgent it is.
     pub severity: Severity,
-    /// The name of its check; of an examination, one of [`checks`].
+    /// The name of its check. In an examination, it is one of [`checks`].
     pub check: &'static str,
     /// The fact, without a full stop.
     pub what: String,
     /// Its cause or its consequence, in whole sentences.
     pub why: String,
-    /// Lines for a shell: commands, and steps without one after `# `.
+    /// The fix, as lines for a shell. A step that has no command begins with `# `.
     pub mend: Vec<String>,
 }
 
@@ -182,13 +182,16 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
         let mut directories = BTreeMap::new();
         for (id, answer) in log_directories(admin, &picture).await {
             match answer {
-                Some(Ok(found)) => drop(directories.insert(id, found)),
+                Some(Ok(found)) => {
+                    directories.insert(id, found);
+                }
                 failed => report.missed(
                     &format!("the disks of broker {id}"),
                     failed.and_then(Result::err),
                 ),
             }
         }
+
         let patient = Patient {
             admin,
             options,
@@ -197,12 +200,14 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             knows_moves,
             directories,
         };
+
         report
             .findings
             .extend(partitions::judge(&patient.picture, &patient.directories));
         report
             .findings
             .extend(skew::of_partitions(&patient.directories));
+
         let subjects: [(&str, Operation<'_, Report>); 8] = [
             ("the nodes", Box::pin(disks::examine(&patient))),
             ("the groups", Box::pin(groups::examine(&patient))),
@@ -216,6 +221,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             ("the inboxes", Box::pin(schedules::examine(&patient))),
             ("the connectors", Box::pin(capture::examine(&patient))),
         ];
+
         // Without a controller, the partitions and coordinators of a lost node get no successor that is worth waiting for.
         let patience = if patient.picture.quorum.leader < 0 {
             ANSWER_TIME_MAX
@@ -234,6 +240,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
                 failed => report.missed(name, failed.ok().and_then(Result::err)),
             }
         }
+
         debug_assert!(
             report
                 .findings
@@ -248,17 +255,19 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
 /// Unlike [`Picture::take`], it does without the parts that only a controller knows. Also returns
 /// whether the moves are known.
 async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), Error> {
-    // The first question fails if no broker answers, and must not count against the quorum's time.
+    // The first request fails if no broker answers, and must not count against the quorum's time.
     admin.describe_cluster(false).await?;
     let quorum = timeout(ANSWER_TIME_MAX, health::quorum(admin)).await;
     let topics = admin.list_topics(true).await?;
     let cluster = admin.describe_cluster(true).await?;
+
     let moves = match quorum {
         Ok(Ok(Quorum { leader: ..0, .. })) | Err(_) => None,
         Ok(_) => timeout(ANSWER_TIME_MAX, admin.list_partition_reassignments(None))
             .await
             .ok(),
     };
+
     let quorum = match quorum.map(|answer| answer.map_err(Error::from)) {
         Ok(Ok(quorum)) => quorum,
         Ok(Err(error)) if is_withheld(&error) => {
@@ -267,6 +276,7 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), 
         }
         _ => health::unknown_quorum(-1),
     };
+
     let moves = moves.and_then(Result::ok);
     let knows_moves = moves.is_some();
     let moves = moves.unwrap_or_default();
@@ -275,6 +285,7 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), 
             .unchecked
             .push("forgotten throttles: the controller does not list the moves".to_owned());
     }
+
     let expectations = Expectations {
         min_isr: health::min_isr(admin, &topics).await?,
         moves,
@@ -301,7 +312,7 @@ async fn log_directories(
             timeout(ANSWER_TIME_MAX, admin.describe_log_dirs(id))
                 .await
                 .ok()
-                .map(|it| it.map_err(Error::from)),
+                .map(|answer| answer.map_err(Error::from)),
         )
     };
     join_all(serving(picture).into_iter().map(ask)).await
@@ -313,7 +324,7 @@ async fn examine_backups(patient: &Patient<'_>) -> Result<Report, Error> {
         .into_iter()
         .filter_map(|backup| {
             let state = Some(backup.state(patient.now_ms))
-                .filter(|it| matches!(it, State::Failing | State::Overdue))?;
+                .filter(|state| matches!(state, State::Failing | State::Overdue))?;
             let loss = backup.age_ms(patient.now_ms).map_or_else(
                 || "It has no restore point.".to_owned(),
                 |ms| {
@@ -323,6 +334,7 @@ async fn examine_backups(patient: &Patient<'_>) -> Result<Report, Error> {
                     )
                 },
             );
+
             let finding = Finding::new(
                 Severity::Warning,
                 "backup",
@@ -420,16 +432,15 @@ impl Report {
         }
     }
 
-    /// Notes the serving brokers that did not tell these facts, once for each reason.
+    /// Notes the serving brokers that did not report these facts, once for each reason.
     fn note_untold<T>(&mut self, facts: &str, answers: &Answers<T>, picture: &Picture) {
         let mut brokers: BTreeMap<String, Vec<i32>> = BTreeMap::new();
         for id in serving(picture) {
-            answers
-                .get(&id)
-                .and_then(|it| it.why_unknown())
-                .into_iter()
-                .for_each(|why| brokers.entry(why).or_default().push(id));
+            if let Some(why) = answers.get(&id).and_then(|answer| answer.why_unknown()) {
+                brokers.entry(why).or_default().push(id);
+            }
         }
+
         self.unchecked.extend(
             brokers
                 .into_iter()
@@ -484,7 +495,7 @@ pub fn word(name: &str) -> String {
     }
 }
 
-/// A name that begins with a hyphen would be read as an option.
+/// Returns `-- ` for a name that begins with a hyphen, which would be read as an option.
 pub(crate) fn end_of_options(name: &str) -> &'static str {
     if name.starts_with('-') { "-- " } else { "" }
 }

@@ -60,6 +60,7 @@ pub(super) fn judge_switches(topics: &BTreeMap<String, Settings>) -> Vec<Finding
             .because("A switch to this cluster has begun, and neither cluster takes their writes.")
             .step("unless it still runs, repeat its klamm migrate finish or klamm mirror promote")
     });
+
     let fenced = in_state(topics, |state| state.role == MirrorRole::Fenced);
     let left = (!fenced.is_empty()).then(|| {
         let what = format!("{} been fenced for a switch: {}", have(fenced.len(), "topic"), names(&fenced));
@@ -98,6 +99,7 @@ pub(super) fn judge_drains(
         .next()
         .map(|settings| modes::among(settings, DRAINING))
         .unwrap_or_default();
+
     let finding = |id: i32| {
         let held = picture
             .partitions()
@@ -110,6 +112,7 @@ pub(super) fn judge_drains(
             .any(|moving| moving.removing.contains(&id));
         let go_on = format!("klamm broker decommission {id} --execute");
         let cancel = format!("klamm broker decommission {id} --cancel");
+
         if !picture
             .cluster
             .brokers
@@ -124,6 +127,7 @@ pub(super) fn judge_drains(
             .because("A new broker with its id would get no replicas.")
             .run(cancel);
         }
+
         let what = format!("Broker {id} is being decommissioned, and holds replicas: {held}");
         Finding::new(
             if is_moving { Notice } else { Warning },
@@ -155,13 +159,14 @@ pub(super) fn judge_moves(
             .find(|replica| replica.partition == *name)
             .map_or(0, |replica| replica.size_bytes.max(0) as u64)
     };
+
     let mut by_target = BTreeMap::<i32, Vec<&TopicPartition>>::new();
     for (name, moving) in &picture.expectations.moves {
-        moving
-            .adding
-            .iter()
-            .for_each(|target| by_target.entry(*target).or_default().push(name));
+        for target in &moving.adding {
+            by_target.entry(*target).or_default().push(name);
+        }
     }
+
     let stalled = |(target, mut partitions): (i32, Vec<&TopicPartition>)| {
         let why = if serving(picture).contains(&target) {
             let rate: u64 = brokers
@@ -179,14 +184,17 @@ pub(super) fn judge_moves(
                 whole.unwrap_or(0) - size(target, name).min(whole.unwrap_or(0))
             };
             let seconds = partitions.iter().map(lacking).sum::<u64>() / rate.max(1);
+            if seconds <= MOVE_SECONDS_MAX {
+                return None;
+            }
+
             let needed =
                 shown_duration(i64::try_from(seconds.saturating_mul(1000)).unwrap_or(i64::MAX));
-            (seconds > MOVE_SECONDS_MAX).then(|| {
-                format!("At its throttle of {rate} bytes a second the copy takes {needed}.")
-            })?
+            format!("At its throttle of {rate} bytes a second the copy takes {needed}.")
         } else {
             format!("Broker {target} does not serve, so it copies nothing.")
         };
+
         let what = format!(
             "The move of {} to broker {target} does not end",
             names(&partitions)

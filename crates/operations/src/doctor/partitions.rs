@@ -29,6 +29,7 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             .run("klamm quorum describe"),
         );
     }
+
     findings.extend(health.voters_behind.iter().map(|id| {
         Finding::new(
             Warning,
@@ -51,13 +52,15 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             .step("if it is sick, check its disk, and otherwise its process and its network; if it is gone for good, and other brokers can take its replicas:")
             .run(format!("klamm broker decommission {id} --execute"))
     }));
+
     // A partition is named only with its worst fault.
     health
         .under_replicated
-        .retain(|it| health.under_min_isr.binary_search(it).is_err());
+        .retain(|partition| health.under_min_isr.binary_search(partition).is_err());
     health
         .under_min_isr
-        .retain(|it| health.offline.binary_search(it).is_err());
+        .retain(|partition| health.offline.binary_search(partition).is_err());
+
     let absent = |partitions: &[TopicPartition]| absentees(picture, directories, partitions);
     let counted = |partitions: &[TopicPartition], fault: &str| {
         format!(
@@ -66,6 +69,7 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             names(partitions)
         )
     };
+
     if let Some(first) = health.offline.first() {
         findings.push(
             Finding::new(Critical, "partitions-offline", counted(&health.offline, "no leader"))
@@ -85,6 +89,7 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
                 )),
         );
     }
+
     let lacking = [
         (
             Critical,
@@ -101,8 +106,9 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             "They tolerate fewer failures than they should.",
         ),
     ];
-    for (severity, check, partitions, fault, consequence) in
-        lacking.into_iter().filter(|it| !it.2.is_empty())
+    for (severity, check, partitions, fault, consequence) in lacking
+        .into_iter()
+        .filter(|(_, _, partitions, ..)| !partitions.is_empty())
     {
         findings.push(
             Finding::new(severity, check, counted(partitions, fault))
@@ -112,6 +118,7 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
                 .run("until klamm cluster health; do sleep 5; done"),
         );
     }
+
     findings.extend(displaced_leaders(picture));
     findings
 }
@@ -126,11 +133,13 @@ fn absentees(
     for (id, directories) in directories {
         let replicas = directories
             .iter()
-            .flat_map(|it| &it.replicas)
-            .filter(|it| !it.is_future);
-        sizes.extend(replicas.map(|it| ((*id, &it.partition), it.size_bytes)));
+            .flat_map(|directory| &directory.replicas)
+            .filter(|replica| !replica.is_future);
+        sizes.extend(replicas.map(|replica| ((*id, &replica.partition), replica.size_bytes)));
     }
+
     let serving = serving(picture);
+    // The bytes that each broker lacks, compared with the leaders.
     let mut lacks = BTreeMap::<i32, i64>::new();
     for (name, partition) in picture
         .partitions()
@@ -148,6 +157,7 @@ fn absentees(
             *lacks.entry(*id).or_default() += (size(partition.leader) - size(Some(*id))).max(0);
         }
     }
+
     let sentences = lacks
         .into_iter()
         .map(|(id, bytes)| match (serving.contains(&id), bytes) {
@@ -166,7 +176,7 @@ fn absentees(
 fn displaced_leaders(picture: &Picture) -> Option<Finding> {
     let displaced = picture.partitions().filter(|(_, partition)| {
         partition.replicas.first().is_some_and(|first| {
-            partition.isr.contains(first) && partition.leader.is_some_and(|it| it != *first)
+            partition.isr.contains(first) && partition.leader.is_some_and(|leader| leader != *first)
         })
     });
     let displaced = displaced.count();

@@ -4,7 +4,7 @@ use super::Finding;
 use super::Severity::Warning;
 use crate::nodes::Condition;
 
-/// Each broker tells its own troubles. Together they show which one has other settings.
+/// Each broker reports its own troubles. Together they show which one has other settings.
 const TROUBLES_SHOWN_MAX: usize = 6;
 
 pub(super) fn judge(conditions: &[&Condition]) -> Vec<Finding> {

@@ -33,6 +33,7 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
     let names = arguments(schedule);
     let correction =
         (!schedule.faults.is_empty()).then(|| format!("klamm schedule create {names}"));
+
     match schedule.state() {
         State::Ok => None,
         State::Unserved => {
@@ -116,7 +117,8 @@ async fn has_recent_dead_letters(patient: &Patient<'_>, inbox: &Inbox) -> bool {
                 .map(|partition| TopicPartition::new(&topic.name, partition.index))
         })
         .collect();
-    // Dead letters whose age cannot be told are reported.
+
+    // Dead letters whose age is unknown are reported.
     !look_up(
         patient.admin,
         &partitions,

@@ -31,6 +31,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let admin = patient.admin;
     let picture = &patient.picture;
     let mut report = Report::default();
+
     // All settings of all topics would be megabytes.
     let resources = picture.topics.iter().map(|topic| DescribeConfigsResource {
         resource_type: TOPIC,
@@ -45,34 +46,36 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         resources: resources.collect(),
         ..Default::default()
     };
+
     let mut topics = BTreeMap::new();
     let mut refused = Vec::new();
     for result in admin.connection(None).await?.call(&request).await?.results {
-        refused.extend(
-            result
-                .error_code
-                .is_error()
-                .then(|| format!("{} ({})", result.resource_name, result.error_code)),
-        );
+        if result.error_code.is_error() {
+            refused.push(format!("{} ({})", result.resource_name, result.error_code));
+        }
         let values = result
             .configs
             .into_iter()
-            .filter_map(|it| Some((it.name.into_owned(), it.value?.into_owned())));
+            .filter_map(|config| Some((config.name.into_owned(), config.value?.into_owned())));
         topics.insert(result.resource_name.into_owned(), values.collect());
     }
-    report.unchecked.extend(
-        (!refused.is_empty()).then(|| format!("the settings of the topics {}", names(&refused))),
-    );
+    if !refused.is_empty() {
+        report
+            .unchecked
+            .push(format!("the settings of the topics {}", names(&refused)));
+    }
+
     report.findings.extend(judge_topics(picture, &topics));
     report.findings.extend(operations::judge_restores(&topics));
     report.findings.extend(operations::judge_switches(&topics));
+
     let resources: Vec<_> = serving(picture)
         .into_iter()
         .map(|id| ConfigResource::broker(Some(id)))
         .collect();
     let described = async {
-        all(admin.describe_configs(&resources, false).await?, |it| {
-            format!("broker {}", it.name)
+        all(admin.describe_configs(&resources, false).await?, |broker| {
+            format!("broker {}", broker.name)
         })
     };
     match described.await {
@@ -82,7 +85,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                     broker.name,
                     entries
                         .into_iter()
-                        .filter_map(|it| Some((it.name, it.value?)))
+                        .filter_map(|entry| Some((entry.name, entry.value?)))
                         .collect(),
                 )
             });
@@ -100,10 +103,13 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 &topics,
                 &brokers,
             ));
-            // The advice would take the throttle off a running move.
-            report.findings.extend(
-                judge_throttles(picture, &topics, &brokers).filter(|_| patient.knows_moves),
-            );
+
+            // Without the list of moves, the advice could take the throttle off a running move.
+            if patient.knows_moves {
+                report
+                    .findings
+                    .extend(judge_throttles(picture, &topics, &brokers));
+            }
         }
         Err(error) => report.missed("the settings of the brokers", Some(error)),
     }
@@ -119,12 +125,13 @@ pub(super) fn judge_topics(
         topic
             .partitions
             .iter()
-            .map(|it| it.replicas.len())
+            .map(|partition| partition.replicas.len())
             .min()
             .unwrap_or(0)
     };
     let value = |topic: &Topic, name: &str| settings.get(&*topic.name)?.get(name).cloned();
     let minimum = |topic: &Topic| value(topic, MIN_ISR)?.parse::<usize>().ok();
+
     let to = brokers
         .iter()
         .map(ToString::to_string)
@@ -140,12 +147,14 @@ pub(super) fn judge_topics(
     let set = |topic: &Topic, setting: String| {
         format!("klamm config set {} {setting}", topic_option(&topic.name))
     };
+
     let mut findings = Vec::new();
-    let mut check = |check, fault: &str, why: &str, mend: &dyn Fn(&Topic) -> Option<String>| {
+    // `fix` returns the command for a topic that has the fault, and `None` for any other.
+    let mut check = |check, fault: &str, why: &str, fix: &dyn Fn(&Topic) -> Option<String>| {
         let (topics, commands): (Vec<_>, Vec<_>) = picture
             .topics
             .iter()
-            .filter_map(|it| Some((&it.name, mend(it)?)))
+            .filter_map(|topic| Some((&topic.name, fix(topic)?)))
             .unzip();
         if !topics.is_empty() {
             let what = format!(
@@ -160,43 +169,46 @@ pub(super) fn judge_topics(
             );
         }
     };
+
     check(
         "single-replica",
         "only one replica",
         "They are away at each restart of their broker, and lost with its disk.",
-        &|it| (brokers.len() > 1 && replicas(it) == 1).then(|| replicate(it)),
+        &|topic| (brokers.len() > 1 && replicas(topic) == 1).then(|| replicate(topic)),
     );
     check(
         "minimum-too-low",
         "min.insync.replicas=1",
         "A record with acks=all may be on one disk alone, and is lost with it.",
-        &|it| {
-            (replicas(it) >= 3 && minimum(it) == Some(1)).then(|| set(it, format!("{MIN_ISR}=2")))
+        &|topic| {
+            (replicas(topic) >= 3 && minimum(topic) == Some(1))
+                .then(|| set(topic, format!("{MIN_ISR}=2")))
         },
     );
+
     let why = "Writes with acks=all stop whenever one broker restarts.";
     check(
         "minimum-too-high",
         "no replica beyond min.insync.replicas",
         why,
-        &|it| {
-            let mend = || {
-                if replicas(it) < brokers.len().min(3) {
-                    replicate(it)
+        &|topic| {
+            let fix = || {
+                if replicas(topic) < brokers.len().min(3) {
+                    replicate(topic)
                 } else {
-                    set(it, format!("{MIN_ISR}={}", replicas(it) - 1))
+                    set(topic, format!("{MIN_ISR}={}", replicas(topic) - 1))
                 }
             };
-            (replicas(it) > 1 && minimum(it) >= Some(replicas(it))).then(mend)
+            (replicas(topic) > 1 && minimum(topic) >= Some(replicas(topic))).then(fix)
         },
     );
     check(
         "unclean-election",
         "unclean elections enabled",
         "A replica that is behind may become leader, which deletes acknowledged records.",
-        &|it| {
-            (replicas(it) > 1 && value(it, UNCLEAN).is_some_and(|it| it == "true"))
-                .then(|| set(it, format!("{UNCLEAN}=false")))
+        &|topic| {
+            (replicas(topic) > 1 && value(topic, UNCLEAN).is_some_and(|enabled| enabled == "true"))
+                .then(|| set(topic, format!("{UNCLEAN}=false")))
         },
     );
     findings
@@ -212,16 +224,17 @@ pub(super) fn judge_brokers(
     let having = |fault: &dyn Fn(&Settings) -> bool| -> Vec<&String> {
         settings
             .iter()
-            .filter(|(_, it)| fault(it))
+            .filter(|(_, of_broker)| fault(of_broker))
             .map(|(id, _)| id)
             .collect()
     };
+
     if brokers == 1
         && picture
             .topics
             .iter()
-            .flat_map(|it| &it.partitions)
-            .all(|it| it.replicas.len() == 1)
+            .flat_map(|topic| &topic.partitions)
+            .all(|partition| partition.replicas.len() == 1)
     {
         findings.push(
             Finding::new(Notice, "single-broker", "The cluster has one broker")
@@ -243,17 +256,18 @@ pub(super) fn judge_brokers(
             .run("klamm quorum add-voter --config server.properties"),
         );
     }
+
     let factor = "offsets.topic.replication.factor";
     let wanted = settings
         .values()
-        .filter_map(|it| it.get(factor)?.parse::<usize>().ok())
+        .filter_map(|of_broker| of_broker.get(factor)?.parse::<usize>().ok())
         .max();
-    if let Some(wanted) = wanted.filter(|it| {
-        *it > brokers
+    if let Some(wanted) = wanted.filter(|replicas| {
+        *replicas > brokers
             && !picture
                 .topics
                 .iter()
-                .any(|it| &*it.name == "__consumer_offsets")
+                .any(|topic| &*topic.name == "__consumer_offsets")
     }) {
         findings.push(
             Finding::new(
@@ -268,6 +282,7 @@ pub(super) fn judge_brokers(
             )),
         );
     }
+
     let open = having(&is_open);
     if !open.is_empty() {
         findings.push(
@@ -277,10 +292,16 @@ pub(super) fn judge_brokers(
                 .run("klamm user create NAME"),
         );
     }
-    let temporary = having(&|it| {
-        it.get("log.dirs")
-            .or(it.get("log.dir"))
-            .is_some_and(|it| it.split(',').any(|it| it.trim().starts_with("/tmp/")))
+
+    let temporary = having(&|of_broker| {
+        of_broker
+            .get("log.dirs")
+            .or(of_broker.get("log.dir"))
+            .is_some_and(|paths| {
+                paths
+                    .split(',')
+                    .any(|path| path.trim().starts_with("/tmp/"))
+            })
     });
     if !temporary.is_empty() {
         findings.push(
@@ -302,17 +323,18 @@ fn is_open(settings: &Settings) -> bool {
         settings
             .get(name)
             .into_iter()
-            .flat_map(|it| it.split(','))
+            .flat_map(|value| value.split(','))
             .map(str::trim)
     };
     let is_plain = |listener: &str| {
         let protocol = list("listener.security.protocol.map")
-            .filter_map(|it| it.split_once(':'))
+            .filter_map(|pair| pair.split_once(':'))
             .find(|(name, _)| name.eq_ignore_ascii_case(listener));
         protocol
             .map_or(listener, |(_, protocol)| protocol)
             .eq_ignore_ascii_case("PLAINTEXT")
     };
+
     let is_local = |address: &str| {
         ["127.", "localhost:", "[::1]"]
             .iter()
@@ -320,7 +342,7 @@ fn is_open(settings: &Settings) -> bool {
     };
     list("authorizer.class.name").all(str::is_empty)
         && list("listeners")
-            .filter_map(|it| it.split_once("://"))
+            .filter_map(|listener| listener.split_once("://"))
             .any(|(name, address)| is_plain(name) && !is_local(address))
 }
 
@@ -333,16 +355,17 @@ pub(super) fn judge_throttles(
         names
             .iter()
             .filter_map(|name| settings.get(*name))
-            .any(|it| !it.is_empty() && *it != i64::MAX.to_string())
+            .any(|value| !value.is_empty() && *value != i64::MAX.to_string())
     };
+
     let throttled: Vec<_> = topics
         .iter()
-        .filter(|(_, it)| has(it, THROTTLED))
+        .filter(|(_, settings)| has(settings, THROTTLED))
         .map(|(name, _)| name)
         .collect();
     let is_left = !throttled.is_empty()
         && picture.expectations.moves.is_empty()
-        && brokers.values().any(|it| has(it, RATES));
+        && brokers.values().any(|settings| has(settings, RATES));
     is_left.then(|| {
         Finding::new(
             Warning,

@@ -1,4 +1,5 @@
-//! Load that is uneven: over brokers, which a balance mends, and over partitions, which only producers can.
+//! Load that is uneven: over brokers, which balancing fixes, and over partitions, which only
+//! producers can fix.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .push("the balance: it says little while brokers or replicas are missing".to_owned());
         return Ok(report);
     }
+
     let plan = Plan::make(patient.admin, &Options::default()).await?;
     let uneven = Measure::ALL
         .into_iter()
@@ -30,25 +32,28 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let uneven: Vec<_> = uneven
         .map(|(measure, skew)| format!("{measure} by {:.0} %", skew.before))
         .collect();
+
     let moves = format!(
         "The plan that fixes it copies {}.",
         shown_bytes(plan.copied_bytes())
     );
-    let mend = |finding: Finding| {
+    let with_fix = |finding: Finding| {
         finding
             .run("klamm cluster balance")
             .run("klamm cluster balance --execute")
     };
+
     if !uneven.is_empty() {
         let finding = Finding::new(
             Warning,
             "brokers-uneven",
             format!("A broker is off the mean: {}", uneven.join(", ")),
         );
-        report.findings.push(mend(finding.because(format!(
+        report.findings.push(with_fix(finding.because(format!(
             "The busiest broker sets the cluster's limit. {moves}"
         ))));
     }
+
     let crowded = plan
         .steps
         .iter()
@@ -60,7 +65,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             super::have(crowded, "partition")
         );
         let why = format!("The loss of that rack takes several replicas at once. {moves}");
-        report.findings.push(mend(
+        report.findings.push(with_fix(
             Finding::new(Warning, "brokers-uneven", what).because(why),
         ));
     }
@@ -69,7 +74,11 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 
 pub(super) fn of_partitions(directories: &BTreeMap<i32, Vec<LogDir>>) -> Vec<Finding> {
     let mut topics = BTreeMap::<&str, BTreeMap<i32, i64>>::new();
-    for replica in directories.values().flatten().flat_map(|it| &it.replicas) {
+    for replica in directories
+        .values()
+        .flatten()
+        .flat_map(|directory| &directory.replicas)
+    {
         let size = topics
             .entry(&replica.partition.topic)
             .or_default()
@@ -77,6 +86,7 @@ pub(super) fn of_partitions(directories: &BTreeMap<i32, Vec<LogDir>>) -> Vec<Fin
             .or_default();
         *size = replica.size_bytes.max(*size);
     }
+
     let findings = topics.into_iter().filter(|(topic, _)| !topic.starts_with("__")).filter_map(|(topic, sizes)| {
         let (index, largest) = sizes.iter().max_by_key(|(_, bytes)| **bytes)?;
         let others = (sizes.values().sum::<i64>() - largest).checked_div(sizes.len() as i64 - 1)?;

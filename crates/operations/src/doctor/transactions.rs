@@ -16,9 +16,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let led: Vec<_> = patient
         .picture
         .partitions()
-        .filter(|(_, it)| it.leader.is_some())
+        .filter(|(_, partition)| partition.leader.is_some())
         .map(|(name, _)| name)
         .collect();
+
     match admin
         .find_hanging_transactions(&led, ms_max, patient.now_ms)
         .await
@@ -26,6 +27,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         Ok(found) => report.findings.extend(found.iter().map(hangs)),
         Err(error) => report.missed("hanging transactions", Some(error.into())),
     }
+
     // A failure here must not take the hanging ones with it.
     match find_long(patient).await {
         Ok(found) => report.findings.extend(found),
@@ -42,17 +44,18 @@ async fn find_long(patient: &Patient<'_>) -> Result<Vec<Finding>, Error> {
         states: vec!["Ongoing".to_owned()],
         ..TransactionFilter::default()
     };
+
     for listed in admin.list_transactions(&open).await? {
         let described = admin.describe_transaction(&listed.transactional_id).await?;
         let open_ms = described
             .start_ms
             .filter(|_| described.state == "Ongoing")
             .map(|start| patient.now_ms - start);
-        findings.extend(
-            open_ms
-                .filter(|ms| *ms > ms_max)
-                .map(|ms| takes_long(&described, ms)),
-        );
+        if let Some(ms) = open_ms
+            && ms > ms_max
+        {
+            findings.push(takes_long(&described, ms));
+        }
     }
     Ok(findings)
 }

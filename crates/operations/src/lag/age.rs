@@ -1,7 +1,7 @@
 //! Lag as a time: the age of the oldest record that a group has yet to read.
 //!
-//! The record is fetched, because no request tells the timestamp of an offset. That needs the right to read
-//! the topic, and the age is only as true as the record's timestamp.
+//! The record is fetched, because no request returns the timestamp of an offset. That needs the
+//! right to read the topic, and the age is only as accurate as the record's timestamp.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,6 +49,7 @@ pub fn with_times<'a>(
         if lagging.is_empty() {
             return Ok(());
         }
+
         let mut names: Vec<_> = lagging
             .iter()
             .map(|(_, partition, ..)| partition.topic.clone())
@@ -59,6 +60,7 @@ pub fn with_times<'a>(
         let topics: BTreeMap<String, Arc<Topic>> = described
             .filter_map(|(name, topic)| Some((name, topic.ok()?)))
             .collect();
+
         let topics = &topics;
         let ages = stream::iter(lagging).map(|(index, partition, offset, end)| async move {
             let Some(topic) = topics.get(&*partition.topic) else {
@@ -70,8 +72,9 @@ pub fn with_times<'a>(
             )
         });
         let ages: Vec<_> = ages.buffer_unordered(FETCHES_IN_FLIGHT_MAX).collect().await;
-        ages.into_iter()
-            .for_each(|(index, age_ms)| positions[index].behind_ms = age_ms);
+        for (index, age_ms) in ages {
+            positions[index].behind_ms = age_ms;
+        }
         Ok(())
     })
 }
@@ -88,9 +91,10 @@ pub(crate) async fn age_ms(
     let leader = topic
         .partitions
         .iter()
-        .find(|it| it.index == partition.partition)?
+        .find(|found| found.index == partition.partition)?
         .leader?;
     let connection = admin.connection(Some(leader)).await.ok()?;
+
     for _ in 0..FETCHES_MAX {
         if offset >= end {
             return Some(0);
@@ -104,7 +108,9 @@ pub(crate) async fn age_ms(
         let fetched = fetch_one(&connection, from, FETCH_BYTES, FETCH_WAIT_MS)
             .await
             .ok()?;
+
         if matches!(fetched, Err(ErrorCode::OFFSET_OUT_OF_RANGE)) {
+            // The offset is no longer in the log, so the search goes on at the log start offset.
             let spec = OffsetSpec::Earliest;
             let isolation = IsolationLevel::ReadUncommitted;
             let starts = offsets::look_up(admin, std::slice::from_ref(partition), spec, isolation)
@@ -113,9 +119,10 @@ pub(crate) async fn age_ms(
             offset = *starts.get(partition)?;
             continue;
         }
+
         let mut bytes = fetched.ok()?.bytes;
         let mut aborted = Vec::new();
-        // No consumer commits behind aborted records, so they would look like a lag that never ends.
+        // No consumer commits past aborted records, so they would look like a lag that never ends.
         if klamm_records::batches(&bytes)
             .flatten()
             .any(|batch| batch.header().attributes.is_transactional())
@@ -131,9 +138,11 @@ pub(crate) async fn age_ms(
                 .pop()
                 .filter(|answer| !answer.batches.is_empty())
             {
-                (bytes, aborted) = (fetched.batches(&answer).to_vec(), answer.aborted);
+                bytes = fetched.batches(&answer).to_vec();
+                aborted = answer.aborted;
             }
         }
+
         if let Some(timestamp) = first_timestamp(&bytes, aborted, &mut offset) {
             return (timestamp >= 0).then(|| now_ms.saturating_sub(timestamp).max(0));
         }
@@ -141,8 +150,8 @@ pub(crate) async fn age_ms(
     None
 }
 
-/// Returns the timestamp of the first record from `offset` on that is not aborted. Without one, `offset` moves behind
-/// the batches.
+/// Returns the timestamp of the first record from `offset` on that is not aborted. Without one,
+/// `offset` moves past the batches.
 fn first_timestamp(bytes: &[u8], mut aborted: Vec<AbortedRun>, offset: &mut i64) -> Option<i64> {
     for batch in any_batches(bytes).map_while(Result::ok) {
         let header = if let AnyBatch::V2(batch) = &batch {
@@ -159,7 +168,9 @@ fn first_timestamp(bytes: &[u8], mut aborted: Vec<AbortedRun>, offset: &mut i64)
             })
         };
         let is_skipped = is_marker || aborted.iter().any(is_in);
+        // A marker ends its producer's aborted transaction.
         aborted.retain(|run| !is_marker || !is_in(run));
+
         let found = || {
             let mut records = batch.records(DECOMPRESSED)?;
             while let Some(record) = records.next_record()? {

@@ -26,9 +26,12 @@ pub struct GroupLag {
 impl GroupLag {
     /// Returns the records that are left; `None` if the group's offsets or the end of a partition are unknown.
     pub fn records(&self) -> Option<i64> {
-        let begun = self.positions.iter().filter(|it| it.offset.is_some());
+        let begun = self
+            .positions
+            .iter()
+            .filter(|position| position.offset.is_some());
         begun
-            .map(|it| it.lag)
+            .map(|position| position.lag)
             .try_fold(0i64, |sum, lag| Some(sum.saturating_add(lag?)))
             .filter(|_| self.error.is_none())
     }
@@ -49,6 +52,7 @@ impl GroupLag {
                 (group, progress)
             });
             let asked: Vec<_> = asked.buffered(GROUPS_IN_FLIGHT_MAX).collect().await;
+
             let partitions = asked
                 .iter()
                 .flat_map(|(_, progress)| progress.iter().flat_map(BTreeMap::keys));
@@ -59,7 +63,7 @@ impl GroupLag {
                 positions: progress
                     .into_iter()
                     .flatten()
-                    .map(|(name, it)| position(name, it, &ends))
+                    .map(|(name, progress)| position(name, progress, &ends))
                     .collect(),
             });
             Ok(lags.collect())
@@ -80,11 +84,11 @@ impl GroupLag {
                 .cloned()
                 .collect();
             with_times(admin, &mut all, now_ms).await?;
-            groups
-                .iter_mut()
-                .flat_map(|group| &mut group.positions)
-                .zip(all)
-                .for_each(|(old, new)| *old = new);
+
+            let positions = groups.iter_mut().flat_map(|group| &mut group.positions);
+            for (position, timed) in positions.zip(all) {
+                *position = timed;
+            }
             Ok(())
         })
     }

@@ -13,7 +13,7 @@ pub use crate::offsets::Progress;
 use crate::offsets::{self, GroupOffsets, Offsets};
 use crate::{Error, Operation};
 
-/// Where a group is in a partition.
+/// A group's position in a partition.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Position {
@@ -94,9 +94,9 @@ pub fn by_topic(positions: &[Position]) -> BTreeMap<&str, i64> {
 pub fn behind_ms(positions: &[Position]) -> Option<i64> {
     let lagging = positions
         .iter()
-        .filter(|it| it.offset.is_some() && it.lag != Some(0));
+        .filter(|position| position.offset.is_some() && position.lag != Some(0));
     lagging
-        .map(|it| it.behind_ms)
+        .map(|position| position.behind_ms)
         .try_fold(0, |oldest, ms| Some(ms?.max(oldest)))
 }
 

@@ -15,8 +15,8 @@ use crate::names::names;
 const KAFKAS_OWN: [&str; 2] = ["org.apache.kafka.", "kafka."];
 
 impl Inventory {
-    /// Returns the findings on this cluster as a source, and with a target those on both. A critical one forbids
-    /// a move by an exact mirror.
+    /// Returns the findings on this cluster as a source, and with a target those on both. A
+    /// critical one forbids a move by an exact mirror.
     pub fn check(&self, target: Option<&Self>) -> Report {
         let mut findings = self.obstacles();
         findings.extend(
@@ -40,8 +40,8 @@ impl Inventory {
         let left = self
             .left_behind()
             .into_iter()
-            .filter(|it| matches!(it.check, "share-groups" | "hidden-topics"));
-        left.map(|it| it.what)
+            .filter(|finding| matches!(finding.check, "share-groups" | "hidden-topics"));
+        left.map(|finding| finding.what)
             .chain(self.definitions.unread.iter().cloned())
             .collect()
     }
@@ -61,9 +61,18 @@ impl Inventory {
                     .step("log in as a super user, with --from-config"),
             );
         }
-        let subjects = self.definitions.schemas.iter().flat_map(|it| &it.subjects);
-        let ruled =
-            subjects.filter(|(_, it)| it.versions.iter().any(|version| has_rules(&version.schema)));
+
+        let subjects = self
+            .definitions
+            .schemas
+            .iter()
+            .flat_map(|schemas| &schemas.subjects);
+        let ruled = subjects.filter(|(_, subject)| {
+            subject
+                .versions
+                .iter()
+                .any(|version| has_rules(&version.schema))
+        });
         let ruled: Vec<_> = ruled.map(|(name, _)| name).collect();
         if !ruled.is_empty() {
             findings.push(
@@ -72,6 +81,7 @@ impl Inventory {
                     .step(format!("name no registries; the topic {SCHEMAS_TOPIC} is then copied, with the rules")),
             );
         }
+
         if self.way() == Way::MirrorMaker {
             findings.push(
                 Finding::new(Critical, "too-old", "The cluster cannot be the source of an exact mirror")
@@ -80,9 +90,13 @@ impl Inventory {
                     .run("klamm mirror --config mm2.properties"),
             );
         }
-        let offline = self
-            .moved_topics()
-            .filter(|topic| topic.partitions.iter().any(|it| it.leader.is_none()));
+
+        let offline = self.moved_topics().filter(|topic| {
+            topic
+                .partitions
+                .iter()
+                .any(|partition| partition.leader.is_none())
+        });
         let offline: Vec<_> = offline.map(|topic| &topic.name).collect();
         if !offline.is_empty() {
             let what = format!(
@@ -101,7 +115,7 @@ impl Inventory {
 
     fn plugins(&self) -> Vec<Finding> {
         let names_class = |name: &str| {
-            let is_class = matches!(classify(name), Name::Known(it) | Name::OfListener(it) if it.kind == Kind::Class);
+            let is_class = matches!(classify(name), Name::Known(setting) | Name::OfListener(setting) if setting.kind == Kind::Class);
             is_class
                 || [
                     ".class",
@@ -113,14 +127,16 @@ impl Inventory {
                 .iter()
                 .any(|end| name.ends_with(end))
         };
+
         let set = self.settings.iter().filter(|(name, _)| {
             self.set.contains(*name) && names_class(name) && !name.starts_with("remote.")
         });
         let classes =
             set.flat_map(|(name, value)| value.split(',').map(move |class| (name, class.trim())));
         let foreign = classes.filter(|(_, class)| {
-            class.contains('.') && !KAFKAS_OWN.iter().any(|it| class.starts_with(it))
+            class.contains('.') && !KAFKAS_OWN.iter().any(|package| class.starts_with(package))
         });
+
         let finding = |(name, class)| {
             Finding::new(
                 Warning,
@@ -132,6 +148,7 @@ impl Inventory {
             .run("klamm settings")
         };
         let mut findings: Vec<_> = foreign.map(finding).collect();
+
         if self.settings.iter().any(|(name, value)| {
             name.ends_with("sasl.enabled.mechanisms")
                 && self.set.contains(name)
@@ -148,7 +165,7 @@ impl Inventory {
 
     /// Returns the SCRAM users that a target lacks, and the other users that ACLs and quotas name.
     pub fn users_to_create<'s>(&'s self, target: Option<&Self>) -> (Vec<&'s str>, Vec<&'s str>) {
-        let lacks = |user: &&str| target.is_none_or(|it| !it.users.contains(*user));
+        let lacks = |user: &&str| target.is_none_or(|target| !target.users.contains(*user));
         let of_acls = self
             .definitions
             .acls
@@ -161,6 +178,7 @@ impl Inventory {
             .iter()
             .flatten()
             .filter_map(|quota| quota.entity.get("user")?.as_deref());
+
         let others = of_acls
             .chain(of_quotas)
             .filter(|user| !self.users.contains(*user) && !["*", "ANONYMOUS"].contains(user));
@@ -179,6 +197,7 @@ impl Inventory {
     pub fn logins(&self, target: Option<&Self>) -> Vec<Finding> {
         let (scram, others) = self.users_to_create(target);
         let mut findings = Vec::new();
+
         if !scram.is_empty() {
             let what = format!(
                 "{} a password that cannot be read: {}",
@@ -191,6 +210,7 @@ impl Inventory {
                     .run_all(scram.iter().map(|user| format!("klamm user create --bootstrap-server TARGET --password-file FILE -- {}", word(user)))),
             );
         }
+
         if !others.is_empty() {
             findings.push(
                 Finding::new(Notice, "other-logins", format!("{} rights or quotas, and no SCRAM password: {}", have(others.len(), "user"), others.join(", ")))
@@ -198,6 +218,7 @@ impl Inventory {
                     .step("give the new nodes those settings, and the same super.users and allow.everyone.if.no.acl.found"),
             );
         }
+
         if self.tokens > 0 {
             findings.push(
                 Finding::new(
@@ -216,11 +237,13 @@ impl Inventory {
     }
 
     fn lost_settings(&self) -> Vec<Finding> {
-        let waits = |name: &&String| matches!(classify(name), Name::Known(it) | Name::OfListener(it) if it.status == Status::Later && it.kind != Kind::Class);
+        let waits = |name: &&String| matches!(classify(name), Name::Known(setting) | Name::OfListener(setting) if setting.status == Status::Later && setting.kind != Kind::Class);
         let of_brokers: Vec<_> = self.set.iter().filter(waits).cloned().collect();
+
         let is_lost = |name: &str, value: &str| {
-            table::find(Scope::Topic, name)
-                .is_none_or(|it| it.status == Status::Later || it.parse(value).is_err())
+            table::find(Scope::Topic, name).is_none_or(|setting| {
+                setting.status == Status::Later || setting.parse(value).is_err()
+            })
         };
         let mut of_topics = Vec::new();
         for (topic, definition) in self.definitions.topics.iter().flatten() {
@@ -230,6 +253,7 @@ impl Inventory {
                 .filter(|(name, value)| is_lost(name, value));
             of_topics.extend(lost.map(|(name, value)| format!("{name}={value} of {topic}")));
         }
+
         let mut dynamic = Vec::new();
         for (broker, settings) in self.definitions.brokers.iter().flatten() {
             let lost = settings
@@ -237,6 +261,7 @@ impl Inventory {
                 .filter(|name| broker != ALL_BROKERS || !super::target::is_carried(name));
             dynamic.extend(lost.map(|name| format!("{name} of broker {broker}")));
         }
+
         let kinds = [
             (
                 of_brokers,
@@ -254,6 +279,7 @@ impl Inventory {
                 "It belongs to one node, or to the nodes' listeners and threads, so no move copies it.",
             ),
         ];
+
         let findings = kinds
             .into_iter()
             .filter(|(found, ..)| !found.is_empty())
@@ -285,10 +311,11 @@ impl Inventory {
         let groups = |protocol: &str| {
             self.groups
                 .iter()
-                .filter(|it| it.protocol_type == protocol)
-                .map(|it| it.id.as_str())
+                .filter(|group| group.protocol_type == protocol)
+                .map(|group| group.id.as_str())
                 .collect()
         };
+
         let why = "A mirror does not copy which records a share group has finished.";
         add(
             Warning,
@@ -299,6 +326,7 @@ impl Inventory {
             why,
             "let each finish its records before the switch",
         );
+
         let why = "Klamm's worker runs no connectors in Java. Kafka's worker runs against Klamm's brokers.";
         add(
             Notice,
@@ -309,11 +337,14 @@ impl Inventory {
             why,
             "move the workers like any client",
         );
-        let hidden = self.topics.iter().filter(|it| {
-            !it.is_internal && it.name.starts_with("__") && &*it.name != "__remote_log_metadata"
+
+        let hidden = self.topics.iter().filter(|topic| {
+            !topic.is_internal
+                && topic.name.starts_with("__")
+                && &*topic.name != "__remote_log_metadata"
         });
         let why = "A mirror takes such a name for the cluster's own topic, and leaves it out.";
-        let hidden = hidden.map(|it| &*it.name).collect();
+        let hidden = hidden.map(|topic| &*topic.name).collect();
         add(
             Warning,
             "hidden-topics",
@@ -323,11 +354,18 @@ impl Inventory {
             why,
             "let its owner create it again",
         );
-        let tiered = self.definitions.topics.iter().flatten().filter(|(_, it)| {
-            it.settings
-                .get("remote.storage.enable")
-                .is_some_and(|it| it == "true")
-        });
+
+        let tiered = self
+            .definitions
+            .topics
+            .iter()
+            .flatten()
+            .filter(|(_, topic)| {
+                topic
+                    .settings
+                    .get("remote.storage.enable")
+                    .is_some_and(|enabled| enabled == "true")
+            });
         let why = "Klamm cannot read the objects of Kafka's plug-ins. A mirror copies all records to the new brokers' disks.";
         let step = "plan room for the remote records too, which the sizes here leave out";
         add(
@@ -339,7 +377,11 @@ impl Inventory {
             why,
             step,
         );
-        if self.moved_topics().any(|it| &*it.name == SCHEMAS_TOPIC) {
+
+        if self
+            .moved_topics()
+            .any(|topic| &*topic.name == SCHEMAS_TOPIC)
+        {
             findings.push(
                 Finding::new(
                     Notice,
@@ -353,6 +395,7 @@ impl Inventory {
                 .run("klamm registry"),
             );
         }
+
         if self.transactional_ids > 0 {
             findings.push(
                 Finding::new(Notice, "transactions", format!("{} to register again", have(self.transactional_ids, "transactional id")))
@@ -360,6 +403,8 @@ impl Inventory {
                     .step("stop such jobs with their transactions committed"),
             );
         }
+
+        // Version 18 of Fetch came after Kafka 3.9, whose newest is 17.
         if !self.is_klamm && self.fetch_version < 18 {
             findings.push(
                 Finding::new(Notice, "old-clients", "Clients older than Kafka 2.1 would be refused")

@@ -30,7 +30,8 @@ pub const SCHEMAS_TOPIC: &str = "_schemas";
 pub const SOURCE_ALIAS: &str = "old";
 
 const FETCH: i16 = 1;
-/// The oldest release that speaks each newest version of Fetch. A cluster with ZooKeeper tells no more.
+/// The oldest release that speaks each newest version of Fetch. A cluster with ZooKeeper reveals
+/// nothing more about its release.
 const FETCH_RELEASES: [(i16, &str); 5] =
     [(17, "3.9"), (16, "3.7"), (15, "3.5"), (13, "3.1"), (0, "")];
 /// The first version of Fetch that names topics by id, which an exact mirror needs.
@@ -78,8 +79,9 @@ pub struct Inventory {
     /// Whether it runs the release whose disks Klamm shares.
     is_same_release: bool,
     fetch_version: i16,
-    /// The values that apply on its brokers, and the names of those that somebody has set.
+    /// The values that apply on its brokers.
     settings: Settings,
+    /// The names of the settings that are not at their default.
     set: BTreeSet<String>,
     /// The topics that are, or were, copies of an exact mirror, with their state.
     copies: BTreeMap<String, String>,
@@ -120,13 +122,15 @@ impl Inventory {
             inventory
                 .read_software(admin, ids.first().copied().unwrap_or(0))
                 .await?;
+
             let brokers: Vec<_> = ids
                 .iter()
                 .map(|id| ConfigResource::broker(Some(*id)))
                 .collect();
-            let settings = all(admin.describe_configs(&brokers, false).await?, |it| {
-                format!("broker {}", it.name)
+            let settings = all(admin.describe_configs(&brokers, false).await?, |broker| {
+                format!("broker {}", broker.name)
             })?;
+            // A value that any broker has set takes precedence over another broker's default.
             for entry in settings.into_iter().flat_map(|(_, entries)| entries) {
                 if entry.source != ConfigSource::Default {
                     inventory.set.insert(entry.name.clone());
@@ -137,12 +141,14 @@ impl Inventory {
                     .settings
                     .extend(entry.value.map(|value| (entry.name, value)));
             }
+
             let mut directories = Vec::new();
             for id in ids {
                 directories.extend(admin.describe_log_dirs(id).await?);
             }
             inventory.measure(&directories);
             inventory.denied_topics = inventory.find_denied_topics(admin).await?;
+
             if inventory.is_klamm {
                 let names: Vec<_> = inventory
                     .topics
@@ -164,10 +170,12 @@ impl Inventory {
         if unlisted.is_empty() {
             return Ok(unlisted);
         }
+
         let mut outcomes = admin.describe_topics(unlisted).await?;
-        outcomes.retain(|(_, it)| {
-            it.as_ref()
-                .is_err_and(|it| it.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        outcomes.retain(|(_, outcome)| {
+            outcome
+                .as_ref()
+                .is_err_and(|refusal| refusal.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
         });
         Ok(outcomes.into_iter().map(|(name, _)| name).collect())
     }
@@ -183,8 +191,9 @@ impl Inventory {
         let apis = frame.decode::<ApiVersionsRequest<'_>>()?.api_keys;
         self.fetch_version = apis
             .iter()
-            .find(|it| it.api_key == FETCH)
-            .map_or(0, |it| it.max_version);
+            .find(|api| api.api_key == FETCH)
+            .map_or(0, |api| api.max_version);
+
         let features = admin.describe_features().await?;
         self.is_on_kraft = features
             .finalized
@@ -198,6 +207,7 @@ impl Inventory {
         let release =
             newest.and_then(|range| release_of(MetadataVersion::from_level(range.max).ok()?));
         self.is_same_release = release == release_of(MetadataVersion::LATEST);
+
         let release = release.unwrap_or_else(|| {
             match FETCH_RELEASES
                 .iter()
@@ -209,11 +219,13 @@ impl Inventory {
                 _ => "3.0 or older".to_owned(),
             }
         });
+
         let klamm = one_setting(admin, BROKER, vec![broker.to_string()], "klamm.version")
             .await?
             .into_values()
             .next();
         self.is_klamm = klamm.is_some();
+
         if release == "4.0" {
             self.definitions.unread.push(
                 "Kafka 4.0 cannot list the groups that have settings, so none are copied"
@@ -236,16 +248,17 @@ impl Inventory {
 
     fn measure(&mut self, directories: &[LogDir]) {
         let mut partitions = BTreeMap::new();
-        for replica in directories.iter().flat_map(|it| &it.replicas) {
+        for replica in directories.iter().flat_map(|directory| &directory.replicas) {
             let size: &mut u64 = partitions.entry(&replica.partition).or_default();
             *size = (*size).max(replica.size_bytes.try_into().unwrap_or(0));
         }
-        partitions.into_iter().for_each(|(name, size)| {
-            *self.sizes.entry(name.topic.to_string()).or_default() += size
-        });
+        for (name, size) in partitions {
+            *self.sizes.entry(name.topic.to_string()).or_default() += size;
+        }
+
         self.usable_bytes = directories
             .iter()
-            .map(|it| u64::try_from(it.usable_bytes).ok())
+            .map(|directory| u64::try_from(directory.usable_bytes).ok())
             .sum();
     }
 
@@ -256,16 +269,17 @@ impl Inventory {
         self.topics
             .iter()
             .map(|topic| &**topic)
-            .filter(move |it| !it.is_internal && !it.name.starts_with("__") && !is_schemas(it))
+            .filter(move |topic| {
+                !topic.is_internal && !topic.name.starts_with("__") && !is_schemas(topic)
+            })
     }
 
     /// Returns the groups that have members now.
     pub fn active_groups(&self) -> Vec<&str> {
         // A registry's nodes form a group that has no offsets.
-        let active = self
-            .groups
-            .iter()
-            .filter(|it| !matches!(&*it.state, "Empty" | "Dead") && it.protocol_type != "sr");
+        let active = self.groups.iter().filter(|group| {
+            !matches!(&*group.state, "Empty" | "Dead") && group.protocol_type != "sr"
+        });
         active.map(|group| group.id.as_str()).collect()
     }
 
@@ -276,7 +290,7 @@ impl Inventory {
         } else if self.fetch_version >= FETCH_BY_ID
             && self
                 .moved_topics()
-                .all(|it| it.id != klamm_client::Uuid::ZERO)
+                .all(|topic| topic.id != klamm_client::Uuid::ZERO)
         {
             Way::ExactMirror
         } else {
@@ -287,11 +301,12 @@ impl Inventory {
     fn has_tiers(&self) -> bool {
         self.settings
             .get("remote.log.storage.system.enable")
-            .is_some_and(|it| it == "true")
+            .is_some_and(|enabled| enabled == "true")
     }
 }
 
-/// A cluster has none of what it has turned off. Tokens are not shown to a client without a login.
+/// Returns an empty answer for a feature that the cluster has turned off. Tokens are not shown to a
+/// client without a login.
 fn or_none<T: Default>(answer: Result<T, AdminError>) -> Result<T, Error> {
     let none = [
         ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED,
@@ -323,6 +338,7 @@ async fn one_setting(
                 .and_then(|id| id.parse().ok()),
         )
         .await?;
+
     let resources = names.into_iter().map(|name| DescribeConfigsResource {
         resource_type: kind,
         resource_name: name.into(),
@@ -334,13 +350,14 @@ async fn one_setting(
             ..Default::default()
         })
         .await?;
+
     let values = response.results.into_iter().filter_map(|result| {
         let value = result
             .configs
             .into_iter()
-            .find(|it| it.name == setting)?
+            .find(|config| config.name == setting)?
             .value
-            .filter(|it| !it.is_empty())?;
+            .filter(|value| !value.is_empty())?;
         Some((result.resource_name.into_owned(), value.into_owned()))
     });
     Ok(values.collect())

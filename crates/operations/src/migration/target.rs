@@ -31,7 +31,7 @@ const NOTICED: [&str; 13] = [
 /// Whether a default of all brokers is copied. Listeners and threads fit the old nodes only.
 pub(super) fn is_carried(name: &str) -> bool {
     table::find(Scope::Broker, name)
-        .is_some_and(|it| it.mode == Mode::ClusterWide && it.status == Status::Done)
+        .is_some_and(|setting| setting.mode == Mode::ClusterWide && setting.status == Status::Done)
         && !name.contains("threads")
         && !name.starts_with("remote.")
         && !name.starts_with("klamm.")
@@ -40,11 +40,12 @@ pub(super) fn is_carried(name: &str) -> bool {
 impl Inventory {
     /// Returns the definitions that a target is to get beside the topics. It keeps its other settings.
     pub fn definitions_for(&self, target: &Self) -> Definitions {
-        let defaults = |it: &Self| {
-            it.definitions
+        let defaults = |inventory: &Self| {
+            inventory
+                .definitions
                 .brokers
                 .as_ref()
-                .and_then(|it| it.get(ALL_BROKERS).cloned())
+                .and_then(|brokers| brokers.get(ALL_BROKERS).cloned())
                 .unwrap_or_default()
         };
         let mut settings = defaults(target);
@@ -53,6 +54,7 @@ impl Inventory {
                 .into_iter()
                 .filter(|(name, _)| is_carried(name)),
         );
+
         Definitions {
             topics: None,
             brokers: Some([(ALL_BROKERS.to_owned(), settings)].into()),
@@ -74,6 +76,7 @@ impl Inventory {
                 finding.step("name the old cluster with --from, and the new one with --to"),
             ];
         }
+
         let mut findings: Vec<_> = self.other_move(target).into_iter().collect();
         if self.definitions.acls.is_none() && target.definitions.acls.is_some() {
             findings.push(
@@ -82,22 +85,23 @@ impl Inventory {
                     .step("give the clients their rights there before the switch, with klamm acl add"),
             );
         }
+
         let is_copy = |name: &str| {
             let state = target
                 .copies
                 .get(name)
-                .and_then(|it| it.parse::<MirrorState>().ok());
-            state.is_some_and(|it| it.peer_cluster_id == self.cluster_id)
+                .and_then(|state| state.parse::<MirrorState>().ok());
+            state.is_some_and(|state| state.peer_cluster_id == self.cluster_id)
         };
         let present: std::collections::BTreeSet<_> =
-            target.topics.iter().map(|it| &it.name).collect();
+            target.topics.iter().map(|topic| &topic.name).collect();
         let taken: Vec<_> = self
             .moved_topics()
-            .map(|it| &it.name)
+            .map(|topic| &topic.name)
             .filter(|name| present.contains(name) && !is_copy(name))
             .collect();
         if !taken.is_empty() {
-            let mend = taken.iter().map(|name| match &***name {
+            let fixes = taken.iter().map(|name| match &***name {
                 SCHEMAS_TOPIC => {
                     "# name both registries with --from-registry and --to-registry".to_owned()
                 }
@@ -115,17 +119,18 @@ impl Inventory {
                 Finding::new(Critical, "name-taken", what)
                     .because("A mirror never overwrites a topic.")
                     .step("only if the records of the target's topics are not needed:")
-                    .run_all(mend),
+                    .run_all(fixes),
             );
         }
-        let size = |it: &Self, name: &str| it.sizes.get(name).copied().unwrap_or(0);
+
+        let size = |inventory: &Self, name: &str| inventory.sizes.get(name).copied().unwrap_or(0);
         let needed: u64 = self
             .moved_topics()
             .map(|topic| {
                 let replicas = topic
                     .partitions
                     .first()
-                    .map_or(0, |it| it.replicas.len())
+                    .map_or(0, |partition| partition.replicas.len())
                     .max(3)
                     .min(target.brokers);
                 size(self, &topic.name)
@@ -145,14 +150,16 @@ impl Inventory {
                     .step("add disks or brokers to the target"),
             );
         }
+
         let thinner: Vec<_> = self
             .moved_topics()
-            .filter(|it| {
-                it.partitions
+            .filter(|topic| {
+                topic
+                    .partitions
                     .iter()
-                    .any(|it| it.replicas.len() > target.brokers)
+                    .any(|partition| partition.replicas.len() > target.brokers)
             })
-            .map(|it| &it.name)
+            .map(|topic| &topic.name)
             .collect();
         if !thinner.is_empty() {
             let what = format!(
@@ -166,6 +173,7 @@ impl Inventory {
                     .step("start all brokers of the target first"),
             );
         }
+
         findings.extend(self.other_defaults(target));
         findings
     }
@@ -173,16 +181,17 @@ impl Inventory {
     /// A mirror knows its copies by the alias, so it would take those of another move for its own.
     fn other_move(&self, target: &Self) -> Option<Finding> {
         let is_foreign = |state: &String| {
-            state.parse::<MirrorState>().is_ok_and(|it| {
-                it.peer_alias == SOURCE_ALIAS && it.peer_cluster_id != self.cluster_id
+            state.parse::<MirrorState>().is_ok_and(|state| {
+                state.peer_alias == SOURCE_ALIAS && state.peer_cluster_id != self.cluster_id
             })
         };
         let foreign: Vec<_> = target
             .copies
             .iter()
-            .filter(|(_, it)| is_foreign(it))
+            .filter(|(_, state)| is_foreign(state))
             .map(|(name, _)| name)
             .collect();
+
         (!foreign.is_empty()).then(|| {
             Finding::new(
                 Critical,
@@ -211,10 +220,11 @@ impl Inventory {
                 *name,
                 self.settings
                     .get(*name)
-                    .filter(|it| target.settings.get(*name) != Some(it))?,
+                    .filter(|value| target.settings.get(*name) != Some(value))?,
             ))
         });
-        let (settings, mend): (Vec<_>, Vec<_>) = differing
+
+        let (settings, fixes): (Vec<_>, Vec<_>) = differing
             .map(|(name, value)| {
                 if is_carried(name) {
                     (
@@ -232,6 +242,7 @@ impl Inventory {
                 }
             })
             .unzip();
+
         let what = format!(
             "{} another value in the target: {}",
             have(settings.len(), "setting"),
@@ -241,7 +252,7 @@ impl Inventory {
         (!settings.is_empty()).then(|| {
             Finding::new(Warning, "other-defaults", what)
                 .because(why)
-                .run_all(mend)
+                .run_all(fixes)
         })
     }
 }

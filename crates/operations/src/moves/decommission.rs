@@ -15,13 +15,14 @@ pub fn remaining(admin: &Admin, broker: i32) -> Operation<'_, Moves> {
         let cluster = admin.describe_cluster(true).await?;
         let topics = admin.list_topics(true).await?;
         let under_way = admin.list_partition_reassignments(None).await?;
+
         let mut current = Assignment::new();
         for topic in &topics {
             let partitions = topic.partitions.iter();
-            current.extend(partitions.map(|it| {
+            current.extend(partitions.map(|partition| {
                 (
-                    TopicPartition::new(&topic.name, it.index),
-                    it.replicas.clone(),
+                    TopicPartition::new(&topic.name, partition.index),
+                    partition.replicas.clone(),
                 )
             }));
         }
@@ -44,6 +45,7 @@ pub fn plan(
         );
     }
     places.remove(&broker).ok_or(Error::NoSuchBroker(broker))?;
+
     let mut targets = settled(current.clone(), under_way);
     let load = load_of(&targets);
     current.retain(|_, replicas| replicas.contains(&broker));

@@ -11,7 +11,7 @@ use crate::{Error, Operation};
 /// Replicas of one broker, and a directory for each.
 pub type Places = BTreeMap<TopicPartition, String>;
 
-/// The directory that each replica is served from.
+/// Returns the directory that each replica is served from.
 pub fn places(directories: &[LogDir]) -> Places {
     let mut places = Places::new();
     for directory in directories {
@@ -55,6 +55,7 @@ pub fn move_to<'a>(
         if moving.is_empty() {
             return Ok(());
         }
+
         all(
             admin.alter_replica_log_dirs(broker, &moving).await?,
             ToString::to_string,
@@ -63,7 +64,8 @@ pub fn move_to<'a>(
     })
 }
 
-/// Waits until every replica is in its new directory. What was deleted meanwhile is in none.
+/// Waits until every replica is in its new directory. A replica that was deleted meanwhile is not
+/// waited for.
 async fn wait(
     admin: &Admin,
     broker: i32,
@@ -81,6 +83,7 @@ async fn wait(
         if left == 0 {
             return Ok(());
         }
+
         // An answer that is made while a copy takes its replica's place may show the old place and no copy.
         let is_idle = !is_copying(&directories, moving);
         if is_idle && was_idle {
@@ -90,6 +93,7 @@ async fn wait(
             });
         }
         was_idle = is_idle;
+
         if let Some(watcher) = &mut watcher {
             watcher(Progress {
                 noun: "replicas",

@@ -20,7 +20,7 @@ use crate::{Error, Operation};
 
 /// Partitions in one request; the controller refuses much larger ones.
 const BATCH: usize = 1_000;
-/// Between two looks at how far it is.
+/// The time between two looks at a move's progress.
 const LOOK: Duration = Duration::from_millis(500);
 /// Looks between two counts of bytes, which make brokers walk all they hold.
 const LOOKS_PER_COUNT: u32 = 4;
@@ -51,10 +51,10 @@ pub type Moves = BTreeMap<TopicPartition, Move>;
 /// Reassignments under way, by partition.
 pub type UnderWay = BTreeMap<TopicPartition, Reassignment>;
 
-/// Is told how far a move is, twice a second. Without one, nobody counts the copied bytes.
+/// Receives a move's progress twice a second. Without a watcher, the copied bytes are not counted.
 pub type Watcher<'a> = Option<Box<dyn FnMut(Progress) + Send + 'a>>;
 
-/// How far a move is. It displays as `3 of 5 partitions moved, 1.5 of 3.0 MB copied`.
+/// The progress of a move. It displays as `3 of 5 partitions moved, 1.5 of 3.0 MB copied`.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     noun: &'static str,
@@ -124,7 +124,7 @@ pub fn begin<'a>(admin: &'a Admin, moves: &'a Moves) -> Operation<'a, ()> {
             targets.extend(
                 batch
                     .iter()
-                    .map(|&(partition, m)| (partition.clone(), Some(m.after.clone()))),
+                    .map(|&(partition, planned)| (partition.clone(), Some(planned.after.clone()))),
             );
             all(
                 admin.alter_partition_reassignments(&targets).await?,
@@ -160,6 +160,7 @@ pub fn carry_out<'a>(
             moved = moved => moved,
             () = stop => Err(Error::Stopped { was_throttled: throttle.is_some() }),
         };
+
         if throttle.is_some() {
             throttles::clear(admin, moves, &Moves::new()).await?;
         }
@@ -189,7 +190,7 @@ pub fn clear_throttles<'a>(admin: &'a Admin, ended: &'a UnderWay) -> Operation<'
     })
 }
 
-/// How far the move of one partition is.
+/// The progress of one partition's move.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Standing {
@@ -252,6 +253,7 @@ async fn wait(
         if open == 0 {
             break;
         }
+
         if look.is_multiple_of(LOOKS_PER_COUNT) && watcher.is_some() {
             copied = Some(copied_bytes(admin, moves).await);
         }
@@ -260,6 +262,7 @@ async fn wait(
             moving.retain(|partition, _| under_way.contains_key(partition));
             throttles::restore(admin, moving).await?;
         }
+
         if let Some(watcher) = &mut watcher {
             watcher(Progress {
                 noun: "partitions",
@@ -273,13 +276,13 @@ async fn wait(
     Ok(())
 }
 
-/// Bytes that the new replicas have, and that they will have.
+/// Returns the bytes that the new replicas have, and those that they will have.
 async fn copied_bytes(admin: &Admin, moves: &Moves) -> (u64, u64) {
     measured(admin, moves)
         .await
         .iter()
-        .fold((0, 0), |(copied, all), it| {
-            (copied + it.copied_bytes, all + it.bytes)
+        .fold((0, 0), |(copied, all), standing| {
+            (copied + standing.copied_bytes, all + standing.bytes)
         })
 }
 
@@ -300,14 +303,15 @@ async fn measured(admin: &Admin, moves: &Moves) -> Vec<Standing> {
             );
         }
     }
+
     let size = |broker: i32, partition: &TopicPartition| {
         sizes
             .get(&(broker, partition.clone()))
             .copied()
             .unwrap_or(0)
     };
-    let standing = |(partition, m): (&TopicPartition, &Move)| {
-        let whole = m
+    let standing = |(partition, planned): (&TopicPartition, &Move)| {
+        let whole = planned
             .before
             .iter()
             .map(|id| size(*id, partition))
@@ -315,27 +319,33 @@ async fn measured(admin: &Admin, moves: &Moves) -> Vec<Standing> {
             .unwrap_or(0);
         Standing {
             partition: partition.clone(),
-            replicas: m.clone(),
-            copied_bytes: m.adding().map(|id| size(id, partition).min(whole)).sum(),
-            bytes: m.adding().map(|_| whole).sum(),
+            replicas: planned.clone(),
+            copied_bytes: planned
+                .adding()
+                .map(|id| size(id, partition).min(whole))
+                .sum(),
+            bytes: planned.adding().map(|_| whole).sum(),
         }
     };
     moves.iter().map(standing).collect()
 }
 
-/// A move may have ended because somebody cancelled it.
+/// Fails unless the partitions have their planned replicas. A move may also have ended because it
+/// was cancelled.
 async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
     let names: Vec<String> = topics(moves).into_iter().map(str::to_owned).collect();
     let is_there = |topic: &str, index: i32, replicas: &[i32]| {
         moves
             .get(&TopicPartition::new(topic, index))
-            .is_none_or(|m| {
-                m.after.len() == replicas.len() && m.after.iter().all(|id| replicas.contains(id))
+            .is_none_or(|planned| {
+                planned.after.len() == replicas.len()
+                    && planned.after.iter().all(|id| replicas.contains(id))
             })
     };
     let has_arrived =
         |topic: &str, all: &Replicas| all.iter().all(|(at, ids)| is_there(topic, *at, ids));
     shown::by_every_broker(admin, &names, &has_arrived).await;
+
     let outcomes = admin.describe_topics(names).await?;
     let mut astray = Vec::new();
     // A topic that was deleted meanwhile has no replicas in a wrong place.
@@ -346,6 +356,7 @@ async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
             }
         }
     }
+
     if astray.is_empty() {
         Ok(())
     } else {
@@ -364,7 +375,7 @@ fn brokers(moves: &Moves) -> BTreeSet<i32> {
     brokers.extend(
         moves
             .values()
-            .flat_map(|m| m.before.iter().chain(&m.after))
+            .flat_map(|planned| planned.before.iter().chain(&planned.after))
             .copied(),
     );
     brokers

@@ -73,6 +73,7 @@ pub(super) async fn clear(admin: &Admin, moves: &Moves, others: &Moves) -> Resul
         change: ConfigChange::Delete,
     };
     let (topics, brokers) = without(moves, others);
+
     let mut changes: Vec<(ConfigResource, Vec<AlterConfig>)> = Vec::new();
     changes.extend(
         topics
@@ -110,13 +111,17 @@ pub(super) async fn throttled(admin: &Admin, mut moves: Moves) -> Result<Moves, 
     if resources.is_empty() {
         return Ok(moves);
     }
+
     let described = admin.describe_configs(&resources, false).await?.into_iter();
     let is_set = |entry: &ConfigEntry| {
         THROTTLED.contains(&&*entry.name)
             && entry.value.as_ref().is_some_and(|value| !value.is_empty())
     };
-    let found =
-        described.filter(|(_, entries)| entries.as_ref().is_ok_and(|it| it.iter().any(is_set)));
+    let found = described.filter(|(_, entries)| {
+        entries
+            .as_ref()
+            .is_ok_and(|entries| entries.iter().any(is_set))
+    });
     let mut throttled = BTreeSet::new();
     throttled.extend(found.map(|(topic, _)| topic.name));
     moves.retain(|partition, _| throttled.contains(&*partition.topic));
@@ -137,14 +142,18 @@ fn without<'m>(moves: &'m Moves, others: &Moves) -> (BTreeSet<&'m str>, BTreeSet
 /// Returns two lists of partition:broker for each topic: the replicas that are copied, and their copies.
 fn throttled_replicas(moves: &Moves) -> BTreeMap<&str, (String, String)> {
     let mut lists: BTreeMap<&str, (String, String)> = BTreeMap::new();
-    for (name, m) in moves {
+    for (name, planned) in moves {
         let add = |list: &mut String, id: i32| {
             let separator = if list.is_empty() { "" } else { "," };
             list.push_str(&format!("{separator}{}:{id}", name.partition));
         };
         let (leaders, followers) = lists.entry(&*name.topic).or_default();
-        m.before.iter().for_each(|id| add(leaders, *id));
-        m.adding().for_each(|id| add(followers, id));
+        for id in &planned.before {
+            add(leaders, *id);
+        }
+        for id in planned.adding() {
+            add(followers, id);
+        }
     }
     lists
 }

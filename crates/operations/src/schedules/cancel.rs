@@ -53,6 +53,7 @@ pub fn cancel<'a>(
     Box::pin(async move {
         let admin = producer.admin();
         let topic = find_inbox(&admin, inbox).await?;
+
         let header = |name: &'static str, value| Header {
             key: name.as_bytes(),
             value: Some(value),
@@ -77,6 +78,7 @@ pub fn cancel<'a>(
                 (None, vec![position.partition])
             }
         };
+
         let not_written = |reason: String| {
             Error::Obstacles(vec![format!("the cancellation was not written: {reason}")])
         };
@@ -95,6 +97,7 @@ pub fn cancel<'a>(
                     .map_err(|error| not_written(error.to_string()))?,
             );
         }
+
         let mut offsets = BTreeMap::new();
         for delivery in deliveries {
             let delivered = delivery
@@ -102,6 +105,7 @@ pub fn cancel<'a>(
                 .map_err(|error| not_written(error.to_string()))?;
             offsets.insert(delivered.partition, delivered.offset.unwrap_or(i64::MAX));
         }
+
         // A user may have the right to cancel without the right to read the scheduler's state.
         Ok(wait_for_receipts(&admin, inbox, offsets)
             .await
@@ -132,10 +136,13 @@ async fn wait_for_receipts(
                 .find(|receipt| offsets.get(&partition) == Some(&receipt.offset))
             {
                 Some(receipt) if receipt.has_found => return Ok(Cancelled::Yes),
-                Some(_) => drop(offsets.remove(&partition)),
+                Some(_) => {
+                    offsets.remove(&partition);
+                }
                 None => {}
             }
         }
+
         if offsets.is_empty() {
             return Ok(Cancelled::NotPending);
         }

@@ -89,6 +89,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         if let Some(existing) = &existing {
             check_adoption(admin, new, existing).await?;
         }
+
         let mut maker = Maker {
             admin,
             replication_factor: new.replication_factor,
@@ -109,6 +110,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             }
             None => maker.create(target, partitions, &[]).await?,
         };
+
         let large = MESSAGE_BYTES_MAX.to_string();
         let large = [("max.message.bytes", &*large)];
         let mut partitions = partitions.unwrap_or(target_partitions);
@@ -121,6 +123,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
                 )
                 .await?;
         }
+
         // The changelogs come first, since a running scheduler reads a new partition of the inbox at once. An inbox
         // that was created again gets as many partitions as they have.
         for changelog in inbox.changelogs() {
@@ -139,6 +142,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             let moved = "keys now go to other partitions, so a producer can no longer replace or cancel the records that are pending";
             maker.done.push(moved.to_owned());
         }
+
         if let Err(error) = set(admin, ConfigResource::group(inbox.name()), &GROUP_SETTINGS).await {
             maker.done.push(format!(
                 "a second scheduler keeps no standby, since the group's settings were refused: {error}"
@@ -179,6 +183,7 @@ pub fn check<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, Vec<String
                 Some(_) => {}
             }
         }
+
         let needed = [
             (inbox.name().to_owned(), &INBOX_SETTINGS[..]),
             (inbox.changelog(PENDING), &CHANGELOG_SETTINGS[..1]),
@@ -231,6 +236,7 @@ async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Resu
     if find_topic(admin, &pending).await?.is_some() || new.accepts_loss {
         return Ok(());
     }
+
     let partitions = partitions_of(existing);
     let ends = look_up(
         admin,
@@ -242,6 +248,7 @@ async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Resu
     if ends.values().all(|end| *end == 0) {
         return Ok(());
     }
+
     if super::describe::committed_offsets(admin, &new.inbox, existing)
         .await?
         .values()
@@ -293,6 +300,7 @@ impl Maker<'_> {
             configs,
             ..NewTopic::new(name)
         };
+
         let mut outcomes = self.admin.create_topics(&[topic], false).await?;
         // Two schedulers that start together both create the topics.
         outcomes.retain(|(_, outcome)| !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::TOPIC_ALREADY_EXISTS));
@@ -310,7 +318,7 @@ impl Maker<'_> {
             .unwrap_or(1))
     }
 
-    /// Gives a topic these settings and at least so many partitions. Returns their number.
+    /// Gives a topic these settings and at least this many partitions. Returns their number.
     async fn ensure(
         &mut self,
         name: &str,
@@ -320,6 +328,7 @@ impl Maker<'_> {
         let Some(topic) = find_topic(self.admin, name).await? else {
             return self.create(name, Some(partitions), settings).await;
         };
+
         let wrong = differences(self.admin, name, settings).await?;
         if !wrong.is_empty() {
             set(self.admin, ConfigResource::topic(name), &wrong).await?;
@@ -329,6 +338,7 @@ impl Maker<'_> {
                     .map(|(setting, value)| format!("set {setting}={value} on {name}")),
             );
         }
+
         let count = topic.partitions.len() as i32;
         if count < partitions {
             let more = BTreeMap::from([(

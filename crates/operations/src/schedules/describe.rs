@@ -18,7 +18,7 @@ const LATENESS_MS_MAX: i64 = 10_000;
 /// A loss of records stays among the problems for a week.
 const LOSS_SHOWN_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
-/// What is known of an inbox. The counts are sums over its life and its partitions.
+/// The figures of an inbox. The counts are sums over its life and its partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Schedule {
@@ -32,7 +32,7 @@ pub struct Schedule {
     pub pending: u64,
     /// When the first of them is due.
     pub next_due_ms: Option<i64>,
-    /// For how long that one is overdue.
+    /// How long that record has been overdue.
     pub lateness_ms: i64,
     /// The offsets of the inbox that the scheduler has not read.
     pub unread: i64,
@@ -48,7 +48,7 @@ pub struct Schedule {
     pub missed_cancellations: u64,
     /// Records that went to the dead letters.
     pub dead_letters: u64,
-    /// Pending records and unread offsets that somebody else has deleted.
+    /// Pending records and unread offsets that were deleted, and not by the scheduler.
     pub lost: u64,
     /// What the scheduler reports, and recent losses.
     pub problems: Vec<String>,
@@ -110,18 +110,19 @@ impl Schedule {
         self.lateness_ms = self
             .next_due_ms
             .map_or(0, |due_ms| now_ms.saturating_sub(due_ms).max(0));
+
         self.delivered += totals.delivered;
         self.replaced += totals.replaced;
         self.cancelled += totals.cancelled;
         self.missed_cancellations += totals.missed_cancellations;
         self.dead_letters += totals.dead_letters;
         self.lost += totals.lost;
-        self.problems.extend(
-            totals
-                .problem
-                .clone()
-                .filter(|problem| !self.problems.contains(problem)),
-        );
+
+        if let Some(problem) = &totals.problem
+            && !self.problems.contains(problem)
+        {
+            self.problems.push(problem.clone());
+        }
     }
 }
 
@@ -136,6 +137,7 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
             faults: check(admin, inbox).await?,
             ..Schedule::default()
         };
+
         // The starts come before the positions, so that the scheduler's own deletions do not look like a loss.
         let partitions = partitions_of(&topic);
         let isolation = IsolationLevel::ReadUncommitted;
@@ -143,9 +145,11 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
         let totals = totals(admin, inbox).await?;
         let committed = committed_offsets(admin, inbox, &topic).await?;
         let ends = look_up(admin, &partitions, OffsetSpec::Latest, isolation).await?;
-        totals
-            .values()
-            .for_each(|totals| schedule.add(totals, now_ms));
+
+        for of_partition in totals.values() {
+            schedule.add(of_partition, now_ms);
+        }
+
         let mut is_loss_recent = totals
             .values()
             .any(|totals| totals.lost > 0 && now_ms - totals.lost_at_ms < LOSS_SHOWN_MS);
@@ -160,6 +164,7 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
                 schedule.lost += (start - position) as u64;
                 is_loss_recent = true;
             }
+
             // A position beyond the end is that of an earlier inbox with this name.
             let position = if position > *end {
                 start
@@ -173,6 +178,7 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
                 is_age_unknown |= age_ms.is_none();
             }
         }
+
         // Without the age, a scheduler that has stopped reading would look healthy.
         if is_age_unknown {
             let problem = "the age of the unread records is unknown; the right Read on the inbox may be missing";

@@ -108,6 +108,7 @@ impl<'a> Entry<'a> {
         bytes.push(VERSION);
         bytes.extend(self.due_ms.to_be_bytes());
         bytes.extend(self.offset.to_be_bytes());
+
         let headers = self
             .headers
             .iter()
@@ -136,6 +137,7 @@ impl<'a> Entry<'a> {
             value: take_field(&mut rest)?,
             headers: Vec::new(),
         };
+
         while !rest.is_empty() {
             entry.headers.push(Header {
                 key: take_field(&mut rest)??,
@@ -195,7 +197,7 @@ pub struct Totals {
     pub target: String,
     /// The topic id of the changelog that has the counted entries.
     pub changelog_id: String,
-    /// The offset behind the last record that was read.
+    /// The offset after the last record that was read.
     pub read_offset: i64,
     /// The highest append time that was read.
     pub read_ms: i64,
@@ -215,7 +217,7 @@ pub struct Totals {
     pub missed_cancellations: u64,
     /// Records that went to the dead letters.
     pub dead_letters: u64,
-    /// Entries and offsets of the inbox that were deleted by somebody else.
+    /// Entries and offsets of the inbox that were deleted, and not by the scheduler.
     pub lost: u64,
     /// When the last of those was noticed.
     pub lost_at_ms: i64,

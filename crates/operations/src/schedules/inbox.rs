@@ -1,4 +1,4 @@
-//! The names of an inbox's topics, and how inboxes are told from other topics.
+//! The names of an inbox's topics, and how inboxes are distinguished from other topics.
 
 use std::collections::BTreeSet;
 
@@ -77,6 +77,7 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Inbox>> {
                 inboxes.push(inbox);
             }
         }
+
         // Records stay pending when their inbox is deleted, and must not vanish from sight.
         let pending_suffix = Inbox::named("").changelog(PENDING);
         let orphans = names

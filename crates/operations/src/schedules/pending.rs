@@ -111,6 +111,7 @@ pub fn pending<'a>(
         let Some(topic) = find_topic(admin, &inbox.changelog(PENDING)).await? else {
             return Ok(Listing::default());
         };
+
         let totals = totals(admin, inbox).await?;
         let mut first = FirstRecords {
             selection,
@@ -124,9 +125,11 @@ pub fn pending<'a>(
             let Some(next) = totals.get(&partition).and_then(|totals| totals.next) else {
                 continue;
             };
+
             let mut is_damaged = false;
-            let mut replay =
-                |record: &Record<'_>| is_damaged |= first.replay(partition, next, record).is_none();
+            let mut replay = |record: &Record<'_>| {
+                is_damaged |= first.replay(partition, next, record).is_none();
+            };
             let bytes = reader
                 .read(
                     reader.start_offset..reader.end_offset,
@@ -137,6 +140,7 @@ pub fn pending<'a>(
             if is_damaged {
                 return Err(reader.refused(ErrorCode::CORRUPT_MESSAGE));
             }
+
             let too_large = || {
                 Error::Obstacles(vec![format!(
                     "{} is too large to be listed here",
@@ -145,6 +149,7 @@ pub fn pending<'a>(
             };
             bytes_left = bytes_left.checked_sub(bytes).ok_or_else(too_large)?;
         }
+
         let has_more = first.dropped_from.is_some() || first.kept.len() > selection.limit;
         Ok(Listing {
             records: first.kept.into_values().take(selection.limit).collect(),
@@ -174,6 +179,7 @@ impl FirstRecords<'_> {
             self.kept.remove(&position);
             return Some(());
         };
+
         let entry = Entry::from_bytes(value)?;
         let matches = |wanted: &Option<Vec<u8>>, own: Option<&[u8]>| {
             wanted.is_none() || wanted.as_deref() == own
@@ -181,6 +187,7 @@ impl FirstRecords<'_> {
         if !matches(&self.selection.key, entry.key) || !matches(&self.selection.id, entry.id()) {
             return Some(());
         }
+
         let shown = |bytes: &[u8]| bytes[..bytes.len().min(SHOWN_BYTES_MAX)].to_vec();
         let pending = Pending {
             position,

@@ -16,7 +16,8 @@ use crate::offsets::look_up;
 use crate::{Error, Operation};
 
 const FETCH_BYTES: i32 = 4 << 20;
-/// The first look at the end of the totals covers so many offsets. Aborted transactions may need more.
+/// The first look at the end of the totals covers this many offsets. Aborted transactions may need
+/// more.
 const TAIL_OFFSETS: i64 = 16;
 
 /// A partition with the offsets that it had when it was looked up.
@@ -47,6 +48,7 @@ impl<'a> Reader<'a> {
             IsolationLevel::ReadCommitted,
         )
         .await?;
+
         let readers = topic
             .partitions
             .iter()
@@ -92,6 +94,7 @@ impl<'a> Reader<'a> {
                 .await?
                 .map_err(|code| self.refused(code))?;
             bytes += fetched.size();
+
             let mut within = |record: &Record<'_>| {
                 if record.offset < offsets.end {
                     visit(record);
@@ -120,7 +123,8 @@ impl<'a> Reader<'a> {
                 last = record.value.map(<[u8]>::to_vec)
             })
             .await?;
-            (end_offset, count) = (start_offset, count.saturating_mul(8));
+            end_offset = start_offset;
+            count = count.saturating_mul(8);
         }
         Ok(last)
     }

@@ -56,10 +56,11 @@ impl File {
                 PARTS.join(", ")
             )));
         }
+
         let resources = |part: &str, scope| {
             parts
                 .get(part)
-                .map(|node| named(node, |name, it| resource(scope, name, it)))
+                .map(|node| named(node, |name, node| resource(scope, name, node)))
         };
         let definitions = Definitions {
             topics: parts
@@ -97,16 +98,20 @@ fn topic(name: &str, node: &Node) -> Result<TopicDefinition> {
             "topic {name} is internal, and its owner creates it"
         )));
     }
+
     let fields = node.fields(&["partitions", "replication-factor", "settings"])?;
     Ok(TopicDefinition {
-        partitions: fields.get("partitions").map(|it| it.count()).transpose()?,
+        partitions: fields
+            .get("partitions")
+            .map(|node| node.count())
+            .transpose()?,
         replication_factor: fields
             .get("replication-factor")
-            .map(|it| it.count())
+            .map(|node| node.count())
             .transpose()?,
         settings: fields
             .get("settings")
-            .map(|it| settings(Scope::Topic, it))
+            .map(|node| settings(Scope::Topic, node))
             .transpose()?
             .unwrap_or_default(),
     })
@@ -130,6 +135,7 @@ fn settings(scope: Scope, node: &Node) -> Result<Settings> {
             Name::OfListener(setting) if scope == Scope::Broker => Some(setting),
             _ => table::find(scope, name),
         };
+
         // Earlier releases exported this one during a wave. A plan leaves it out.
         if !is_managed(name) && name != IN_FLIGHT {
             return Err(node.error(format!(
@@ -147,11 +153,14 @@ fn settings(scope: Scope, node: &Node) -> Result<Settings> {
                 "there is no setting {name}; did you mean {nearest}?"
             )));
         }
+
         let items: Vec<_> = node.items().iter().map(Node::text).collect::<Result<_>>()?;
         let value = without_unit(scope, name, items.join(",").trim());
-        known
-            .map_or(Ok(()), |setting| setting.parse(&value).map(drop))
-            .map_err(|error| node.error(error.to_string()))?;
+        if let Some(setting) = known {
+            setting
+                .parse(&value)
+                .map_err(|error| node.error(error.to_string()))?;
+        }
         Ok(value)
     })
 }
@@ -162,11 +171,12 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
             ("", PatternType::Literal),
             ("-prefix", PatternType::Prefixed),
         ]
-        .map(|(end, it)| (word(kind.name()) + end, *kind, it))
+        .map(|(end, pattern)| (word(kind.name()) + end, *kind, pattern))
     });
     let kinds: Vec<_> = kinds.filter(|(key, ..)| key != "cluster-prefix").collect();
     let mut keys = vec!["allow", "deny", "operations", "host"];
     keys.extend(kinds.iter().map(|(key, ..)| key.as_str()));
+
     let mut acls = BTreeSet::new();
     for item in node.list()? {
         let fields = item.fields(&keys)?;
@@ -179,13 +189,18 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
                 ));
             }
         };
+
         let operations = fields
             .get("operations")
             .ok_or_else(|| item.error("an ACL needs operations, such as [read, describe]"))?;
-        let host = fields.get("host").map_or(Ok("*"), |it| it.text())?;
+        let host = fields.get("host").map_or(Ok("*"), |node| node.text())?;
+
         let mut resources = Vec::new();
         for (key, kind, pattern) in &kinds {
-            for name in fields.get(key.as_str()).map_or(&[][..], |it| it.items()) {
+            for name in fields
+                .get(key.as_str())
+                .map_or(&[][..], |node| node.items())
+            {
                 if *kind == AclResourceType::Cluster && name.text()? != CLUSTER_NAME {
                     return Err(
                         name.error(format!("the cluster's name in an ACL is {CLUSTER_NAME}"))
@@ -199,11 +214,13 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
                 "an ACL needs a principal, an operation and a resource, such as topic: orders",
             ));
         }
-        for (principal, operation) in principals
-            .items()
-            .iter()
-            .flat_map(|it| operations.items().iter().map(move |op| (it, op)))
-        {
+
+        for (principal, operation) in principals.items().iter().flat_map(|principal| {
+            operations
+                .items()
+                .iter()
+                .map(move |operation| (principal, operation))
+        }) {
             let principal = self::principal(principal)?;
             let operation = self::operation(operation)?;
             acls.extend(resources.iter().map(|(kind, pattern, name)| AclEntry {
@@ -223,10 +240,16 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
 fn principal(node: &Node) -> Result<String> {
     let text = node.text()?;
     match text.parse::<Principal>() {
-        Ok(it) if it.kind.eq_ignore_ascii_case("user") && &*it.kind != Principal::USER => {
-            Err(node.error(format!("{text} would match nobody; write User:{}", it.name)))
+        Ok(principal)
+            if principal.kind.eq_ignore_ascii_case("user")
+                && &*principal.kind != Principal::USER =>
+        {
+            Err(node.error(format!(
+                "{text} would match nobody; write User:{}",
+                principal.name
+            )))
         }
-        Ok(it) => Ok(it.to_string()),
+        Ok(principal) => Ok(principal.to_string()),
         Err(_) => Err(node.error(format!("a principal has a type; write User:{text}"))),
     }
 }
@@ -234,7 +257,10 @@ fn principal(node: &Node) -> Result<String> {
 fn operation(node: &Node) -> Result<AclOperation> {
     let text = node.text()?;
     AclOperation::from_name(text).ok_or_else(|| {
-        let all: Vec<_> = AclOperation::ALL.iter().map(|it| word(it.name())).collect();
+        let all: Vec<_> = AclOperation::ALL
+            .iter()
+            .map(|operation| word(operation.name()))
+            .collect();
         node.error(format!(
             "{text} is no operation; expected a list of {}",
             all.join(", ")
@@ -249,6 +275,7 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
         &QUOTAS,
     ]
     .concat();
+
     let mut quotas = BTreeMap::new();
     for item in node.list()? {
         let mut quota = Quota::default();
@@ -271,6 +298,7 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
                 return Err(value.error(format!("a quota has either {kind} or default-{kind}")));
             }
         }
+
         if quota.entity.is_empty() {
             return Err(item.error(
                 "a quota needs user, client-id or ip, or one of them as default-user: true",
@@ -289,15 +317,18 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
 fn schemas(node: &Node, load: Loader<'_>) -> Result<Schemas> {
     let subject = |_: &str, node: &Node| {
         let fields = node.fields(&["settings", "versions"])?;
-        let versions = fields.get("versions").map_or(Ok(&[][..]), |it| it.list())?;
+        let versions = fields
+            .get("versions")
+            .map_or(Ok(&[][..]), |node| node.list())?;
         Ok(Subject {
             settings: subject_settings(fields.get("settings").copied())?,
             versions: versions
                 .iter()
-                .map(|it| version(it, load))
+                .map(|node| version(node, load))
                 .collect::<Result<_>>()?,
         })
     };
+
     let fields = node.fields(&["settings", "subjects"])?;
     let subjects = fields
         .get("subjects")
@@ -331,6 +362,7 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
         "schema",
         "file",
     ])?;
+
     let (text, ending) = match (fields.get("schema"), fields.get("file")) {
         (Some(schema), None) => (schema.text()?.to_owned(), None),
         (None, Some(file)) => {
@@ -342,7 +374,8 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
         }
         _ => return Err(node.error("a version has either schema, with the text, or file")),
     };
-    let named_type = fields.get("type").map(|it| it.text()).transpose()?;
+
+    let named_type = fields.get("type").map(|node| node.text()).transpose()?;
     let schema_type = match named_type
         .or(ending)
         .unwrap_or("avro")
@@ -358,20 +391,24 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
             )));
         }
     };
+
     let references = fields
         .get("references")
-        .map_or(Ok(&[][..]), |it| it.list())?;
+        .map_or(Ok(&[][..]), |node| node.list())?;
     let version = Version {
-        version: fields.get("version").map(|it| it.count()).transpose()?,
-        id: fields.get("id").map(|it| it.count()).transpose()?,
-        is_deleted: fields.get("deleted").map_or(Ok(false), |it| it.flag())?,
+        version: fields.get("version").map(|node| node.count()).transpose()?,
+        id: fields.get("id").map(|node| node.count()).transpose()?,
+        is_deleted: fields
+            .get("deleted")
+            .map_or(Ok(false), |node| node.flag())?,
         schema: Schema {
             references: references.iter().map(reference).collect::<Result<_>>()?,
-            metadata: fields.get("metadata").map(|it| json(it)).transpose()?,
-            rule_set: fields.get("rules").map(|it| json(it)).transpose()?,
+            metadata: fields.get("metadata").map(|node| json(node)).transpose()?,
+            rule_set: fields.get("rules").map(|node| json(node)).transpose()?,
             ..Schema::new(schema_type, text)
         },
     };
+
     if version.version.is_none() && (version.id.is_some() || version.is_deleted) {
         Err(node.error("id and deleted need the number of the version"))
     } else {

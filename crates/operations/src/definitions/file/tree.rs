@@ -26,11 +26,11 @@ enum Value {
     Merge,
     Text(String),
     List(Vec<Node>),
-    Map(Vec<Entry>),
+    Map(Vec<MapEntry>),
 }
 
 /// A key with its value. The value has the key's line.
-pub(super) type Entry = (String, Node);
+pub(super) type MapEntry = (String, Node);
 
 struct Builder<'t> {
     events: Parser<'t, StrInput<'t>>,
@@ -49,6 +49,7 @@ pub(super) fn read(text: &str) -> Result<Node> {
         line: 1,
         value: Value::Null,
     };
+
     loop {
         match builder.next()? {
             (Event::StreamEnd, _) => return Ok(document),
@@ -93,6 +94,7 @@ impl<'t> Builder<'t> {
                 problem: problem.to_owned(),
             })
         };
+
         let (value, anchor) = match event {
             _ if depth > DEPTH_MAX => return fail("lists and maps are nested too deeply"),
             Event::Scalar(.., Some(tag))
@@ -122,6 +124,7 @@ impl<'t> Builder<'t> {
             }
             _ => return fail("the document ends too early"),
         };
+
         let node = Node { line, value };
         if anchor != 0 {
             self.count_copy(&node, depth)?;
@@ -141,7 +144,7 @@ impl<'t> Builder<'t> {
     }
 
     fn count_copy(&mut self, node: &Node, depth: usize) -> Result<()> {
-        self.copied_bytes += size_of::<Entry>();
+        self.copied_bytes += size_of::<MapEntry>();
         match &node.value {
             _ if self.copied_bytes > COPIED_BYTES_MAX || depth > DEPTH_MAX => {
                 Err(node.error("aliases copy too much"))
@@ -163,7 +166,7 @@ impl<'t> Builder<'t> {
 }
 
 /// Pairs keys with values. The key `<<` brings in the entries of other maps that this one lacks.
-fn entries(children: Vec<Node>) -> Result<Vec<Entry>> {
+fn entries(children: Vec<Node>) -> Result<Vec<MapEntry>> {
     let mut entries = Vec::new();
     let mut merged = Vec::new();
     let mut keys = BTreeSet::new();
@@ -175,6 +178,7 @@ fn entries(children: Vec<Node>) -> Result<Vec<Entry>> {
             }
             continue;
         }
+
         let name = key.text()?.to_owned();
         if !keys.insert(name.clone()) {
             return Err(key.error(format!("{name} stands here a second time")));
@@ -187,11 +191,12 @@ fn entries(children: Vec<Node>) -> Result<Vec<Entry>> {
             },
         ));
     }
-    entries.extend(
-        merged
-            .into_iter()
-            .filter(|(name, _)| keys.insert(name.clone())),
-    );
+
+    for (name, value) in merged {
+        if keys.insert(name.clone()) {
+            entries.push((name, value));
+        }
+    }
     Ok(entries)
 }
 
@@ -252,7 +257,7 @@ impl Node {
         }
     }
 
-    pub(super) fn entries(&self) -> Result<&[Entry]> {
+    pub(super) fn entries(&self) -> Result<&[MapEntry]> {
         match &self.value {
             Value::Map(entries) => Ok(entries),
             _ => Err(self
@@ -260,7 +265,7 @@ impl Node {
         }
     }
 
-    /// Returns the entries by key, and refuses other keys than these. Nothing counts as no entries.
+    /// Returns the entries by key, and refuses other keys than these. A null has no entries.
     pub(super) fn fields(&self, known: &[&str]) -> Result<BTreeMap<&str, &Node>> {
         let entries = if self.is_null() { &[] } else { self.entries()? };
         if let Some((key, value)) = entries
@@ -273,6 +278,7 @@ impl Node {
             };
             return Err(value.error(format!("{key:?} has no meaning here; {hint}")));
         }
+
         Ok(entries
             .iter()
             .map(|(key, value)| (key.as_str(), value))

@@ -1,4 +1,4 @@
-//! Writes definitions as YAML that any reader takes for the same values.
+//! Writes definitions as YAML that every YAML reader parses to the same values.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,7 +11,7 @@ use super::super::{
     AclEntry, Definitions, Quota, Schemas, Settings, TopicDefinition, Version, word,
 };
 
-/// Words that some readers of YAML take for something else than a text.
+/// Words that some YAML readers do not parse as text.
 const RESERVED: [&str; 9] = ["null", "y", "n", "yes", "no", "on", "off", "true", "false"];
 const INDENT: &str = "  ";
 
@@ -26,14 +26,16 @@ impl Definitions {
     /// Returns the text of a file. A part that is `None` is left out, and `unread` stands in comments.
     pub fn to_yaml(&self) -> String {
         let mut out = Writer::default();
-        self.unread
-            .iter()
-            .for_each(|sentence| out.line(0, &format!("# {}", sentence.escape_debug())));
+        for sentence in &self.unread {
+            out.line(0, &format!("# {}", sentence.escape_debug()));
+        }
+
         if let Some(topics) = &self.topics {
             out.map(0, "topics", topics, |out, name, topic| {
                 out.topic(name, topic)
             });
         }
+
         for (part, resources) in [
             ("brokers", &self.brokers),
             ("groups", &self.groups),
@@ -47,6 +49,7 @@ impl Definitions {
                 out.settings(1, name, settings)
             });
         }
+
         if let Some(acls) = &self.acls {
             let acls: Vec<_> = acls.iter().collect();
             let but_operation = |acl: &AclEntry| AclEntry {
@@ -58,6 +61,7 @@ impl Definitions {
                 .collect();
             out.list(0, "acls", &runs, |out, run| out.acl(run));
         }
+
         if let Some(quotas) = &self.quotas {
             out.list(0, "quotas", quotas, Writer::quota);
         }
@@ -71,20 +75,18 @@ impl Definitions {
 impl Writer {
     fn topic(&mut self, name: &str, topic: &TopicDefinition) {
         self.line(1, &format!("{}:", quoted(name)));
-        topic
-            .partitions
-            .iter()
-            .for_each(|count| self.line(2, &format!("partitions: {count}")));
-        topic
-            .replication_factor
-            .iter()
-            .for_each(|count| self.line(2, &format!("replication-factor: {count}")));
+        if let Some(count) = topic.partitions {
+            self.line(2, &format!("partitions: {count}"));
+        }
+        if let Some(count) = topic.replication_factor {
+            self.line(2, &format!("replication-factor: {count}"));
+        }
         self.settings(2, "settings", &topic.settings);
     }
 
     fn acl(&mut self, run: &[&AclEntry]) {
-        let (acl, operations): (_, Vec<_>) =
-            (run[0], run.iter().map(|acl| word(&acl.operation)).collect());
+        let acl = run[0];
+        let operations: Vec<_> = run.iter().map(|acl| word(&acl.operation)).collect();
         self.field(2, &word(&acl.permission), &acl.principal);
         self.line(2, &format!("operations: [{}]", operations.join(", ")));
         self.field(2, &acl.resource_key(), &acl.name);
@@ -100,10 +102,9 @@ impl Writer {
                 None => self.line(2, &format!("default-{kind}: true")),
             }
         }
-        quota
-            .limits
-            .iter()
-            .for_each(|(name, limit)| self.line(2, &format!("{}: {limit}", quoted(name))));
+        for (name, limit) in &quota.limits {
+            self.line(2, &format!("{}: {limit}", quoted(name)));
+        }
     }
 
     fn schemas(&mut self, schemas: &Schemas) {
@@ -125,13 +126,16 @@ impl Writer {
             schema,
         }: &Version,
     ) {
-        version
-            .iter()
-            .for_each(|number| self.line(5, &format!("version: {number}")));
-        id.iter().for_each(|id| self.line(5, &format!("id: {id}")));
+        if let Some(number) = version {
+            self.line(5, &format!("version: {number}"));
+        }
+        if let Some(id) = id {
+            self.line(5, &format!("id: {id}"));
+        }
         if *is_deleted {
             self.line(5, "deleted: true");
         }
+
         self.field(5, "type", &word(&schema.schema_type.to_string()));
         if !schema.references.is_empty() {
             self.list(5, "references", &schema.references, |out, reference| {
@@ -140,14 +144,13 @@ impl Writer {
                 out.line(7, &format!("version: {}", reference.version));
             });
         }
-        schema
-            .metadata
-            .iter()
-            .for_each(|metadata| self.field(5, "metadata", &json!(metadata).to_string()));
-        schema
-            .rule_set
-            .iter()
-            .for_each(|rules| self.field(5, "rules", &rules.to_string()));
+        if let Some(metadata) = &schema.metadata {
+            self.field(5, "metadata", &json!(metadata).to_string());
+        }
+        if let Some(rules) = &schema.rule_set {
+            self.field(5, "rules", &rules.to_string());
+        }
+
         let text = readable(schema);
         let body = text.strip_suffix('\n').unwrap_or(&text);
         // A block has no escapes, and its first and last lines decide how it is read.
@@ -155,6 +158,7 @@ impl Writer {
         {
             return self.field(5, "schema", &text);
         }
+
         self.line(
             5,
             if body == text {
@@ -163,8 +167,9 @@ impl Writer {
                 "schema: |"
             },
         );
-        body.split('\n')
-            .for_each(|line| self.line(if line.is_empty() { 0 } else { 6 }, line));
+        for line in body.split('\n') {
+            self.line(if line.is_empty() { 0 } else { 6 }, line);
+        }
     }
 
     fn settings(&mut self, depth: usize, key: &str, settings: &Settings) {
@@ -190,8 +195,9 @@ impl Writer {
                 if map.is_empty() { " {}" } else { "" }
             ),
         );
-        map.iter()
-            .for_each(|(name, value)| entry(self, name, value));
+        for (name, value) in map {
+            entry(self, name, value);
+        }
     }
 
     fn list<T>(&mut self, depth: usize, key: &str, items: &[T], item: impl Fn(&mut Self, &T)) {
@@ -244,6 +250,7 @@ fn quoted(text: &str) -> String {
     if is_number || is_word {
         return text.to_owned();
     }
+
     let mut out = String::from('"');
     for c in text.chars() {
         match c {
@@ -263,13 +270,14 @@ fn needs_escape(c: char) -> bool {
         || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// Returns JSON that a registry keeps in one line with a line for each member. No token changes.
+/// Spreads the one-line JSON of a registry over lines, one for each member. No token changes.
 fn readable(schema: &Schema) -> String {
     if !matches!(schema.schema_type, SchemaType::Avro | SchemaType::Json)
         || without_spaces(&schema.text) != schema.text
     {
         return schema.text.clone();
     }
+
     let mut out = String::new();
     let mut depth = 0usize;
     let mut characters = json_characters(&schema.text).peekable();
