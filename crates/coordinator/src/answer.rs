@@ -15,7 +15,7 @@ use klamm_protocol::{ErrorCode, Uuid};
 use crate::assignor::Partitions;
 use crate::moment::Moment;
 
-/// The caller's name for a request. The shard hands it back with the answer and never looks inside.
+/// The caller's id for a request. The shard returns it with the answer and never interprets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
@@ -30,7 +30,7 @@ pub struct RequestContext<'a> {
     pub client_id: &'a str,
     /// As Kafka writes it: a slash, then the address (`/127.0.0.1`).
     pub client_host: &'a str,
-    /// When it came.
+    /// When the request arrived.
     pub now: Moment,
 }
 
@@ -137,7 +137,7 @@ pub struct StartingPartition {
     pub topic_id: Uuid,
     /// The partition's index.
     pub partition: i32,
-    /// Where the group begins; −1 lets `share.auto.offset.reset` say it.
+    /// The offset at which the group starts; −1 leaves it to `share.auto.offset.reset`.
     pub start_offset: i64,
 }
 
@@ -167,7 +167,7 @@ impl Response {
         Self::DeleteShareGroupOffsets(Box::new((response, None)))
     }
 
-    /// What is sent instead when the records behind this response could not be committed.
+    /// Returns the response to send instead if the records behind this one could not be committed.
     pub(crate) fn into_failure(self, error: ErrorCode) -> Self {
         match self {
             Self::JoinGroup(_) => Self::JoinGroup(JoinGroupResponse {
@@ -188,10 +188,9 @@ impl Response {
             }),
             Self::OffsetCommit(mut response) => {
                 for topic in &mut response.topics {
-                    topic
-                        .partitions
-                        .iter_mut()
-                        .for_each(|partition| partition.error_code = error);
+                    for partition in &mut topic.partitions {
+                        partition.error_code = error;
+                    }
                 }
                 Self::OffsetCommit(response)
             }
@@ -205,9 +204,9 @@ impl Response {
                 ..OffsetDeleteResponse::default()
             }),
             Self::DeleteGroups(mut results) => {
-                results
-                    .iter_mut()
-                    .for_each(|result| result.error_code = error);
+                for result in &mut results {
+                    result.error_code = error;
+                }
                 Self::DeleteGroups(results)
             }
             Self::ShareGroupHeartbeat(_) => {
@@ -248,7 +247,7 @@ impl Response {
     }
 }
 
-/// The error of the log as clients of a coordinator know it.
+/// Maps an error of the log to the error that clients expect from a coordinator.
 pub(crate) fn coordinator_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

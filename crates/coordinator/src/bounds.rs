@@ -32,8 +32,8 @@ pub(crate) const PATTERN_REPEAT_MAX: u32 = 1_000;
 /// Topics are matched with the regular expressions of a group this often at most.
 pub(crate) const REGEX_REFRESH_MIN_INTERVAL_MS: i64 = 10_000;
 
-/// A member whose deadline has passed and that could not be taken out, because the log did not take it, is
-/// tried again after this long.
+/// If the log refuses the removal of a member whose deadline has passed, the removal is tried again
+/// after this long.
 pub(crate) const FENCE_RETRY_MS: i64 = 500;
 
 /// Markers that a partition's leader did not take, and completions that could not be written, are tried again

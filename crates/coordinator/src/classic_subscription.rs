@@ -20,12 +20,13 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     pub(crate) fn of(request: &JoinGroupRequest<'_>, api_version: i16) -> Self {
-        // Version 0 knows one timeout for both.
+        // Version 0 has no rebalance timeout, and uses the session timeout for both.
         let rebalance_timeout_ms = if api_version == 0 {
             request.session_timeout_ms
         } else {
             request.rebalance_timeout_ms
         };
+
         let mut protocols: Vec<Protocol> = Vec::with_capacity(request.protocols.len());
         for protocol in &request.protocols {
             if !protocols.iter().any(|known| *known.name == *protocol.name) {
@@ -35,6 +36,7 @@ impl Subscription {
                 });
             }
         }
+
         Self {
             rebalance_timeout_ms,
             session_timeout_ms: request.session_timeout_ms,

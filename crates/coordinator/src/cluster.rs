@@ -36,18 +36,21 @@ impl ClusterView {
     pub(crate) fn follow(&mut self, image: Arc<MetadataImage>, delta: &MetadataDelta) {
         let old = std::mem::replace(&mut self.image, image);
         self.last_overrides.take();
+
         let has_new_topics = !delta.created_topics.is_empty();
         if has_new_topics {
             self.new_topics_offset = self.offset();
         }
-        delta
-            .deleted_topics
-            .keys()
-            .for_each(|id| _ = self.hashes.remove(id));
+        for id in delta.deleted_topics.keys() {
+            self.hashes.remove(id);
+        }
+
         let has_moved = self.has_moved_rack(&old, &delta.brokers);
+        // A topic's hash includes the racks of its replicas.
         if has_moved {
             self.hashes.clear();
         }
+
         let is_first = self.changes == 0;
         if is_first
             || has_moved
@@ -87,7 +90,8 @@ impl ClusterView {
             .any(|&id| replicas(old, id) != replicas(&self.image, id))
     }
 
-    /// Rises when topics came, went, grew or moved to other racks.
+    /// Returns a counter that rises when topics are created, deleted, grown or moved to other
+    /// racks.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
@@ -97,7 +101,7 @@ impl ClusterView {
         self.image.provenance.last_offset
     }
 
-    /// The offset of the last image that had topics the one before had not.
+    /// Returns the offset of the last image that added topics.
     pub(crate) fn new_topics_offset(&self) -> i64 {
         self.new_topics_offset
     }
@@ -114,20 +118,20 @@ impl ClusterView {
         self.image.topics.iter().map(|topic| &topic.name)
     }
 
-    /// What an operator set for a group.
+    /// Returns the settings that an operator has set for a group.
     pub(crate) fn overrides(&self, group_id: &str) -> GroupOverrides {
         let Some(read) = self.read_overrides else {
             return GroupOverrides::default();
         };
         let mut last = self.last_overrides.borrow_mut();
         last.take_if(|(last_id, _)| **last_id != *group_id);
-        last.get_or_insert_with(|| (group_id.into(), read(&self.image, group_id)))
-            .1
-            .clone()
+        let (_, overrides) =
+            last.get_or_insert_with(|| (group_id.into(), read(&self.image, group_id)));
+        overrides.clone()
     }
 
-    /// The hash over those of `names` that exist, as Kafka keeps it in the records of a group. The names have
-    /// to come in order.
+    /// Returns the hash of those of `names` that exist, as Kafka stores it in a group's records.
+    /// The names must be sorted.
     pub(crate) fn hash_of<'n>(&mut self, names: impl Iterator<Item = &'n str>) -> i64 {
         let mut hashes = Vec::new();
         for name in names {
@@ -135,6 +139,7 @@ impl ClusterView {
                 hashes.extend(self.topic_hash(&topic).to_le_bytes());
             }
         }
+
         if hashes.is_empty() {
             0
         } else {
@@ -148,6 +153,7 @@ impl ClusterView {
         {
             return *hash;
         }
+
         let hash = XxHash3_64::oneshot(&self.hashed_bytes(topic)).cast_signed();
         self.hashes.insert(topic.id, (Arc::clone(topic), hash));
         hash
@@ -161,6 +167,7 @@ impl ClusterView {
         bytes.extend(high.iter().rev().chain(low.iter().rev()));
         push_text(&mut bytes, &topic.name);
         bytes.extend((topic.partition_count() as i32).to_le_bytes());
+
         for (index, partition) in topic.partitions() {
             bytes.extend(index.to_le_bytes());
             let brokers = partition

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use crate::answer::{Answer, RequestId};
 use crate::classic_subscription::Subscription;
 
-/// What follows when a write is committed, or is not.
+/// What happens when a write is committed, or fails.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Completion {
     /// Nothing waits for it.
     Nothing,
-    /// This answer leaves, or its failure form.
+    /// This answer is sent; if the write fails, it is sent with the error.
     Answer(Answer),
     /// The same for a batch that belongs to a transaction.
     Transactional {
@@ -25,7 +25,7 @@ pub(crate) enum Completion {
         group_id: Arc<str>,
         request: RequestId,
     },
-    /// The leader's sync is answered, and with it everybody's: the group is stable. If the write fails, it
+    /// All waiting syncs are answered, and the group becomes stable. If the write fails, the group
     /// rebalances.
     Assignment {
         group_id: Arc<str>,
@@ -63,7 +63,7 @@ pub(crate) struct StaticReplacement {
 /// A batch that belongs to a producer's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TransactionalBatch {
-    /// Its records count when a marker says so.
+    /// Offsets that take effect when a commit marker follows.
     Offsets(OffsetsProducer),
     /// No records of this crate, but the marker that ends the transaction.
     Marker(EndMarker),
@@ -88,9 +88,9 @@ pub struct EndMarker {
     pub producer_id: i64,
     /// The epoch that the marker has.
     pub producer_epoch: i16,
-    /// The epoch of the transaction coordinator that has it written.
+    /// The epoch of the transaction coordinator that sent the marker.
     pub coordinator_epoch: i32,
-    /// Whether the offsets count.
+    /// Whether the transaction is committed.
     pub is_commit: bool,
     /// The version of the transaction protocol that the producer speaks.
     pub transaction_version: i16,

@@ -1,5 +1,5 @@
-//! The bytes that members of classic consumer groups exchange through the coordinator, for when it has to
-//! understand them: an int16 version, then the fields of that version.
+//! The messages that members of classic consumer groups exchange through the coordinator, which
+//! sometimes has to read them. Each is an int16 version, then the fields of that version.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +50,7 @@ pub(crate) fn write_assignment(
             ))
         })
         .collect();
+
     let topics = names.into_iter().map(|(topic, partitions)| TopicPartition {
         topic: topic.into(),
         partitions,
@@ -58,6 +59,7 @@ pub(crate) fn write_assignment(
         assigned_partitions: topics.collect(),
         user_data: None,
     };
+
     let mut writer = Writer::new();
     writer.i16(version);
     // Topic names are far shorter than what the format can say.

@@ -1,9 +1,9 @@
 //! Regular expressions over topic names, in the syntax of RE2 (Kafka uses RE2/J).
 //!
-//! A pattern is read by the rules of RE2 and written anew for the `regex` crate, whose syntax is close to it
-//! and means the same where both know a construct. Syntax that only one of them knows is refused or
-//! translated here. Like RE2, the `regex` crate matches in linear time, and it bounds the size of what it
-//! compiles.
+//! A pattern is parsed by the rules of RE2 and translated for the `regex` crate. The two syntaxes
+//! are close, and a construct that both know means the same. Syntax that only one of them knows is
+//! refused or translated here. Like RE2, the `regex` crate matches in linear time, and it bounds
+//! the size of what it compiles.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -41,16 +41,16 @@ const POSIX_CLASSES: &[(&str, &str)] = &[
     ("xdigit", "0-9A-Fa-f"),
 ];
 
-/// Why a text is no pattern.
+/// Why a pattern is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// A parenthesis without its other half.
+    /// An unmatched parenthesis.
     #[error("a parenthesis is not closed or not opened")]
     Parenthesis,
     /// A group that begins with `(?` and then something that RE2 does not know, as look-around.
     #[error("unknown kind of group")]
     Group,
-    /// A backslash and what follows it.
+    /// An invalid escape sequence.
     #[error("invalid escape sequence")]
     Escape,
     /// A character class that does not end, or a range in it that runs backwards.
@@ -89,7 +89,7 @@ impl TopicPattern {
     }
 }
 
-/// What stands before the place that is read.
+/// The kind of element before the current position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Before {
     Nothing,
@@ -123,6 +123,7 @@ impl<'p> Translation<'p> {
             wide_classes: 0,
             lacks_named_end: false,
         };
+
         while let Some(next) = translation.rest.next() {
             translation.step(next)?;
         }
@@ -184,11 +185,13 @@ impl<'p> Translation<'p> {
         if self.nesting > PATTERN_NESTING_MAX {
             return Err(PatternError::TooLarge);
         }
+
         self.before = Before::Nothing;
         if !self.skip('?') {
             self.output.push_str("(?:");
             return Ok(());
         }
+
         match self.rest.peek() {
             Some('P') => {
                 self.rest.next();
@@ -206,7 +209,7 @@ impl<'p> Translation<'p> {
         }
     }
 
-    /// Nobody asks for what a group matched, so its name is only checked.
+    /// Captures are never used, so a group's name is only validated.
     fn name_group(&mut self) -> Result<(), PatternError> {
         let mut name = String::new();
         loop {
@@ -218,6 +221,7 @@ impl<'p> Translation<'p> {
                 _ => return Err(PatternError::Group),
             }
         }
+
         if !self.names.insert(name) {
             return Err(PatternError::Group);
         }
@@ -276,13 +280,14 @@ impl<'p> Translation<'p> {
         Ok(())
     }
 
-    /// `{2}`, `{2,}` or `{2,5}`; anything else is the text it looks like.
+    /// Translates `{2}`, `{2,}` or `{2,5}`. Any other brace is a literal.
     fn open_brace(&mut self) -> Result<(), PatternError> {
         let mut ahead = self.rest.clone();
         let mut counts = String::new();
         while let Some(next) = ahead.next_if(|next| next.is_ascii_digit() || *next == ',') {
             counts.push(next);
         }
+
         let (least, most) = counts
             .split_once(',')
             .map_or((&*counts, None), |(low, high)| (low, Some(high)));
@@ -292,6 +297,7 @@ impl<'p> Translation<'p> {
         if !is_repetition {
             return self.literal('{');
         }
+
         let count = |digits: &str| digits.parse().unwrap_or(u32::MAX);
         let low = count(least);
         let high = most.map_or(0, |most| if most.is_empty() { 0 } else { count(most) });
@@ -299,6 +305,7 @@ impl<'p> Translation<'p> {
         if low.max(high) > PATTERN_REPEAT_MAX || runs_backwards {
             return Err(PatternError::Repetition);
         }
+
         self.rest = ahead;
         self.repeat(&format!("{{{counts}}}"))
     }
@@ -332,14 +339,15 @@ impl<'p> Translation<'p> {
         Ok(())
     }
 
-    /// `\d`, `\pL` and their like: the ranges, and whether everything else is meant.
+    /// Returns the ranges of `\d`, `\pL` and the like, and whether the class is negated.
     fn escaped_class(&mut self, letter: char) -> Result<Option<(String, bool)>, PatternError> {
         let posix = |name: &str| {
             POSIX_CLASSES
                 .iter()
                 .find(|(known, _)| *known == name)
-                .map(|(_, it)| *it)
+                .map(|(_, ranges)| *ranges)
         };
+
         let ranges = match letter.to_ascii_lowercase() {
             'd' => posix("digit"),
             's' => Some(r"\t\n\x0C\r\x20"),
@@ -352,6 +360,7 @@ impl<'p> Translation<'p> {
 
     fn unicode_class(&mut self, is_negated: bool) -> Result<(String, bool), PatternError> {
         self.count_wide_class(true)?;
+
         let mut name = String::new();
         match self.rest.next().ok_or(PatternError::Escape)? {
             '{' => loop {
@@ -362,6 +371,7 @@ impl<'p> Translation<'p> {
             },
             letter => name.push(letter),
         }
+
         let (name, is_inverted) = name
             .strip_prefix('^')
             .map_or((&*name, false), |name| (name, true));
@@ -371,6 +381,7 @@ impl<'p> Translation<'p> {
             format!("Script={name}")
         };
         let class = format!(r"\p{{{class}}}");
+
         let is_known = name.starts_with(|first: char| first.is_ascii_uppercase())
             && Regex::new(&class).is_ok();
         if is_known {
@@ -423,6 +434,7 @@ impl<'p> Translation<'p> {
         let mut ranges = String::new();
         let is_negated = self.skip('^');
         let mut is_first = true;
+
         loop {
             match self.rest.next().ok_or(PatternError::Class)? {
                 ']' if !is_first => break,
@@ -434,11 +446,13 @@ impl<'p> Translation<'p> {
         self.atom(&format!("[{}{ranges}]", if is_negated { "^" } else { "" }))
     }
 
-    /// `[:alpha:]`. False, with nothing read, if there is no end to it.
+    /// Translates a class such as `[:alpha:]`. Returns false, and consumes nothing, if no `:]`
+    /// follows.
     fn named_class(&mut self, ranges: &mut String) -> Result<bool, PatternError> {
         if self.lacks_named_end {
             return Ok(false);
         }
+
         let mut rest = self.rest.clone().skip(1);
         let mut ahead = String::new();
         while !ahead.ends_with(":]")
@@ -450,6 +464,7 @@ impl<'p> Translation<'p> {
             self.lacks_named_end = true;
             return Ok(false);
         };
+
         let (plain, is_negated) = name
             .strip_prefix('^')
             .map_or((name, false), |plain| (plain, true));
@@ -457,9 +472,13 @@ impl<'p> Translation<'p> {
             .iter()
             .find(|(known, _)| *known == plain)
             .ok_or(PatternError::Class)?;
+
         self.count_wide_class(is_negated && self.ignores_case)?;
         let _ = write!(ranges, "[{}{known}]", if is_negated { "^" } else { "" });
-        (0..name.chars().count() + 3).for_each(|_| _ = self.rest.next());
+        // Consumes the colon, the name and `:]`.
+        for _ in 0..name.chars().count() + 3 {
+            self.rest.next();
+        }
         Ok(true)
     }
 
@@ -476,8 +495,10 @@ impl<'p> Translation<'p> {
                 return Ok(());
             }
         }
+
         let low = self.class_char(first)?;
         push_char(ranges, low);
+
         let mut ahead = self.rest.clone();
         let is_range = ahead.next() == Some('-') && ahead.peek().is_some_and(|next| *next != ']');
         if is_range {
@@ -503,8 +524,8 @@ impl<'p> Translation<'p> {
     }
 }
 
-/// A character that stands for itself wherever it is put. Surrogates are none, so every one has a number to
-/// write.
+/// Writes a character as a literal that is valid anywhere in a pattern. A `char` is never a
+/// surrogate, so each has a valid escape.
 fn push_char(output: &mut String, literal: char) {
     if literal.is_ascii_alphanumeric() {
         output.push(literal);

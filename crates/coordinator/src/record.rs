@@ -12,12 +12,12 @@ const OFFSET_VERSION: i16 = 4;
 const EXPIRING_OFFSET_VERSION: i16 = 1;
 const GROUP_METADATA_VERSION: i16 = 3;
 
-/// One record to append. A record without a value is a tombstone: it takes back what its key said.
+/// One record to append. A record without a value is a tombstone, which deletes its key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CoordinatorRecord<'a> {
     /// What the record is about.
     pub key: GroupKey<'a>,
-    /// What it says about it.
+    /// The value; `None` for a tombstone.
     pub value: Option<GroupValue<'a>>,
 }
 
@@ -81,15 +81,15 @@ impl<'a> CoordinatorRecord<'a> {
     /// Appends the record's key as it is stored.
     ///
     /// # Errors
-    /// If a name is longer than the format can say.
+    /// If a name is too long for the format.
     pub fn encode_key(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         self.key.encode(writer)
     }
 
-    /// Appends the record's value as it is stored, and says whether there is one.
+    /// Appends the record's value as it is stored. Returns whether it has one.
     ///
     /// # Errors
-    /// If a string is longer than the format can say.
+    /// If a string is too long for the format.
     pub fn encode_value(&self, writer: &mut Writer) -> Result<bool, EncodeError> {
         let Some(value) = &self.value else {
             return Ok(false);

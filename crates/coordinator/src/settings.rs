@@ -23,11 +23,11 @@ pub struct GroupSettings {
     pub offsets_retention_check_interval_ms: i64,
     /// `offsets.commit.timeout.ms`: how long an answer waits for its records to be committed.
     pub offsets_commit_timeout_ms: i64,
-    /// What is set for consumer groups.
+    /// The settings of consumer groups.
     pub consumer: ConsumerGroupSettings,
-    /// What is set for share groups.
+    /// The settings of share groups.
     pub share: ShareGroupSettings,
-    /// What is set for streams groups.
+    /// The settings of streams groups.
     pub streams: StreamsGroupSettings,
 }
 
@@ -42,8 +42,8 @@ pub struct ShareGroupSettings {
     pub assignment_interval_ms: Ranged,
     /// `max.size`: the most members of a group.
     pub max_size: usize,
-    /// `initialize.retry.interval.ms`: after how long a partition's state is initialised again if nothing was
-    /// heard of it.
+    /// `initialize.retry.interval.ms`: how long to wait for a partition's state to be initialised
+    /// before trying again.
     pub initialize_retry_interval_ms: i64,
 }
 
@@ -152,27 +152,27 @@ pub struct GroupOverrides {
 /// Returns the overrides of a group in the metadata. The caller owns the table of settings, and so their parser.
 pub type ReadOverrides = fn(&klamm_metadata::MetadataImage, &str) -> GroupOverrides;
 
-/// A setting that a group may have a value of its own for, and the range that the broker allows.
+/// A setting that a group may override, and the range that the broker allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ranged {
-    /// What counts for groups that set nothing.
+    /// The value for groups that set nothing.
     pub default: i32,
-    /// The least that a group gets.
+    /// The lowest value that a group gets.
     pub min: i32,
-    /// The most that a group gets.
+    /// The highest value that a group gets.
     pub max: i32,
 }
 
 impl Ranged {
-    /// The value for a group that may set its `own`. One that was allowed when it was set and is no longer
-    /// is moved into the range.
+    /// Returns the value for a group whose override is `own`. The override is clamped, since the
+    /// range may have changed after it was set.
     #[must_use]
     pub fn with_override(self, own: Option<i32>) -> i32 {
         own.map_or(self.default, |own| own.min(self.max).max(self.min))
     }
 }
 
-/// Which conversions between classic and consumer groups are allowed while members are there.
+/// Which conversions between classic and consumer groups are allowed while a group has members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MigrationPolicy {
     /// None, and no members of both protocols in one group.
@@ -186,7 +186,7 @@ pub enum MigrationPolicy {
 }
 
 impl MigrationPolicy {
-    /// The policy that a setting names, in any case.
+    /// Returns the policy with this name, ignoring case.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         let all = [

@@ -13,7 +13,7 @@ use crate::turn::Turn;
 #[derive(Debug, Default, PartialEq)]
 #[must_use]
 pub struct Step<'a> {
-    /// May leave at once: everything they tell is committed, or needs no commit.
+    /// Answers that may be sent at once: they depend on no uncommitted record.
     pub answers: Vec<Answer>,
     /// Must be appended to the shard's partition before its next input, and handed back with
     /// [`Shard::appended`](crate::Shard::appended) or [`Shard::append_failed`](crate::Shard::append_failed).
@@ -34,7 +34,8 @@ impl Step<'_> {
 #[derive(Debug, PartialEq)]
 #[must_use]
 pub struct Write<'a> {
-    /// At least one, but for the marker of a transaction; to be appended in this order, as one batch.
+    /// The records to append in this order, as one batch. Empty only for the marker of a
+    /// transaction.
     pub records: Vec<CoordinatorRecord<'a>>,
     pub(crate) completion: Completion,
     pub(crate) conversion: Option<Conversion>,
@@ -43,7 +44,8 @@ pub struct Write<'a> {
 /// A group changes its kind with a write. The group that is not in the shard travels with the write.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Conversion {
-    /// This empty consumer group gave way to a classic group. It comes back if the append fails.
+    /// A classic group has replaced this empty consumer group, which is restored if the append
+    /// fails.
     Replaced {
         group_id: Arc<str>,
         group: Box<ConsumerGroup>,
@@ -64,8 +66,7 @@ impl<'a> Write<'a> {
         }
     }
 
-    /// What the batch has to say of a transaction. `None` for records that count as soon as they are
-    /// committed.
+    /// Returns how the batch belongs to a transaction; `None` if it belongs to none.
     #[must_use]
     pub fn transactional_batch(&self) -> Option<TransactionalBatch> {
         match &self.completion {

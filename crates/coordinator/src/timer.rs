@@ -45,7 +45,7 @@ pub(crate) struct Timer {
     sequence: u64,
 }
 
-/// A queue entry that came due; whether its timer did too is for [`TimerQueue::is_due`] to say.
+/// A queue entry that came due. [`TimerQueue::is_due`] tells whether its timer did too.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DueEntry {
     queued_ms: i64,
@@ -102,6 +102,7 @@ impl TimerQueue {
         else {
             return false;
         };
+
         let deadline_ms = armed.deadline_ms;
         *timer = None;
         if deadline_ms > now_ms {

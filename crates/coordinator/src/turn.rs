@@ -60,7 +60,7 @@ impl<'t> Turn<'t> {
     }
 
     pub(crate) fn answer_join(&mut self, parked: Parked, mut response: JoinGroupResponse<'static>) {
-        // No protocol is null from version 7 on, and an empty name before.
+        // A missing protocol is null from version 7 on, and an empty name before.
         let name = response.protocol_name.filter(|name| !name.is_empty());
         response.protocol_name = if parked.api_version < 7 {
             name.or(Some("".into()))

@@ -1,9 +1,10 @@
 //! The uniform assignor where members subscribe to different topics.
 //!
-//! Members keep what they have of the topics they still subscribe to. The remaining partitions go, topic by
-//! topic, to the member with the fewest. Then topics are gone over again and again, and partitions move from
-//! those who have most to those who have least, until nothing changes or it has taken too long: with
-//! subscriptions that overlap only partly, moving a partition of one topic can make room for another.
+//! Members keep their partitions of the topics that they still subscribe to. The remaining
+//! partitions go, topic by topic, to the least loaded member. Then partitions move from the most
+//! loaded members to the least loaded, in rounds over all topics, until nothing changes or the
+//! rounds are used up. Several rounds are needed because subscriptions may overlap only partly:
+//! moving a partition of one topic can make room for another.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -12,8 +13,8 @@ use klamm_protocol::Uuid;
 
 use super::{Partitions, Subscribers};
 
-/// How often all topics are gone over at most. One round is enough where subscriptions are equal, and each
-/// later one about halves the difference that is left.
+/// The most rounds over all topics. One round is enough if subscriptions are equal, and each later
+/// one about halves the difference that is left.
 const ROUNDS_MAX: usize = 16;
 
 struct Topic {
@@ -38,15 +39,15 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
 }
 
 impl Balance {
-    /// The members with what they keep.
+    /// Starts with the partitions that each member keeps from its previous assignment.
     fn new(subscribers: &Subscribers) -> Self {
         let mut subscribed: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (index, member) in subscribers.members.iter().enumerate() {
-            member
-                .topics
-                .iter()
-                .for_each(|topic| subscribed.entry(*topic).or_default().push(index));
+            for topic in member.topics.iter() {
+                subscribed.entry(*topic).or_default().push(index);
+            }
         }
+
         let mut loads = vec![0; subscribers.members.len()];
         let topic = |(id, members): (Uuid, Vec<usize>)| {
             let mut owners = vec![None; subscribers.partitions_of(id).len()];
@@ -73,7 +74,9 @@ impl Balance {
             }
         };
         let mut topics: Vec<Topic> = subscribed.into_iter().map(topic).collect();
-        // Those first whose subscribers have to take most, and of these the ones that fewest can take.
+
+        // Topics with the most partitions per subscriber come first, then those with the fewest
+        // subscribers.
         topics.sort_by(|left, right| {
             let left_weight = left.owners.len() * right.subscribers.len();
             let right_weight = right.owners.len() * left.subscribers.len();
@@ -103,6 +106,7 @@ impl Balance {
         let shared: Vec<usize> = (0..self.topics.len())
             .filter(|&index| self.topics[index].subscribers.len() > 1)
             .collect();
+
         let mut last_moved = None;
         for _ in 0..ROUNDS_MAX {
             for &index in &shared {
@@ -110,6 +114,7 @@ impl Balance {
                     return;
                 }
                 let has_moved = self.even_out_topic(index);
+                // A full round without a move ends at the topic that moved last.
                 if has_moved || last_moved.is_none() {
                     last_moved = Some(index);
                 }
@@ -125,6 +130,7 @@ impl Balance {
         let mut givers = Givers::new(topic, loads);
         let mut takers = least_loaded_first(&topic.subscribers, loads);
         let mut has_moved = false;
+
         while let Some((giver_load, partition)) = givers.next(loads) {
             let Some(Reverse((taker_load, place, taker))) = takers.pop() else {
                 break;
@@ -132,8 +138,10 @@ impl Balance {
             if giver_load <= taker_load + 1 {
                 break;
             }
-            let giver = topic.owners[partition].replace(taker);
-            giver.into_iter().for_each(|giver| loads[giver] -= 1);
+
+            if let Some(giver) = topic.owners[partition].replace(taker) {
+                loads[giver] -= 1;
+            }
             loads[taker] += 1;
             takers.push(Reverse((taker_load + 1, place, taker)));
             has_moved = true;
@@ -157,7 +165,8 @@ impl Balance {
     }
 }
 
-/// Members by load; among equals the one that had less at first, then the first.
+/// Returns a heap of `(load, initial rank, member)` with the least loaded member on top. Ties go to
+/// the member that had less at first, then to the lower index.
 fn least_loaded_first(
     members: &[usize],
     loads: &[usize],
@@ -174,17 +183,17 @@ fn sorted_by_load(members: &[usize], loads: &[usize]) -> Vec<usize> {
     sorted
 }
 
-/// The subscribers of a topic that have partitions of it to give, the one with most first.
+/// The subscribers of a topic that have partitions of it to give, the most loaded first.
 ///
-/// Members are taken in rounds: all that have as many as the one with most give one partition each, from the
-/// last to the first; then those with one less join them, and so on.
+/// Members are taken in rounds. All members with the highest load give one partition each, from the
+/// last to the first. Then the members with one partition less join them, and so on.
 struct Givers {
     /// By load at first; those with nothing to give are moved behind `end`.
     members: Vec<usize>,
     /// The members of this round are from here on, up to `end`.
     start: usize,
     end: usize,
-    /// One behind the next of the round.
+    /// The index after that of the member that gives next.
     next: usize,
     /// What the members of the round had when it began.
     load: usize,
@@ -197,10 +206,11 @@ impl Givers {
         let members = sorted_by_load(&topic.subscribers, loads);
         let mut partitions: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (partition, owner) in topic.owners.iter().enumerate() {
-            owner
-                .iter()
-                .for_each(|&owner| partitions.entry(owner).or_default().push(partition));
+            if let Some(owner) = *owner {
+                partitions.entry(owner).or_default().push(partition);
+            }
         }
+
         let load = members.last().map_or(0, |&member| loads[member]) + 1;
         let count = members.len();
         Self {
@@ -213,12 +223,14 @@ impl Givers {
         }
     }
 
-    /// The next partition to give, and how many its owner had when the round began.
+    /// Returns the load of the next giver at the start of the round, and the partition that it
+    /// gives.
     fn next(&mut self, loads: &[usize]) -> Option<(usize, usize)> {
         loop {
             if self.next <= self.start {
                 self.begin_round(loads);
             }
+
             self.next = self.next.checked_sub(1)?;
             match self
                 .partitions
@@ -241,6 +253,7 @@ impl Givers {
             Some(load) if self.end <= self.start => load,
             _ => self.load.saturating_sub(1),
         };
+
         while self.start > 0 && loads[self.members[self.start - 1]] == self.load {
             self.start -= 1;
         }

@@ -1,8 +1,8 @@
 //! The coordinator's own assignors, which divide partitions among a group's members.
 //!
-//! They are functions of their input alone. Kafka's own results depend on the order of its hash maps here and
-//! there: for consumers, members and topics are taken in order in these places; for tasks, in the same order
-//! as Kafka's.
+//! They depend on their input alone. In some places Kafka's results depend on the order of its hash
+//! maps. There the consumer assignors take members and topics in sorted order, and the task
+//! assignor uses the same order as Kafka.
 
 mod balance;
 mod order;
@@ -39,9 +39,9 @@ pub struct Subscriber {
 pub struct Subscribers {
     /// The members, by member id.
     pub members: Vec<Subscriber>,
-    /// How many partitions each topic has; all topics that somebody subscribes to are in here.
+    /// The number of partitions of each topic that a member subscribes to.
     pub partition_counts: BTreeMap<Uuid, i32>,
-    /// Whether all members subscribe to the same.
+    /// Whether all members have the same subscription.
     pub is_uniform: bool,
 }
 
@@ -55,7 +55,7 @@ pub enum ConsumerAssignor {
 }
 
 impl ConsumerAssignor {
-    /// The assignor that members and settings call `name`.
+    /// Returns the assignor with this name, as members and settings spell it.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range]
@@ -63,7 +63,7 @@ impl ConsumerAssignor {
             .find(|assignor| assignor.name() == name)
     }
 
-    /// As members and settings call it.
+    /// Returns the name by which members and settings refer to the assignor.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -72,7 +72,8 @@ impl ConsumerAssignor {
         }
     }
 
-    /// The partitions of each member, in the order of the members. A partition goes to one member at most.
+    /// Returns the partitions of each member, in the order of the members. A partition goes to at
+    /// most one member.
     #[must_use]
     pub fn assign(self, subscribers: &Subscribers) -> Vec<Partitions> {
         match self {

@@ -1,18 +1,21 @@
-//! The order in which Java's collections give out their elements.
+//! The iteration order of Java's collections.
 //!
-//! Kafka's assignor of streams groups leaves it to them which of several equally loaded processes gets a
-//! task. Reaching the same assignment needs the same order of processes and members.
+//! In Kafka's assignor of streams groups, that order decides which of several equally loaded
+//! processes gets a task. The same assignment therefore needs the same order of processes and
+//! members.
 
-/// The capacity of a hash map that was made without saying how large it will be.
+/// The initial capacity of a hash map that was created without one.
 pub(super) const DEFAULT_CAPACITY: usize = 16;
 
-/// The places of `keys`, in the order in which a Java hash map that was made for `capacity` elements gives
-/// them out. They were put into it as they come.
+/// Returns the indexes of `keys` in the iteration order of a Java hash map with this initial
+/// `capacity`. The keys are inserted in their given order.
 pub(super) fn of_hash_map<K: AsRef<str>>(keys: &[K], capacity: usize) -> Vec<usize> {
     let mut buckets = capacity.max(1).next_power_of_two();
+    // Java doubles the table when it is more than three quarters full.
     while keys.len() > buckets * 3 / 4 {
         buckets *= 2;
     }
+
     let bucket = |key: &K| hash(key.as_ref()) as usize & (buckets - 1);
     let mut order: Vec<usize> = (0..keys.len()).collect();
     order.sort_by_key(|&place| bucket(&keys[place]));
@@ -27,7 +30,8 @@ fn hash(text: &str) -> u32 {
     hash ^ (hash >> 16)
 }
 
-/// A queue that gives out the element with the least load first, and equals as Java's priority queue does.
+/// A queue that yields the element with the least load first. It breaks ties as Java's priority
+/// queue does.
 #[derive(Debug)]
 pub(super) struct LeastLoaded<L> {
     heap: Vec<(L, usize)>,
@@ -36,7 +40,9 @@ pub(super) struct LeastLoaded<L> {
 impl<L: PartialOrd + Copy> LeastLoaded<L> {
     pub(super) fn of(elements: impl Iterator<Item = (L, usize)>) -> Self {
         let mut queue = Self { heap: Vec::new() };
-        elements.for_each(|(load, element)| queue.push(load, element));
+        for (load, element) in elements {
+            queue.push(load, element);
+        }
         queue
     }
 
@@ -57,6 +63,7 @@ impl<L: PartialOrd + Copy> LeastLoaded<L> {
         if self.heap.is_empty() {
             return None;
         }
+
         let (_, first) = self.heap.swap_remove(0);
         let mut place = 0;
         while let Some(child) = self.lesser_child(place) {

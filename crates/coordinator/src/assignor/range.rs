@@ -1,4 +1,4 @@
-//! The range assignor: each topic by itself is cut into runs, one for each of its subscribers.
+//! The range assignor: each topic is cut into consecutive ranges, one for each of its subscribers.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use klamm_protocol::Uuid;
 
 use super::{Partitions, Subscribers};
 
-/// What of a topic is still to be given away.
+/// The partitions of a topic that are not assigned yet.
 struct Topic {
     next: i32,
     /// How many partitions every subscriber gets.
@@ -21,6 +21,7 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     for topic in members.iter().flat_map(|member| member.topics.iter()) {
         *subscriber_counts.entry(*topic).or_default() += 1;
     }
+
     let cut = |(&topic, &count): (&Uuid, &i32)| {
         let partitions = subscribers.partitions_of(topic).end;
         (
@@ -43,6 +44,7 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
             member.instance_id.as_ref().unwrap_or(&member.id),
         )
     });
+
     let mut assigned = vec![Partitions::new(); members.len()];
     for index in order {
         for id in members[index].topics.iter() {

@@ -1,7 +1,7 @@
-//! The assignor for share groups: partitions may be with many members.
+//! The assignor for share groups, in which several members may consume one partition.
 //!
-//! Every partition goes to as many members as there are for each partition, rounded up, and members get
-//! equally many. A member keeps its partitions as far as that allows.
+//! Each partition goes to the same number of members: the members per partition, rounded up. All
+//! members get equally many partitions. A member keeps its partitions as far as that allows.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,13 +12,14 @@ use super::{Partitions, Subscribers};
 
 type Partition = (Uuid, i32);
 
-/// The partitions of each member, in the order of the members. Only `assignable` ones are handed out. Where
-/// members subscribe to different topics, each topic is shared by itself.
+/// Returns the partitions of each member, in the order of the members. Only `assignable` partitions
+/// are assigned. If members subscribe to different topics, each topic is divided separately.
 #[must_use]
 pub fn assign(subscribers: &Subscribers, assignable: &Partitions) -> Vec<Partitions> {
     let members = &subscribers.members;
     let mut assigned = vec![Partitions::new(); members.len()];
     let all: Vec<usize> = (0..members.len()).collect();
+
     if subscribers.is_uniform {
         let topics = members
             .first()
@@ -30,6 +31,7 @@ pub fn assign(subscribers: &Subscribers, assignable: &Partitions) -> Vec<Partiti
         share(subscribers, &all, pool, &mut assigned);
         return assigned;
     }
+
     let topics: BTreeSet<Uuid> = members
         .iter()
         .flat_map(|member| member.topics.iter().copied())
@@ -68,11 +70,13 @@ fn share(
     if members.is_empty() || pool.is_empty() {
         return;
     }
+
     let holders_wanted = members.len().div_ceil(pool.len());
     let mut holdings = Holdings::new(subscribers, members, pool);
     holdings.take_from_overfilled(holders_wanted);
     holdings.take_from_overshared(holders_wanted);
     holdings.hand_out(holders_wanted);
+
     for (member, held) in members.iter().zip(holdings.held) {
         for (topic, index) in held {
             assigned[*member].entry(topic).or_default().insert(index);
@@ -80,20 +84,22 @@ fn share(
     }
 }
 
-/// Who has what while it is shared out. Members are numbered by their place in the pool's list.
+/// The assignment while it is computed. A member's number is its index among the members that share
+/// the pool.
 struct Holdings {
     held: Vec<BTreeSet<Partition>>,
     holders: BTreeMap<Partition, BTreeSet<usize>>,
 }
 
 impl Holdings {
-    /// What members have of the pool from before.
+    /// Starts with the partitions of the pool that the members had before.
     fn new(subscribers: &Subscribers, members: &[usize], pool: Vec<Partition>) -> Self {
         let mut holders: BTreeMap<_, _> = pool
             .into_iter()
             .map(|partition| (partition, BTreeSet::new()))
             .collect();
         let mut held = vec![BTreeSet::new(); members.len()];
+
         for (place, member) in members.iter().enumerate() {
             let before = subscribers.members[*member].assigned.iter();
             for partition in before
@@ -115,7 +121,7 @@ impl Holdings {
         up_to(place + 1) - up_to(place)
     }
 
-    /// Members with too many partitions give up those that most others have too.
+    /// Members with too many partitions give up the partitions that have the most holders.
     fn take_from_overfilled(&mut self, holders_wanted: usize) {
         for place in 0..self.held.len() {
             let excess = self.held[place]
@@ -124,14 +130,14 @@ impl Holdings {
             if excess > 0 {
                 let mut held: Vec<_> = self.held[place].iter().copied().collect();
                 held.sort_by_key(|partition| (Reverse(self.holders[partition].len()), *partition));
-                held.iter()
-                    .take(excess)
-                    .for_each(|partition| self.take(place, partition));
+                for partition in held.iter().take(excess) {
+                    self.take(place, partition);
+                }
             }
         }
     }
 
-    /// Partitions that too many members have are taken from those that have the most.
+    /// Takes each partition that has too many holders from its most loaded holders.
     fn take_from_overshared(&mut self, holders_wanted: usize) {
         let overshared = self
             .holders
@@ -142,10 +148,9 @@ impl Holdings {
             let mut holders: Vec<_> = self.holders[&partition].iter().copied().collect();
             holders.sort_by_key(|place| Reverse((self.held[*place].len(), *place)));
             let excess = holders.len() - holders_wanted;
-            holders
-                .iter()
-                .take(excess)
-                .for_each(|place| self.take(*place, &partition));
+            for place in holders.iter().take(excess) {
+                self.take(*place, &partition);
+            }
         }
     }
 
@@ -156,7 +161,7 @@ impl Holdings {
         }
     }
 
-    /// Gives partitions that too few members have to those with too few partitions, by turns.
+    /// Gives partitions with too few holders to members with too few partitions, round-robin.
     fn hand_out(&mut self, holders_wanted: usize) {
         let wanted: Vec<_> = (0..self.held.len())
             .map(|place| self.wanted(place, holders_wanted))
@@ -164,6 +169,7 @@ impl Holdings {
         let mut waiting: VecDeque<usize> = (0..self.held.len())
             .filter(|place| self.held[*place].len() < wanted[*place])
             .collect();
+
         for (partition, holders) in &mut self.holders {
             let mut passed_over = Vec::new();
             while holders.len() < holders_wanted
@@ -178,10 +184,11 @@ impl Holdings {
                     waiting.push_back(place);
                 }
             }
-            passed_over
-                .into_iter()
-                .rev()
-                .for_each(|place| waiting.push_front(place));
+
+            // Members that hold this partition already keep their turn for the next one.
+            for place in passed_over.into_iter().rev() {
+                waiting.push_front(place);
+            }
         }
     }
 }

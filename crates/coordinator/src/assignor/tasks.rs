@@ -1,9 +1,9 @@
 //! The assignor of streams groups, which Kafka calls `sticky`.
 //!
-//! An active task stays with the member that runs it, or goes to one that has a copy of its state. The
-//! remaining tasks go to the process with the least load for its number of members. Standby tasks keep
-//! further copies, each in another process. No member gets more than its fair share by being the one that had
-//! a task before.
+//! An active task stays with the member that runs it, or goes to one that has a copy of its state.
+//! The remaining tasks go to the process with the least load for its number of members. Standby
+//! tasks keep further copies, each in another process. Stickiness never gives a member more than
+//! its fair share.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -20,11 +20,11 @@ pub struct TaskRunner {
     pub id: Arc<str>,
     /// The process it runs in, which shares its disk with all its members.
     pub process_id: Arc<str>,
-    /// What it runs now.
+    /// The tasks that it runs now.
     pub active: BTreeSet<TaskId>,
-    /// What it keeps copies of now.
+    /// The tasks that it keeps copies of now.
     pub standby: BTreeSet<TaskId>,
-    /// How much of the state of tasks it says to have on its disk.
+    /// The offset that it reports for each task's state on its disk.
     pub offsets: BTreeMap<TaskId, i64>,
 }
 
@@ -42,9 +42,9 @@ pub struct TaskSource {
 /// What is to be assigned, and to whom.
 #[derive(Debug, Clone)]
 pub struct TaskGroup {
-    /// In the order of their ids.
+    /// The members, in the order of their ids.
     pub members: Vec<TaskRunner>,
-    /// In the order of their ids.
+    /// The subtopologies, in the order of their ids.
     pub sources: Vec<TaskSource>,
     /// How many copies of a task's state are wanted beside the one in use.
     pub standby_replicas: usize,
@@ -53,19 +53,20 @@ pub struct TaskGroup {
 /// The tasks of one member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AssignedTasks {
-    /// Those it runs.
+    /// The tasks that the member runs.
     pub active: BTreeSet<TaskId>,
-    /// Those it keeps copies of.
+    /// The tasks that the member keeps copies of.
     pub standby: BTreeSet<TaskId>,
 }
 
 impl TaskGroup {
-    /// The tasks of each member, in the order of the members.
+    /// Returns the tasks of each member, in the order of the members.
     #[must_use]
     pub fn assign(&self) -> Vec<AssignedTasks> {
         if self.members.is_empty() {
             return Vec::new();
         }
+
         let mut assignment = Assignment::new(self);
         assignment.assign_active(self.tasks(|_| true));
         if self.standby_replicas > 0 {
@@ -93,7 +94,7 @@ enum Role {
     Standby,
 }
 
-/// The fair share of those members that have not reached theirs yet.
+/// The fair share of the members that have not reached theirs yet.
 struct Quota {
     tasks: i64,
     members: i64,
@@ -110,7 +111,7 @@ impl Quota {
         }
     }
 
-    /// A member has `count` tasks now.
+    /// Notes that a member now has `count` tasks.
     fn note(&mut self, count: i64) {
         if count == self.share {
             self.members -= 1;
@@ -132,7 +133,7 @@ struct Process {
     members: Vec<usize>,
     tasks: HashSet<TaskId>,
     task_count: usize,
-    /// The members by their numbers of tasks, while nobody was given one directly.
+    /// The members by their number of tasks. It is dropped when a member is given a task directly.
     by_load: Option<LeastLoaded<i64>>,
 }
 
@@ -152,9 +153,9 @@ struct Assignment<'g> {
     /// By member: how many tasks it has.
     counts: Vec<i64>,
     assigned: Vec<AssignedTasks>,
-    /// Who ran a task until now.
+    /// The member that ran each task until now.
     previous: HashMap<&'g TaskId, usize>,
-    /// Who has a copy of a task's state, the best first.
+    /// The members that have a copy of each task's state, the best first.
     copies: HashMap<&'g TaskId, Vec<usize>>,
     active_quota: Quota,
     quota: Quota,
@@ -165,6 +166,7 @@ impl<'g> Assignment<'g> {
         let members = &group.members;
         let ids: Vec<&str> = members.iter().map(|member| &*member.id).collect();
         let order = of_hash_map(&ids, DEFAULT_CAPACITY);
+
         let mut process_ids: Vec<&str> = Vec::new();
         let mut known: HashMap<&str, usize> = HashMap::new();
         let mut process_of = vec![0; members.len()];
@@ -184,6 +186,7 @@ impl<'g> Assignment<'g> {
             processes[process].members.push(member);
             process_of[member] = process;
         }
+
         let active: i64 = group
             .sources
             .iter()
@@ -191,6 +194,7 @@ impl<'g> Assignment<'g> {
             .sum();
         let stateful = group.sources.iter().filter(|source| source.is_stateful);
         let copies: i64 = stateful.map(|source| i64::from(source.tasks)).sum();
+
         Self {
             members,
             process_order: of_hash_map(&process_ids, members.len()),
@@ -208,25 +212,36 @@ impl<'g> Assignment<'g> {
         }
     }
 
+    /// Offers each task to its previous owner, then to a member with a copy of its state. The rest
+    /// go to the least loaded processes.
     fn assign_active(&mut self, mut tasks: Vec<TaskId>) {
         tasks.sort_by(|left, right| (left.1, &left.0).cmp(&(right.1, &right.0)));
-        tasks.retain(|task| {
-            let previous = self.previous.get(task).copied();
-            !self.give_within_share(previous, task)
-        });
-        tasks.retain(|task| {
-            let copy = self.least_loaded_copy(task, Role::Active);
-            !self.give_within_share(copy, task)
-        });
-        tasks.sort();
-        let mut queue = self.processes_by_load();
+        let mut without_owner = Vec::new();
         for task in tasks {
+            let previous = self.previous.get(&task).copied();
+            if !self.give_within_share(previous, &task) {
+                without_owner.push(task);
+            }
+        }
+
+        let mut left_over = Vec::new();
+        for task in without_owner {
+            let copy = self.least_loaded_copy(&task, Role::Active);
+            if !self.give_within_share(copy, &task) {
+                left_over.push(task);
+            }
+        }
+
+        left_over.sort();
+        let mut queue = self.processes_by_load();
+        for task in left_over {
             let Some(process) = queue.pop() else { return };
             self.give_to_process(process, &task, Role::Active);
             queue.push(self.processes[process].load(), process);
         }
     }
 
+    /// Gives the member the active task if it is below its fair share. Returns whether it did.
     fn give_within_share(&mut self, member: Option<usize>, task: &TaskId) -> bool {
         let Some(member) = member.filter(|&member| self.counts[member] < self.active_quota.share)
         else {
@@ -240,11 +255,15 @@ impl<'g> Assignment<'g> {
         tasks.sort_by(|left, right| (right.1, &right.0).cmp(&(left.1, &left.0)));
         let mut left_over = Vec::new();
         for task in tasks {
-            let missing = (0..replicas).find(|_| !self.give_copy_to_owner(&task));
-            if let Some(given) = missing {
+            let mut given = 0;
+            while given < replicas && self.give_copy_to_owner(&task) {
+                given += 1;
+            }
+            if given < replicas {
                 left_over.push((task, replicas - given));
             }
         }
+
         left_over.sort_by(|(left, _), (right, _)| right.cmp(left));
         let mut queue = self.processes_by_load();
         for (task, missing) in left_over {
@@ -256,7 +275,7 @@ impl<'g> Assignment<'g> {
         }
     }
 
-    /// Gives a standby task to somebody who has the state already.
+    /// Gives a standby task to a member that has the state already. Returns whether there was one.
     fn give_copy_to_owner(&mut self, task: &TaskId) -> bool {
         let has_room = |all: &Self, member: usize| all.counts[member] < all.quota.share;
         let previous = self.previous.get(task).copied();
@@ -285,9 +304,10 @@ impl<'g> Assignment<'g> {
                 break;
             }
         }
-        seen.into_iter()
-            .rev()
-            .for_each(|process| queue.push(self.processes[process].load(), process));
+
+        for process in seen.into_iter().rev() {
+            queue.push(self.processes[process].load(), process);
+        }
         is_given
     }
 
@@ -295,7 +315,8 @@ impl<'g> Assignment<'g> {
         self.processes[self.process_of[member]].tasks.contains(task)
     }
 
-    /// Of those who have a copy of the task's state, the first, or one that is less loaded in every way.
+    /// Returns a member with a copy of the task's state. A later one replaces an earlier one only
+    /// if both its process and the member itself are less loaded.
     fn least_loaded_copy(&self, task: &TaskId, role: Role) -> Option<usize> {
         let mut best: Option<(usize, f64, i64)> = None;
         for &member in self.copies.get(task)? {
@@ -331,6 +352,7 @@ impl<'g> Assignment<'g> {
         if let [member] = members[..] {
             return self.give(member, task, role);
         }
+
         let mut by_load = kept.unwrap_or_else(|| {
             let ids: Vec<&str> = members
                 .iter()
@@ -341,6 +363,7 @@ impl<'g> Assignment<'g> {
                 .map(|place| members[place]);
             LeastLoaded::of(order.map(|member| (self.counts[member], member)))
         });
+
         if let Some(member) = by_load.pop() {
             self.give(member, task, role);
             by_load.push(self.counts[member], member);
@@ -353,6 +376,7 @@ impl<'g> Assignment<'g> {
         process.task_count += 1;
         process.tasks.insert(task.clone());
         self.counts[member] += 1;
+
         let assigned = &mut self.assigned[member];
         if role == Role::Active {
             assigned.active.insert(task.clone());
@@ -374,7 +398,8 @@ fn previous<'g>(members: &'g [TaskRunner], order: &[usize]) -> HashMap<&'g TaskI
     order.iter().flat_map(runs).collect()
 }
 
-/// Standby tasks count for more than state that a member found on its disk, and then what is further.
+/// Ranks the members that have each task's state. A standby task ranks above state that a member
+/// found on its disk. After that, the higher offset ranks first.
 fn ranked_copies<'g>(
     members: &'g [TaskRunner],
     order: &[usize],
@@ -397,6 +422,7 @@ fn ranked_copies<'g>(
             copies.entry(task).or_default().push((true, -offset, place));
         }
     }
+
     let rank = |mut ranked: Vec<(bool, i64, usize)>| {
         ranked.sort_by_key(|(is_found, offset, _)| (*is_found, *offset));
         ranked.into_iter().map(|(_, _, member)| member).collect()

@@ -28,12 +28,15 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
             share + usize::from(may_have_extra),
             &mut free,
         );
-        // One more than its share only if it holds it already, or if no later member could take it.
+
+        // A member gets one more than its share only if it holds that many already, or if too few
+        // members are left to take the extra partitions.
         let has_extra = may_have_extra && (room == 0 || members.len() - index <= extra);
         if may_have_extra && !has_extra {
             room -= 1;
         }
         extra -= usize::from(has_extra);
+
         assigned.push(kept);
         wanted.push(room);
     }
@@ -64,7 +67,8 @@ fn unassigned(subscribers: &Subscribers, topics: &BTreeSet<Uuid>) -> Vec<(Uuid, 
         .collect()
 }
 
-/// What a member keeps, and for how many more it has room. What it has too much of becomes free.
+/// Returns the partitions that a member keeps, and the room that it has left. Its surplus is added
+/// to `free`.
 fn keep(
     assigned: &Partitions,
     topics: &BTreeSet<Uuid>,

@@ -7,7 +7,8 @@ use super::group::{ClassicGroup, GroupState};
 use super::member::Member;
 
 impl ClassicGroup {
-    /// What members offered is told in a stable group only; before, there is no protocol it would be for.
+    /// The members' metadata is shown only for a stable group, since other states have no settled
+    /// protocol.
     pub(crate) fn describe(&self) -> DescribedGroup<'static> {
         let protocol = self
             .protocol_name
@@ -24,6 +25,7 @@ impl ClassicGroup {
                 .into(),
             member_assignment: member.assignment.clone().into(),
         };
+
         DescribedGroup {
             group_id: self.id.to_string().into(),
             group_state: self.state.name().into(),

@@ -1,4 +1,4 @@
-//! The state of a classic group and the ways to change it that keep it whole.
+//! The state of a classic group, and the changes that keep its invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::timer::Timer;
 /// The protocol type whose subscriptions this crate can read.
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// Where a classic group is in its life.
+/// The state of a classic group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupState {
     /// No members; perhaps committed offsets.
@@ -25,7 +25,7 @@ pub(crate) enum GroupState {
     PreparingRebalance,
     /// Waits for the leader's assignment.
     CompletingRebalance,
-    /// Everybody has an assignment.
+    /// Every member has an assignment.
     Stable,
 }
 
@@ -45,11 +45,11 @@ impl GroupState {
 /// joined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct InitialDelay {
-    /// How long the delay now running lasts.
+    /// The length of the current delay.
     pub(super) delay_ms: i64,
     /// By how much it may still be extended.
     pub(super) remaining_ms: i64,
-    /// Somebody joined while it ran.
+    /// Whether a member joined during the current delay.
     pub(super) has_newcomer: bool,
 }
 
@@ -75,14 +75,14 @@ pub(crate) struct ClassicGroup {
     pub(super) pending_sync: BTreeSet<Arc<str>>,
     /// By how many members each protocol is offered.
     pub(super) offers: BTreeMap<Box<str>, usize>,
-    /// The topics of all subscriptions; none where they cannot be told.
+    /// The topics of all subscriptions; `None` if the subscriptions cannot be read.
     pub(super) subscribed_topics: Option<BTreeSet<Box<str>>>,
     pub(super) parked_joins: usize,
     /// Set exactly while the first rebalance of an empty group is prepared.
     pub(super) initial_delay: Option<InitialDelay>,
     pub(super) join_timer: Option<Timer>,
     pub(super) sync_timer: Option<Timer>,
-    /// Why the rebalance began that is under way.
+    /// The reason for the rebalance in progress.
     pub(crate) rebalance_reason: Option<String>,
 }
 
@@ -127,13 +127,12 @@ impl ClassicGroup {
         &self.id
     }
 
-    /// Whether the group only holds offsets: it exists because somebody committed, not because somebody
-    /// joined.
+    /// Whether the group only holds offsets: a commit created it, not a join.
     pub(crate) fn is_simple(&self) -> bool {
         self.protocol_type.is_none() && self.is_unused()
     }
 
-    /// Whether nobody is in the group, or about to be.
+    /// Whether the group has neither members nor pending members.
     pub(crate) fn is_unused(&self) -> bool {
         self.is_empty() && self.pending_members.is_empty()
     }
@@ -142,7 +141,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// From when on the retention time of the group's offsets runs (KIP-211).
+    /// Returns when the retention time of the group's offsets starts (KIP-211).
     pub(crate) fn expiry(&self) -> Expiry {
         match self.state {
             _ if self.protocol_type.is_none() => Expiry::SinceCommit,
@@ -154,8 +153,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether offsets of `topic` are in use. A consumer group whose subscriptions cannot be told counts as
-    /// subscribed to everything.
+    /// Whether offsets of `topic` are in use. A consumer group whose subscriptions cannot be read
+    /// counts as subscribed to everything.
     pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         self.subscribed_topics
             .as_ref()
@@ -176,7 +175,7 @@ impl ClassicGroup {
         self.state_since_ms = Some(wall_ms);
     }
 
-    /// Whether `member_id` speaks for the member, and for `instance_id` where one is given.
+    /// Checks that `member_id` is a member, and that it owns `instance_id` if one is given.
     pub(super) fn validate_member(
         &self,
         member_id: &str,
@@ -189,6 +188,7 @@ impl ClassicGroup {
                 Some(_) => {}
             }
         }
+
         if self.members.contains_key(member_id) {
             Ok(())
         } else {
@@ -202,42 +202,49 @@ impl ClassicGroup {
             self.protocol_type = Some(protocol_type.into());
         }
         self.leader.get_or_insert_with(|| Arc::clone(&member.id));
+
         if let Some(instance_id) = &member.instance_id {
             self.static_members
                 .insert(instance_id.clone(), Arc::clone(&member.id));
         }
         self.pending_members.remove(&member.id);
         self.count_offers(&member.subscription.protocols);
+
         self.parked_joins += usize::from(parked.is_some());
         member.parked_join = parked;
         self.members.insert(Arc::clone(&member.id), member);
     }
 
-    /// Takes a member, or pending member, out. Requests it has waiting come back with it.
+    /// Removes a member or pending member. Returns the member with its waiting requests.
     pub(super) fn remove(&mut self, member_id: &str) -> Option<Member> {
         self.pending_members.remove(member_id);
         self.note_sync(member_id);
         let member = self.members.remove(member_id)?;
+
         self.uncount_offers(&member.subscription.protocols);
         self.parked_joins -= usize::from(member.parked_join.is_some());
         if let Some(instance_id) = &member.instance_id {
             self.static_members.remove(instance_id);
         }
+
         if self.is_leader(member_id) {
             self.leader = self.members.keys().next().cloned();
         }
         Some(member)
     }
 
-    /// Gives the place of a static member to `new_id`; what waited under the old id comes back.
+    /// Changes the id of a static member to `new_id`. Returns the join and the sync that waited
+    /// under the old id.
     pub(super) fn rename(
         &mut self,
         old_id: &str,
         new_id: &Arc<str>,
     ) -> Option<(Option<Parked>, Option<Parked>)> {
         let mut member = self.members.remove(old_id)?;
-        let parked = (member.parked_join.take(), member.parked_sync.take());
-        self.parked_joins -= usize::from(parked.0.is_some());
+        let parked_join = member.parked_join.take();
+        let parked_sync = member.parked_sync.take();
+        self.parked_joins -= usize::from(parked_join.is_some());
+
         member.id = Arc::clone(new_id);
         member.session = None;
         member.is_new = false;
@@ -245,16 +252,18 @@ impl ClassicGroup {
             self.static_members
                 .insert(instance_id.clone(), Arc::clone(new_id));
         }
+
         if self.is_leader(old_id) {
             self.leader = Some(Arc::clone(new_id));
         }
+
         // Nobody syncs under the old id any more.
         self.note_sync(old_id);
         self.members.insert(Arc::clone(new_id), member);
-        Some(parked)
+        Some((parked_join, parked_sync))
     }
 
-    /// No sync of this member is waited for any more.
+    /// Stops waiting for this member's SyncGroup.
     pub(super) fn note_sync(&mut self, member_id: &str) {
         self.pending_sync.remove(member_id);
         if self.pending_sync.is_empty() {
@@ -273,7 +282,7 @@ impl ClassicGroup {
         self.count_offers(&new);
     }
 
-    /// Lets a join wait. The one that waited before, if any, comes back: a member waits once.
+    /// Parks a join. Returns the member's previous waiting join, since a member has at most one.
     pub(super) fn park_join(&mut self, member_id: &str, parked: Parked) -> Option<Parked> {
         let member = self.members.get_mut(member_id)?;
         let superseded = member.parked_join.replace(parked);
@@ -292,12 +301,13 @@ impl ClassicGroup {
         self.members.len() == self.parked_joins && self.pending_members.is_empty()
     }
 
-    /// Makes sure that the leader is among those who joined; false when nobody did.
+    /// Makes sure that the leader is a member that has joined. Returns false if no member has.
     pub(super) fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |id: &Arc<str>| self.members.get(id).is_some_and(Member::is_awaiting_join);
         if self.leader.as_ref().is_some_and(has_joined) {
             return true;
         }
+
         let joined = self
             .members
             .values()
@@ -309,7 +319,7 @@ impl ClassicGroup {
         true
     }
 
-    /// The longest any member wants to be waited for.
+    /// Returns the longest rebalance timeout of any member.
     pub(super) fn rebalance_timeout_ms(&self) -> i64 {
         let longest = self
             .members
@@ -319,7 +329,7 @@ impl ClassicGroup {
         i64::from(longest.unwrap_or(0).max(0))
     }
 
-    /// Whether a member that offers `protocols` can be in this group together with those that are.
+    /// Whether a member that offers `protocols` is compatible with the present members.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -343,6 +353,7 @@ impl ClassicGroup {
                 *votes.entry(choice).or_default() += 1;
             }
         }
+
         let most = votes.values().copied().max()?;
         votes
             .into_iter()
@@ -350,11 +361,12 @@ impl ClassicGroup {
             .map(|(name, _)| name.into())
     }
 
-    /// Starts the next generation with the members there are.
+    /// Starts the next generation with the present members.
     pub(super) fn begin_next_generation(&mut self, wall_ms: i64) {
         self.generation = self.generation.wrapping_add(1);
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();
+
         let next = if self.members.is_empty() {
             GroupState::Empty
         } else {
@@ -372,6 +384,7 @@ impl ClassicGroup {
         if self.members.is_empty() {
             return Some(BTreeSet::new());
         }
+
         let protocol = self.protocol_name.as_deref()?;
         let mut topics = BTreeSet::new();
         for member in self.members.values() {

@@ -20,6 +20,7 @@ impl ClassicGroup {
         if generation != self.generation {
             return ErrorCode::ILLEGAL_GENERATION;
         }
+
         self.hear_from(turn, member_id);
         match self.state {
             GroupState::PreparingRebalance => ErrorCode::REBALANCE_IN_PROGRESS,
@@ -40,6 +41,7 @@ impl ClassicGroup {
         if generation < 0 && self.is_empty() {
             return Ok(());
         }
+
         if generation < 0 && member_id.is_empty() && instance_id.is_none() {
             return Err(ErrorCode::UNKNOWN_MEMBER_ID);
         }
@@ -47,6 +49,7 @@ impl ClassicGroup {
         if generation != self.generation {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
+
         // The member knows the new generation, but its partitions may already belong to another one.
         if self.state == GroupState::CompletingRebalance {
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);

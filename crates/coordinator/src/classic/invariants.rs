@@ -16,6 +16,7 @@ impl ClassicGroup {
         self.check_members();
         self.check_state();
         self.check_timers(timers);
+
         for member in self.members.values() {
             for waiting in [member.parked_join, member.parked_sync]
                 .into_iter()
@@ -52,14 +53,17 @@ impl ClassicGroup {
                 assert_eq!(other, None, "two members are instance {instance_id}");
             }
         }
+
         assert_eq!(self.offers, offers);
         assert_eq!(self.static_members, static_members);
+
         let waiting = self
             .members
             .values()
             .filter(|member| member.parked_join.is_some())
             .count();
         assert_eq!(self.parked_joins, waiting);
+
         assert!(
             self.pending_sync
                 .iter()
@@ -81,6 +85,7 @@ impl ClassicGroup {
             .values()
             .any(|member| member.parked_sync.is_some());
         let is_preparing = self.state == GroupState::PreparingRebalance;
+
         assert!(
             !waits_for_sync || self.state == GroupState::CompletingRebalance,
             "a sync waits in vain"
@@ -99,6 +104,7 @@ impl ClassicGroup {
             self.sync_timer.is_none() || !self.pending_sync.is_empty(),
             "nobody is to sync"
         );
+
         match self.state {
             GroupState::Empty => assert!(self.members.is_empty(), "an empty group with members"),
             GroupState::PreparingRebalance => assert!(self.pending_sync.is_empty()),
@@ -128,12 +134,14 @@ impl ClassicGroup {
                 "{key:?} is not queued"
             );
         };
+
         check(self.join_timer.as_ref(), Guards::Join);
         check(self.sync_timer.as_ref(), Guards::Sync);
         for (id, session) in &self.pending_members {
             assert!(session.is_some(), "nothing ends the wait for {id}");
             check(session.as_ref(), Guards::Session(Arc::clone(id)));
         }
+
         for (id, member) in &self.members {
             assert!(
                 member.session.is_some() || member.is_excused(),

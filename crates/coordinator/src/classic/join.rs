@@ -1,4 +1,4 @@
-//! JoinGroup: how a member gets in, or stays in.
+//! JoinGroup: how a member joins or rejoins a classic group.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::classic_subscription::Subscription;
 use crate::timer::Guards;
 use crate::turn::Turn;
 
-/// From this version on a member that brings no id is told one and must join again with it (KIP-394), so that
-/// joins whose answer got lost do not leave members behind that nobody is.
+/// From this version on, a member without an id is given one and must join again with it (KIP-394).
+/// A join whose response is lost then leaves no orphaned member behind.
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
 /// A JoinGroup request, read into what the group keeps.
@@ -57,6 +57,7 @@ impl ClassicGroup {
             let refusal = join_error(join.member_id, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
             return turn.answer_join(join.parked, refusal);
         }
+
         if join.member_id.is_empty() {
             self.join_new(turn, join, random);
         } else if self.pending_members.contains_key(join.member_id) {
@@ -66,7 +67,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes one out that there is no room for. The others may have waited for nobody else.
+    /// Removes a member that the group has no room for. The join phase may have waited only for
+    /// that member.
     fn leave_out(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         if let Some(member) = self.remove(member_id) {
             turn.dismiss(&member);
@@ -80,6 +82,7 @@ impl ClassicGroup {
             .instance_id
             .and_then(|instance_id| self.static_members.get(instance_id))
             .cloned();
+
         if let Some(old_id) = holder {
             self.replace_static_member(turn, join, &old_id, &new_id);
         } else if join.instance_id.is_none() && join.parked.api_version >= MEMBER_ID_REQUIRED_FROM {
@@ -95,6 +98,7 @@ impl ClassicGroup {
         turn.schedule(&mut timer, session_timeout_ms, &self.id, || {
             Guards::Session(Arc::clone(&new_id))
         });
+
         turn.answer_join(
             join.parked,
             join_error(&new_id, ErrorCode::MEMBER_ID_REQUIRED),
@@ -116,13 +120,15 @@ impl ClassicGroup {
         if let Err(error) = self.validate_member(join.member_id, join.instance_id) {
             return turn.answer_join(join.parked, join_error(join.member_id, error));
         }
+
         let is_leader = self.is_leader(join.member_id);
         let has_changed = self
             .members
             .get(join.member_id)
             .is_some_and(|member| member.subscription.protocols != join.subscription.protocols);
+
         match self.state {
-            // It may not have seen the answer to its last join: it gets it again.
+            // The member may have missed the response to its last join, so it gets it again.
             GroupState::CompletingRebalance if !has_changed => {
                 self.answer_joined(turn, join.member_id, join.parked)
             }
@@ -135,8 +141,8 @@ impl ClassicGroup {
                     join_error(join.member_id, ErrorCode::UNKNOWN_MEMBER_ID),
                 );
             }
-            // A leader joins anew in a stable group when it wants a rebalance, as when its topics have
-            // changed.
+            // The leader of a stable group joins again when it wants a rebalance, as when its
+            // topics have changed.
             _ => {
                 let why = if has_changed {
                     "changed its subscription"
@@ -168,6 +174,7 @@ impl ClassicGroup {
         if let Some(delay) = &mut self.initial_delay {
             delay.has_newcomer = true;
         }
+
         let reason = format!("member {member_id} joined from {}", join.client_host);
         let mut member = Member {
             id: Arc::clone(&member_id),
@@ -181,23 +188,25 @@ impl ClassicGroup {
             parked_join: None,
             parked_sync: None,
         };
+
         turn.schedule(
             &mut member.session,
             NEW_MEMBER_JOIN_TIMEOUT_MS,
             &self.id,
             || Guards::Session(member_id),
         );
+
         self.add(member, join.protocol_type, Some(join.parked));
         self.rebalance_or_complete_join(turn, reason);
     }
 
-    /// Whether there is room for one that joins under `member_id`.
+    /// Whether the group has room for a member that joins as `member_id`.
     fn has_room_for(&self, member_id: &str, size_max: usize) -> bool {
         let known = self.members.get(member_id);
         match self.state {
             GroupState::Empty => true,
-            // Those who wait are counted, not those who are known: where the limit was lowered below the
-            // group's size, the last to join again are left out.
+            // Only members that have joined again count. If the limit was lowered below the group's
+            // size, the last to join are left out.
             GroupState::PreparingRebalance => {
                 known.is_some_and(Member::is_awaiting_join) || self.parked_joins < size_max
             }
@@ -207,8 +216,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a join with the present generation. Only the leader learns who is in the group, and in a
-    /// stable group nobody does: there is nothing to assign.
+    /// Answers a join with the present generation. Only the leader gets the list of members, and
+    /// only while there is something to assign.
     pub(super) fn answer_joined(&self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
         let assigns = self.state == GroupState::CompletingRebalance && self.is_leader(member_id);
         let members = if assigns {
@@ -256,7 +265,7 @@ impl ClassicGroup {
 }
 
 impl Turn<'_> {
-    /// Answers what a member that is no longer one waits for. It will join again if it is still alive.
+    /// Answers the waiting requests of a removed member. It will join again if it is still alive.
     pub(super) fn dismiss(&mut self, member: &Member) {
         if let Some(parked) = member.parked_join {
             self.answer_join(parked, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
@@ -281,7 +290,7 @@ pub(crate) fn join_error(member_id: &str, error_code: ErrorCode) -> JoinGroupRes
 
 /// `prefix`, a dash, and a random UUID as Java prints it.
 fn generate_member_id(prefix: &str, random: u128) -> Arc<str> {
-    // Version 4, variant 1, as every random UUID says of itself.
+    // Sets the bits that mark a random UUID: version 4, variant 1.
     let fixed = (0xF_u128 << 76) | (0x3_u128 << 62);
     let uuid = (random & !fixed) | (0x4_u128 << 76) | (0x2_u128 << 62);
     let hex = format!("{uuid:032x}");

@@ -8,7 +8,7 @@ use super::group::{ClassicGroup, GroupState};
 use crate::turn::Turn;
 
 impl ClassicGroup {
-    /// Takes the members out that may be, and rebalances if any was.
+    /// Removes the given members, and rebalances if any was removed. Returns a response for each.
     pub(crate) fn leave(
         &mut self,
         turn: &mut Turn<'_>,
@@ -18,6 +18,7 @@ impl ClassicGroup {
             .iter()
             .map(|identity| self.leave_one(turn, identity))
             .collect();
+
         if let Some(first) = responses
             .iter()
             .find(|response| response.error_code == ErrorCode::NONE)
@@ -34,6 +35,7 @@ impl ClassicGroup {
                 GroupState::Empty => {}
             }
         }
+
         responses
     }
 
@@ -66,6 +68,7 @@ impl ClassicGroup {
                 .map(ToString::to_string)
                 .ok_or(ErrorCode::UNKNOWN_MEMBER_ID);
         }
+
         if !self.pending_members.contains_key(member_id) {
             self.validate_member(member_id, instance_id)?;
         }
@@ -73,7 +76,7 @@ impl ClassicGroup {
     }
 }
 
-/// What became of one member that was to leave.
+/// Returns the response for one member of a LeaveGroup request.
 pub(crate) fn leave_response(
     identity: &MemberIdentity<'_>,
     error_code: ErrorCode,

@@ -20,7 +20,7 @@ pub(crate) struct Member {
     pub(crate) is_new: bool,
     /// Passes when the member has not been heard of for its session timeout.
     pub(crate) session: Option<Timer>,
-    /// Private to the group, which counts them.
+    /// Only the group may change the parked requests, because it counts them.
     pub(super) parked_join: Option<Parked>,
     pub(super) parked_sync: Option<Parked>,
 }
@@ -34,8 +34,9 @@ impl Member {
         self.parked_join.is_some()
     }
 
-    /// Whether silence is no sign of death: a member that waits for an answer cannot heartbeat. A new one
-    /// can, in effect, die while it waits, because its id is not known to it yet.
+    /// Whether the member stays although its session has expired: it cannot heartbeat while it
+    /// waits for a response. A new member is not excused, since it does not know its id yet and may
+    /// be gone.
     pub(crate) fn is_excused(&self) -> bool {
         !self.is_new && (self.parked_join.is_some() || self.parked_sync.is_some())
     }

@@ -1,4 +1,4 @@
-//! Members on their way between a classic group and a consumer group.
+//! The migration of members between a classic group and a consumer group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ impl ClassicGroup {
         self.generation
     }
 
-    /// All members. Before the group has chosen an assignor, each is taken by the one it prefers.
+    /// Returns all members. If the group has not chosen an assignor yet, each member's preferred
+    /// one is used.
     pub(crate) fn migrated_members(&self) -> impl Iterator<Item = MigratedMember<'_>> {
         self.members.values().map(|member| {
             let offered = &member.subscription.protocols;
@@ -48,6 +49,7 @@ impl ClassicGroup {
                 .as_deref()
                 .or(preferred)
                 .unwrap_or_default();
+
             MigratedMember {
                 id: &member.id,
                 instance_id: member.instance_id.as_deref(),
@@ -65,8 +67,8 @@ impl ClassicGroup {
         })
     }
 
-    /// The group gives way to a consumer group. Whoever waits for an answer is told that the group
-    /// rebalances, and joins again there.
+    /// Prepares for a consumer group to replace this group. Waiting requests get
+    /// REBALANCE_IN_PROGRESS, so their members join the new group.
     pub(crate) fn give_way(&mut self, turn: &mut Turn<'_>) {
         let member_ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for member_id in member_ids {
@@ -78,6 +80,7 @@ impl ClassicGroup {
                 self.hear_from(turn, &member_id);
             }
         }
+
         self.withdraw_assignment(turn, ErrorCode::REBALANCE_IN_PROGRESS);
     }
 
@@ -95,9 +98,11 @@ impl ClassicGroup {
         for member in members {
             group.add(arriving(member), "consumer", None);
         }
+
         group.state = GroupState::Stable;
         group.protocol_name = group.select_protocol();
         group.subscribed_topics = group.compute_subscribed_topics();
+
         let protocol = group.protocol_name.clone().unwrap_or_default();
         for member in group.members.values_mut() {
             let version =

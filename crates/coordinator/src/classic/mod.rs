@@ -6,9 +6,9 @@
 //! generation rises by one, all are answered, and the leader learns who is in. In `CompletingRebalance`
 //! SyncGroup requests wait until the leader's assignment is committed to the log.
 //!
-//! Only two things about a group are durable: the generation with the assignment its leader gave it, and that
-//! it is empty. Everything in between is kept in memory alone, as it is in Kafka: after a restart members
-//! find out from UNKNOWN_MEMBER_ID or ILLEGAL_GENERATION, and join anew.
+//! Only two things about a group are durable: the generation with the assignment its leader gave
+//! it, and that it is empty. Everything in between is kept in memory alone, as it is in Kafka.
+//! After a restart, members get UNKNOWN_MEMBER_ID or ILLEGAL_GENERATION and join again.
 //!
 //! Subscriptions and assignments are opaque bytes, which the coordinator passes on unchanged. The one
 //! exception: the topics of `consumer` subscriptions are read, because offsets of a topic that a group still

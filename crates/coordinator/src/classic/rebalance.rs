@@ -18,7 +18,8 @@ use crate::timer::{DueEntry, Guards};
 use crate::turn::Turn;
 
 impl ClassicGroup {
-    /// Makes the members join again, or, where they already do, goes on if this was the last one.
+    /// Starts a rebalance. If one is in its join phase already, ends that phase once all members
+    /// have joined.
     pub(super) fn rebalance_or_complete_join(&mut self, turn: &mut Turn<'_>, reason: String) {
         if self.state == GroupState::PreparingRebalance {
             self.complete_join_if_all_joined(turn);
@@ -44,6 +45,7 @@ impl ClassicGroup {
         }
         self.pending_sync.clear();
         self.sync_timer = None;
+
         let was_empty = self.is_empty();
         self.enter(GroupState::PreparingRebalance, turn.now.wall_ms);
         if was_empty {
@@ -71,7 +73,7 @@ impl ClassicGroup {
         turn.schedule(&mut self.join_timer, timeout_ms, &self.id, || Guards::Join);
     }
 
-    /// The join timer came due, unless it has moved.
+    /// Handles the join timer, unless it has moved.
     pub(crate) fn on_join_timer(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) {
         if !turn
             .timers
@@ -79,6 +81,7 @@ impl ClassicGroup {
         {
             return;
         }
+
         match self.initial_delay {
             Some(delay) if delay.has_newcomer && delay.remaining_ms > 0 => {
                 self.extend_delay(turn, delay)
@@ -105,9 +108,11 @@ impl ClassicGroup {
         self.join_timer = None;
         self.remove_absent_members();
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Only static members, and none of them here: wait for one to come, or for their sessions to end.
+            // Only static members are left, and none has joined. Wait for one to join, or for their
+            // sessions to expire.
             return self.await_joins(turn);
         }
+
         self.begin_next_generation(turn.now.wall_ms);
         if self.is_empty() {
             turn.write(
@@ -131,8 +136,8 @@ impl ClassicGroup {
         }
     }
 
-    /// All members, in the order in which they are answered: a leader that was first could begin the next
-    /// rebalance before the others have asked for their assignments.
+    /// Returns all members in the order in which they are answered. The leader is last, or it could
+    /// begin the next rebalance before the others have asked for their assignments.
     pub(super) fn leader_last(&self) -> Vec<Arc<str>> {
         let (mut leader, mut others): (Vec<_>, Vec<_>) = self
             .members
@@ -154,11 +159,12 @@ impl ClassicGroup {
             self.hear_from(turn, &member_id);
             self.pending_sync.insert(member_id);
         }
+
         let timeout_ms = self.rebalance_timeout_ms();
         turn.schedule(&mut self.sync_timer, timeout_ms, &self.id, || Guards::Sync);
     }
 
-    /// The sync timer came due, unless it has moved: those who have not synced are out.
+    /// Handles the sync timer, unless it has moved: members that have not synced are removed.
     pub(crate) fn on_sync_timer(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) {
         if !turn
             .timers
@@ -167,6 +173,7 @@ impl ClassicGroup {
         {
             return;
         }
+
         let reason = format!(
             "{} members did not fetch their assignment in time",
             self.pending_sync.len()
@@ -176,10 +183,11 @@ impl ClassicGroup {
                 turn.dismiss(&member);
             }
         }
+
         self.prepare_rebalance(turn, reason);
     }
 
-    /// The session timer of a member came due, unless it has moved.
+    /// Handles a member's session timer, unless it has moved.
     pub(crate) fn on_session_timer(
         &mut self,
         turn: &mut Turn<'_>,
@@ -205,6 +213,7 @@ impl ClassicGroup {
         if let Some(member) = self.remove(member_id) {
             turn.dismiss(&member);
         }
+
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => {
                 self.prepare_rebalance(turn, format!("the session of member {member_id} timed out"))
@@ -264,6 +273,7 @@ impl ClassicGroup {
         let Some(member_id) = waiting.map(|member| Arc::clone(&member.id)) else {
             return;
         };
+
         if let Some(parked) = self.take_join(&member_id) {
             turn.answer_join(
                 parked,

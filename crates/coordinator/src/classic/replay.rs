@@ -1,4 +1,4 @@
-//! A classic group to its record, and back.
+//! Converts a classic group to its record, and back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +36,7 @@ impl ClassicGroup {
                 .unwrap_or_default()
                 .into(),
         });
+
         let value = GroupMetadataValue {
             protocol_type: self
                 .protocol_type
@@ -70,10 +71,12 @@ impl ClassicGroup {
             (value.current_state_timestamp != -1).then_some(value.current_state_timestamp);
         group.generation = value.generation;
         group.protocol_name = value.protocol.as_deref().map(Into::into);
+
         for member in &value.members {
             let member = member_from_record(member, value.protocol.as_deref());
             group.add(member, &value.protocol_type, None);
         }
+
         group.protocol_type =
             (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
         group.leader = value.leader.as_deref().map(Into::into);
@@ -82,13 +85,14 @@ impl ClassicGroup {
         } else {
             GroupState::Stable
         };
-        group.mend_leader();
+
+        group.ensure_leader();
         group.subscribed_topics = group.compute_subscribed_topics();
         group
     }
 
-    /// A record whose leader is no member would leave the group without anybody to assign.
-    fn mend_leader(&mut self) {
+    /// Elects another leader if the record's is no member. Otherwise no member could assign.
+    fn ensure_leader(&mut self) {
         if self
             .leader
             .as_ref()
@@ -104,7 +108,8 @@ impl ClassicGroup {
         for member_id in member_ids {
             self.hear_from(turn, &member_id);
         }
-        // A rebalance gives all a chance to commit before the last of them are left out.
+
+        // A rebalance lets all members commit before the surplus ones are removed.
         if self.members.len() > turn.settings.group_max_size {
             self.prepare_rebalance(turn, "it has more members than group.max.size".to_owned());
         }
@@ -117,6 +122,7 @@ fn member_from_record(record: &MemberMetadata<'_>, protocol: Option<&str>) -> Me
     } else {
         record.rebalance_timeout
     };
+
     let offered = Protocol {
         name: protocol.unwrap_or_default().into(),
         metadata: record.subscription.as_ref().into(),

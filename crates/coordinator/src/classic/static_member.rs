@@ -1,5 +1,5 @@
-//! Static members: a restart that brings the same instance id takes over the place of the member before it,
-//! without a rebalance where that changes nothing for the others (KIP-345, KIP-814).
+//! Static members (KIP-345, KIP-814). A restarted member with the same instance id replaces its
+//! predecessor. The group does not rebalance if that changes nothing for the other members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::answer::Parked;
 use crate::completion::{Completion, StaticReplacement};
 use crate::turn::Turn;
 
-/// From this version on a leader that comes back can be told that there is nothing to assign (KIP-814).
-/// Before, it is told that its old self still leads, so that it does not try.
+/// From this version on, a restarted leader can be told to skip the assignment (KIP-814). Older
+/// versions are told that the old member id still leads, so that they do not assign.
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 impl ClassicGroup {
-    /// Gives the place of `old_id` to `new_id`, which joins.
+    /// Replaces the static member `old_id` by `new_id`, which is joining.
     pub(super) fn replace_static_member(
         &mut self,
         turn: &mut Turn<'_>,
@@ -38,10 +38,12 @@ impl ClassicGroup {
             old_subscription: old_member.subscription.clone(),
             old_leader: self.leader.clone(),
         };
+
         self.fence(turn, old_id, new_id);
         self.resubscribe(new_id, join.subscription);
         self.wait_for_join(turn, new_id, join.parked);
         self.hear_from(turn, new_id);
+
         match self.state {
             GroupState::Stable if self.select_protocol() == self.protocol_name => {
                 self.write_replacement(turn, replacement);
@@ -75,6 +77,7 @@ impl ClassicGroup {
             .values()
             .map(|member| (Arc::clone(&member.id), member.assignment.clone()))
             .collect();
+
         let record = self.metadata_record(&assignments);
         turn.write(
             vec![record],
@@ -94,6 +97,7 @@ impl ClassicGroup {
         let Some(parked) = self.take_replacing_join(replacement) else {
             return;
         };
+
         let new_id = &replacement.new_id;
         let response = if parked.api_version >= SKIP_ASSIGNMENT_FROM {
             let leads = self.is_leader(new_id);
@@ -119,11 +123,12 @@ impl ClassicGroup {
                 ..self.joined(new_id)
             }
         };
+
         turn.answer_join(parked, response);
         self.hear_from(turn, new_id);
     }
 
-    /// The replacement could not be committed: the old member has its place back, unless a rebalance has
+    /// The replacement could not be committed. Restores the old member, unless a rebalance has
     /// answered the new one meanwhile.
     pub(crate) fn revert_replacement(
         &mut self,
@@ -135,6 +140,7 @@ impl ClassicGroup {
             return;
         };
         turn.answer_join(parked, join_error("", error));
+
         let StaticReplacement {
             old_id,
             new_id,

@@ -22,6 +22,7 @@ impl ClassicGroup {
         if let Err(error) = self.validate_sync(request) {
             return turn.answer_sync(parked, sync_error(error));
         }
+
         match self.state {
             GroupState::CompletingRebalance => {
                 self.wait_for_sync(turn, &request.member_id, parked);
@@ -47,6 +48,7 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
+
         let contradicts = |theirs: Option<&str>, ours: Option<&str>| {
             theirs
                 .zip(ours)
@@ -91,6 +93,7 @@ impl ClassicGroup {
                 *assignment = given.assignment.to_vec();
             }
         }
+
         let record = self.metadata_record(&assignments);
         let completion = Completion::Assignment {
             group_id: Arc::clone(&self.id),
@@ -102,7 +105,8 @@ impl ClassicGroup {
         turn.write(vec![record], completion);
     }
 
-    /// The assignment is committed: everybody gets theirs, unless the group has moved on meanwhile.
+    /// The assignment is committed. Sends each member its part, unless the group has moved on
+    /// meanwhile.
     pub(crate) fn adopt_assignment(
         &mut self,
         turn: &mut Turn<'_>,
@@ -112,6 +116,7 @@ impl ClassicGroup {
         if !self.awaits_assignment(request) {
             return;
         }
+
         self.enter(GroupState::Stable, turn.now.wall_ms);
         for member_id in self.leader_last() {
             let Some(member) = self.members.get_mut(&member_id) else {
@@ -126,7 +131,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The assignment could not be committed: all who wait for it learn why, and the group starts over.
+    /// The assignment could not be committed. Answers the waiting syncs with the error, and
+    /// rebalances.
     pub(crate) fn reject_assignment(
         &mut self,
         turn: &mut Turn<'_>,
@@ -156,6 +162,7 @@ impl ClassicGroup {
             .members
             .get(member_id)
             .map(|member| member.assignment.clone());
+
         let response = SyncGroupResponse {
             protocol_type: self
                 .protocol_type

@@ -1,8 +1,8 @@
 //! Members that use the classic protocol in a consumer group.
 //!
-//! They see a classic group whose generation is their own epoch: JoinGroup takes them one step towards their
-//! target, SyncGroup tells what they may read, and Heartbeat sends them to join again whenever there is
-//! another step.
+//! They see a classic group whose generation is their own epoch. JoinGroup takes them one step
+//! towards their target. SyncGroup returns the partitions that they may read. Heartbeat makes them
+//! join again whenever there is another step.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(crate) struct ClassicJoin<'r> {
     pub(crate) random: u128,
 }
 
-/// What came of it.
+/// The outcome of a JoinGroup request to a consumer group.
 pub(crate) enum ClassicJoined {
     /// The member has to join again with this id.
     MemberIdRequired(Arc<str>),
@@ -50,7 +50,7 @@ pub(crate) enum ClassicJoined {
         response: JoinGroupResponse<'static>,
         records: Vec<CoordinatorRecord<'static>>,
     },
-    /// As before; the member took the place of the last one that spoke the newer protocol.
+    /// The same, but the member replaced the last member of the consumer protocol.
     Downgraded {
         response: JoinGroupResponse<'static>,
         downgrade: Downgrade,
@@ -69,6 +69,7 @@ impl Draft<'_> {
         if surroundings.settings.consumer.migration_policy == MigrationPolicy::Disabled {
             return Err(Refusal::InconsistentProtocol);
         }
+
         let is_unknown = request.member_id.is_empty();
         let instance_id = request.group_instance_id.as_deref();
         let member_id: Arc<str> = if is_unknown {
@@ -76,6 +77,7 @@ impl Draft<'_> {
         } else {
             (&*request.member_id).into()
         };
+
         self.refuse_if_full(surroundings, &member_id, instance_id)?;
         self.refuse_unsupported(request)?;
         if is_unknown
@@ -84,6 +86,7 @@ impl Draft<'_> {
         {
             return Ok(ClassicJoined::MemberIdRequired(member_id));
         }
+
         let offered = request
             .protocols
             .first()
@@ -106,6 +109,7 @@ impl Draft<'_> {
         if has_changed || needs_check {
             self.advance_epoch(surroundings.cluster, has_changed);
         }
+
         let is_downgrade = had_consumers && is_replacing && self.may_downgrade(surroundings);
         if !is_downgrade {
             self.assign_if_due(surroundings);
@@ -115,6 +119,7 @@ impl Draft<'_> {
             let owned = owned_by(&offered, surroundings.cluster);
             self.reconcile(surroundings, &member_id, Some(&owned), has_changed)?;
         }
+
         let response = self.joined(&member_id);
         Ok(if is_downgrade {
             ClassicJoined::Downgraded {
@@ -159,6 +164,7 @@ impl Draft<'_> {
                 .cloned()
                 .unwrap_or_else(new));
         };
+
         match self.state.static_member(instance_id).cloned() {
             None if is_unknown => Ok(new()),
             None => Err(Refusal::UnknownInstance(instance_id.into())),
@@ -183,7 +189,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Handles a LeaveGroup: what became of each member, and of the group.
+    /// Handles a LeaveGroup. Returns a response for each member, and the change to the group.
     pub(crate) fn leave_classic(
         self,
         surroundings: &mut Surroundings<'_>,
@@ -198,6 +204,7 @@ impl Draft<'_> {
                 "" => holder.map_or("", |holder| &*holder.id),
                 given => given,
             };
+
             let error = match self.leaving_member(member_id, instance_id) {
                 Ok(member) => {
                     members.insert(Arc::clone(&member.id));
@@ -213,7 +220,7 @@ impl Draft<'_> {
 }
 
 impl ConsumerGroup {
-    /// The classic member that a request speaks for.
+    /// Returns the classic member that sent a request, after checking its ids and generation.
     fn classic_member(
         &self,
         member_id: &str,
@@ -238,8 +245,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Handles a Heartbeat. The error REBALANCE_IN_PROGRESS sends the member to join again; it counts as
-    /// heard of.
+    /// Handles a Heartbeat. REBALANCE_IN_PROGRESS makes the member join again, and still counts as
+    /// a heartbeat.
     pub(crate) fn heartbeat_classic(&self, request: &HeartbeatRequest<'_>) -> Result<(), Refusal> {
         let instance_id = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance_id, request.generation_id)?;
@@ -253,7 +260,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether others still have a partition that the member is to get.
+    /// Whether another member still owns a partition of this member's target.
     fn waits_for_others(&self, member: &Member) -> bool {
         let target = self.state.target(&member.id);
         let mut partitions = target
@@ -281,11 +288,13 @@ impl ConsumerGroup {
         {
             return Err(Refusal::InconsistentProtocol);
         }
+
         // A member that has partitions to give up learns here which it keeps, and goes on after that.
         let is_behind = member.epoch < self.state.assignment_epoch;
         if is_behind && member.state != MemberState::UnrevokedPartitions {
             return Err(Refusal::RebalanceInProgress);
         }
+
         let classic = member.subscription.classic.as_deref();
         let metadata = classic
             .and_then(|classic| classic.protocols.first())
@@ -297,6 +306,7 @@ impl ConsumerGroup {
         let assigned = assigned
             .map(|(topic, indexes)| (*topic, indexes.keys().copied().collect()))
             .collect();
+
         Ok(SyncGroupResponse {
             protocol_type: request
                 .protocol_type
@@ -340,13 +350,15 @@ fn subscription_of(
             })
             .collect(),
     };
+
     let rack_id = offered.rack_id.as_deref().filter(|rack| !rack.is_empty());
-    // Version 0 knows one timeout for both.
+    // Version 0 has no rebalance timeout, and uses the session timeout for both.
     let rebalance_timeout_ms = if join.context.api_version == 0 {
         request.session_timeout_ms
     } else {
         request.rebalance_timeout_ms
     };
+
     Subscription {
         instance_id: request
             .group_instance_id

@@ -1,9 +1,9 @@
-//! Consumer groups out of classic groups, and the reverse, while their members go on reading (KIP-848, online
-//! migration).
+//! Converts classic groups to consumer groups and back, while their members keep reading (KIP-848,
+//! online migration).
 //!
-//! An upgrade happens when a member of the newer protocol joins a classic consumer group, a downgrade when
-//! the last one leaves. The epoch goes on from the generation and the reverse, so members notice that there
-//! is something new.
+//! An upgrade happens when a member of the consumer protocol joins a classic consumer group. A
+//! downgrade happens when the last such member leaves. The epoch continues from the generation, and
+//! the generation from the epoch, so members notice the change.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::draft::{Draft, Surroundings};
 use super::error::Refusal;
 use super::member::{ClassicMember, Member, MemberState, Subscription};
 use super::record;
-use super::state::State;
+use super::state::StoredConsumerGroup;
 use crate::assignor::Partitions;
 use crate::classic::{ClassicGroup, MigratedMember};
 use crate::cluster::ClusterView;
@@ -48,6 +48,7 @@ impl<'g> Draft<'g> {
                 "it has more members than a consumer group may",
             ));
         }
+
         let mut members = Vec::new();
         for member in classic.migrated_members() {
             members.push(upgraded(
@@ -56,6 +57,7 @@ impl<'g> Draft<'g> {
                 surroundings.cluster,
             )?);
         }
+
         let mut draft = Self::new(group_id, vec![CoordinatorRecord::group_tombstone(group_id)]);
         draft.write_upgraded(&members, classic.generation(), surroundings.cluster);
         Ok(draft)
@@ -74,12 +76,14 @@ impl<'g> Draft<'g> {
                 &member.subscription,
             ));
         }
+
         let metadata_hash = cluster.hash_of(self.state.subscriptions.topics());
         self.write(record::epoch(self.group_id, generation, metadata_hash));
         for (member, target) in members {
             self.write(record::target(self.group_id, &member.id, target));
         }
         self.write(record::target_epoch(self.group_id, generation, 0));
+
         for (member, _) in members {
             self.write(record::current(self.group_id, member));
         }
@@ -110,8 +114,9 @@ impl<'g> Draft<'g> {
             .values()
             .filter_map(|member| downgraded(member))
             .collect();
-        // Members that have to join again read what they have until then, and nobody else may get it
-        // meanwhile.
+
+        // Members that have to join again keep reading their partitions until then, so no other
+        // member may get those meanwhile.
         let assigned = |member_id: &str| {
             let held = self.state.members.get(member_id).filter(|_| rebalances);
             held.map_or_else(
@@ -129,6 +134,7 @@ impl<'g> Draft<'g> {
             surroundings.now.wall_ms,
             assignment,
         );
+
         self.records.extend(tombstones(self.group_id, &self.state));
         self.records.push(group.present_record());
         Downgrade {
@@ -140,7 +146,10 @@ impl<'g> Draft<'g> {
 }
 
 /// The records that delete a group; its own last, so that a reader in between still sees a group.
-pub(crate) fn tombstones(group_id: &str, state: &State) -> Vec<CoordinatorRecord<'static>> {
+pub(crate) fn tombstones(
+    group_id: &str,
+    state: &StoredConsumerGroup,
+) -> Vec<CoordinatorRecord<'static>> {
     let members = || state.members.keys();
     let mut records: Vec<_> = members()
         .map(|id| record::current_tombstone(group_id, id))
@@ -174,6 +183,7 @@ fn upgraded(
     let subscription =
         consumer_protocol::read_subscription(member.metadata).ok_or(unreadable.clone())?;
     let assigned = assigned(member.assignment, cluster).ok_or(unreadable)??;
+
     let classic = ClassicMember {
         session_timeout_ms: member.session_timeout_ms,
         protocols: member.protocols.clone(),
@@ -198,6 +208,7 @@ fn upgraded(
         classic: Some(Arc::new(classic)),
         ..Subscription::default()
     };
+
     let epoched = assigned.iter().map(|(topic, indexes)| {
         (
             *topic,
@@ -216,8 +227,8 @@ fn upgraded(
     Ok((upgraded, assigned))
 }
 
-/// What a classic member was assigned. `None` if it cannot be read, an error if an assignor of the members'
-/// own wrote more than the coordinator could give back.
+/// Returns the partitions that a classic member was assigned; `None` if they cannot be read. Fails
+/// if a client's assignor added user data, which the coordinator could not preserve.
 fn assigned(assignment: &[u8], cluster: &ClusterView) -> Option<Result<Partitions, Refusal>> {
     if assignment.is_empty() {
         return Some(Ok(Partitions::new()));
@@ -232,6 +243,7 @@ fn assigned(assignment: &[u8], cluster: &ClusterView) -> Option<Result<Partition
             "its assignor is not one of the coordinator's",
         )));
     }
+
     let topics = assignment
         .assigned_partitions
         .iter()

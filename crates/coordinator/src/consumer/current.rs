@@ -12,15 +12,15 @@ use super::draft::{Draft, Surroundings};
 use super::error::Refusal;
 use super::member::{EpochedPartitions, Member, MemberState};
 use super::record;
-use super::state::State;
+use super::state::StoredConsumerGroup;
 use crate::assignor::Partitions;
 
 /// What a member says it owns; `None` if it does not say.
 pub(super) type Owned<'o> = Option<&'o Partitions>;
 
 impl Draft<'_> {
-    /// Takes a member one step closer to its target, and writes where it is now. With `has_resubscribed`,
-    /// what the member no longer subscribes to is taken away at once.
+    /// Takes a member one step closer to its target, and writes its new assignment. With
+    /// `has_resubscribed`, topics that the member no longer subscribes to are revoked at once.
     pub(super) fn reconcile(
         &mut self,
         surroundings: &Surroundings<'_>,
@@ -48,6 +48,7 @@ impl Draft<'_> {
         if !has_resubscribed && member.has_reached(self.state.assignment_epoch) {
             return Ok(None);
         }
+
         let step = Step {
             state: &self.state,
             member,
@@ -60,7 +61,7 @@ impl Draft<'_> {
 }
 
 struct Step<'s> {
-    state: &'s State,
+    state: &'s StoredConsumerGroup,
     member: &'s Member,
     subscribed: BTreeSet<Uuid>,
     target: &'s Partitions,
@@ -96,8 +97,8 @@ impl Step<'_> {
         })
     }
 
-    /// Whether the member has any of these partitions still. A member that does not say what it owns has them
-    /// all.
+    /// Whether the member still owns any of these partitions. A member that does not report its
+    /// partitions owns them all.
     fn still_owns(&self, partitions: &EpochedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, owned)| {
@@ -117,6 +118,7 @@ impl Step<'_> {
         if left.is_empty() {
             return next;
         }
+
         let mut revoking = next.revoking.clone();
         for (topic, partitions) in left {
             revoking.entry(topic).or_default().extend(partitions);
@@ -138,6 +140,7 @@ impl Step<'_> {
             previous_epoch: self.member.epoch,
             ..self.member.clone()
         };
+
         if !left.is_empty() && self.still_owns(&left) {
             next.epoch = epoch;
             next.state = MemberState::UnrevokedPartitions;
@@ -145,10 +148,12 @@ impl Step<'_> {
             next.revoking = left;
             return next;
         }
+
         next.epoch = self.state.assignment_epoch;
         next.state = MemberState::Stable;
         next.assigned = kept;
         next.revoking = EpochedPartitions::new();
+
         for (topic, index) in self.missing() {
             if self.is_free(topic, index) {
                 next.assigned
@@ -162,7 +167,7 @@ impl Step<'_> {
         next
     }
 
-    /// What the member has: that which is in its target, and the rest.
+    /// Splits the member's partitions into those in its target and the rest.
     fn split_assigned(&self) -> (EpochedPartitions, EpochedPartitions) {
         let mut kept = EpochedPartitions::new();
         let mut left = EpochedPartitions::new();
@@ -187,7 +192,7 @@ impl Step<'_> {
                 .is_some_and(|indexes| indexes.contains(&index))
     }
 
-    /// What is in the target and the member does not have.
+    /// Returns the partitions of the target that the member does not have.
     fn missing(&self) -> impl Iterator<Item = (Uuid, i32)> {
         let subscribed = self
             .target

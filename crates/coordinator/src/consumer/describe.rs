@@ -76,7 +76,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Topics that are gone have no name to tell, and are left out.
+/// Deleted topics have no name, and are left out.
 fn assignment(partitions: &Partitions, cluster: &ClusterView) -> Assignment<'static> {
     let topics = partitions.iter().filter_map(|(id, indexes)| {
         let topic = cluster.topic_by_id(*id)?;

@@ -1,31 +1,31 @@
-//! A decision about a group while it is made.
+//! The draft of a change to a consumer group.
 
 use std::borrow::Cow;
 
 use super::error::Refusal;
-use super::state::State;
+use super::state::StoredConsumerGroup;
 use crate::cluster::ClusterView;
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
 use crate::settings::GroupSettings;
 
-/// What a decision looks at beside the group.
+/// The inputs of a decision, besides the group.
 pub(crate) struct Surroundings<'s> {
     pub(crate) now: Moment,
     pub(crate) settings: &'s GroupSettings,
     pub(crate) cluster: &'s mut ClusterView,
 }
 
-/// A group with the records that a decision has come to so far. Each is applied as it is written, so that
-/// what follows sees it; the group itself stays as it is until they are in the log.
+/// A group with the records that a decision has written so far. Each record is applied to the draft
+/// at once, so later steps see it. The group itself changes only when the records are in the log.
 pub(crate) struct Draft<'g> {
     pub(super) group_id: &'g str,
-    pub(super) state: Cow<'g, State>,
+    pub(super) state: Cow<'g, StoredConsumerGroup>,
     pub(super) records: Vec<CoordinatorRecord<'static>>,
 }
 
 impl<'g> Draft<'g> {
-    pub(crate) fn of(group_id: &'g str, state: &'g State) -> Self {
+    pub(crate) fn of(group_id: &'g str, state: &'g StoredConsumerGroup) -> Self {
         Self {
             group_id,
             state: Cow::Borrowed(state),
@@ -33,11 +33,11 @@ impl<'g> Draft<'g> {
         }
     }
 
-    /// A group that does not exist yet. `records` make room for it.
+    /// Returns the draft of a new group. `records` delete the group that had its id.
     pub(crate) fn new(group_id: &'g str, records: Vec<CoordinatorRecord<'static>>) -> Self {
         Self {
             group_id,
-            state: Cow::Owned(State::default()),
+            state: Cow::Owned(StoredConsumerGroup::default()),
             records,
         }
     }

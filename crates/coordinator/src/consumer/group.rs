@@ -7,12 +7,12 @@ use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 
 use super::draft::Draft;
 use super::member::{AWAY_EPOCH, MemberState};
-use super::state::State;
+use super::state::StoredConsumerGroup;
 use crate::bounds::FENCE_RETRY_MS;
 use crate::timer::{DueEntry, Guards, Timer};
 use crate::turn::Turn;
 
-/// Where a consumer group is.
+/// The state of a consumer group, as administrators see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupState {
     /// No members.
@@ -21,7 +21,7 @@ pub(crate) enum GroupState {
     Assigning,
     /// Members are on their way to the assignment.
     Reconciling,
-    /// Everybody has what was assigned.
+    /// Every member has reached its target assignment.
     Stable,
 }
 
@@ -37,7 +37,7 @@ impl GroupState {
     }
 }
 
-/// What a member has to do in time. The one that lets any of these pass is out of the group.
+/// The deadlines of a member. A member that misses any of them is removed.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Deadlines {
     pub(super) session: Option<Timer>,
@@ -51,12 +51,12 @@ pub(super) struct Deadlines {
 #[derive(Debug, PartialEq)]
 pub(crate) struct ConsumerGroup {
     pub(super) id: Arc<str>,
-    pub(super) state: State,
+    pub(super) state: StoredConsumerGroup,
     /// Of every member, while the shard is active.
     pub(super) deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// Up to which change of the cluster, and in which epoch, the group's topics were compared with the
-    /// cluster's. The epoch may be one that never came to be, because its record was not written: then it
-    /// does not count.
+    /// The cluster's change count and the group's epoch when the group's topics were last compared
+    /// with the cluster's. If the record of that epoch was never written, the comparison does not
+    /// count.
     checked: Option<(u64, i32)>,
 }
 
@@ -64,7 +64,7 @@ impl ConsumerGroup {
     pub(crate) fn new(id: Arc<str>) -> Self {
         Self {
             id,
-            state: State::default(),
+            state: StoredConsumerGroup::default(),
             deadlines: BTreeMap::new(),
             checked: None,
         }
@@ -86,11 +86,15 @@ impl ConsumerGroup {
                 .values()
                 .all(|member| member.has_reached(epoch))
         };
-        match () {
-            () if state.members.is_empty() => GroupState::Empty,
-            () if state.epoch > state.assignment_epoch => GroupState::Assigning,
-            () if has_reached(state.assignment_epoch) => GroupState::Stable,
-            () => GroupState::Reconciling,
+
+        if state.members.is_empty() {
+            GroupState::Empty
+        } else if state.epoch > state.assignment_epoch {
+            GroupState::Assigning
+        } else if has_reached(state.assignment_epoch) {
+            GroupState::Stable
+        } else {
+            GroupState::Reconciling
         }
     }
 
@@ -125,8 +129,8 @@ impl ConsumerGroup {
         self.checked = Some((changes, epoch));
     }
 
-    /// A record of this group is in the log: the deadlines follow it. `session_timeout_ms` is for members
-    /// that have none of their own.
+    /// Updates the deadlines for a record that was appended. `session_timeout_ms` applies to
+    /// members without a timeout of their own.
     pub(crate) fn follow(
         &mut self,
         turn: &mut Turn<'_>,
@@ -175,6 +179,7 @@ impl ConsumerGroup {
             .classic
             .as_ref()
             .map(|classic| i64::from(classic.session_timeout_ms));
+
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();
         let guards = || Guards::Session(Arc::clone(&member.id));
         turn.schedule(
@@ -185,7 +190,8 @@ impl ConsumerGroup {
         );
     }
 
-    /// A member that has something to give up has its rebalance timeout for it, from the moment it is asked.
+    /// Starts the revocation deadline of a member that is asked to revoke partitions: its rebalance
+    /// timeout.
     fn watch_revocation(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         let Some(member) = self.state.members.get(member_id) else {
             return;
@@ -234,7 +240,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// The member whose time is up, unless the deadline of `entry` has moved or is gone.
+    /// Returns the member that missed the deadline of `entry`; `None` if the deadline has moved or
+    /// is gone.
     pub(crate) fn overdue(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) -> Option<Arc<str>> {
         let (Guards::Session(member_id)
         | Guards::Revocation(member_id)
@@ -243,6 +250,7 @@ impl ConsumerGroup {
         else {
             return None;
         };
+
         let deadlines = self.deadlines.get_mut(member_id)?;
         let timer = match &entry.key.guards {
             Guards::Revocation(_) => &mut deadlines.revocation,
@@ -253,7 +261,9 @@ impl ConsumerGroup {
         if !turn.timers.is_due(timer, entry, turn.now.monotonic_ms) {
             return None;
         }
-        // All deadlines go with the member. If the log does not take that, there is another try.
+
+        // The deadline is dropped with the member. It stays armed so that the removal is tried
+        // again if the log refuses it.
         turn.schedule(timer, FENCE_RETRY_MS, &self.id, || entry.key.guards.clone());
         Some(Arc::clone(member_id))
     }

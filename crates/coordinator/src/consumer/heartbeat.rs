@@ -19,10 +19,10 @@ use crate::answer::RequestContext;
 use crate::assignor::{ConsumerAssignor, Partitions};
 use crate::record::CoordinatorRecord;
 
-/// From this version on members bring an id of their own making.
+/// From this version on, members generate their own id.
 const MEMBER_ID_REQUIRED_FROM: i16 = 1;
 
-/// What came of a heartbeat.
+/// The outcome of a heartbeat.
 pub(crate) struct Beat {
     pub(crate) member_id: Arc<str>,
     pub(crate) response: ConsumerGroupHeartbeatResponse<'static>,
@@ -33,7 +33,7 @@ pub(crate) struct Beat {
     pub(crate) epoch: i32,
 }
 
-/// What a new subscription asks of the group.
+/// The parts of a member's subscription that have changed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Resubscription {
     pub(super) names_changed: bool,
@@ -52,18 +52,30 @@ pub(crate) fn validate(
         api_version >= MEMBER_ID_REQUIRED_FROM || epoch > JOINING_EPOCH || epoch == LEAVING_EPOCH;
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
     let refuse = |reason| Err(Refusal::Invalid(reason));
-    match () {
-        () if needs_id && is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty."),
-        () if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty."),
-        () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty."),
-        () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty."),
-        () if epoch < AWAY_EPOCH => refuse("MemberEpoch is invalid"),
-        () if epoch == AWAY_EPOCH && request.instance_id.is_none() => {
-            refuse("InstanceId can't be null")
-        }
-        () if epoch == JOINING_EPOCH => validate_join(request),
-        () => Ok(()),
-    }?;
+
+    if needs_id && is_blank(Some(&request.member_id)) {
+        return refuse("MemberId can't be empty.");
+    }
+    if is_blank(Some(&request.group_id)) {
+        return refuse("GroupId can't be empty.");
+    }
+    if is_blank(request.instance_id.as_deref()) {
+        return refuse("InstanceId can't be empty.");
+    }
+    if is_blank(request.rack_id.as_deref()) {
+        return refuse("RackId can't be empty.");
+    }
+
+    if epoch < AWAY_EPOCH {
+        return refuse("MemberEpoch is invalid");
+    }
+    if epoch == AWAY_EPOCH && request.instance_id.is_none() {
+        return refuse("InstanceId can't be null");
+    }
+    if epoch == JOINING_EPOCH {
+        validate_join(request)?;
+    }
+
     let wanted = request.server_assignor.as_deref();
     let is_served = |name: &str| assignors.iter().any(|assignor| assignor.name() == name);
     match wanted.filter(|name| !is_served(name)) {
@@ -96,9 +108,10 @@ fn validate_join(request: &ConsumerGroupHeartbeatRequest<'_>) -> Result<(), Refu
 }
 
 impl Draft<'_> {
-    /// Handles a heartbeat of a member that is in the group or joins it. `needs_check` says that the
-    /// cluster's topics may have changed; `may_see` which topics the member may know of, `None` while a
-    /// look-up for regular expressions is under way; `random` makes the id of a member that brings none.
+    /// Handles a heartbeat of a member that is in the group or joins it. `needs_check` means that
+    /// the cluster's topics may have changed. `may_see` tells which topics the member may know of;
+    /// it is `None` while regular expressions are being resolved. `random` becomes the id of a
+    /// member that brings none.
     pub(crate) fn heartbeat(
         mut self,
         surroundings: &mut Surroundings<'_>,
@@ -113,6 +126,7 @@ impl Draft<'_> {
             given => given.into(),
         };
         self.refuse_if_full(surroundings, &member_id, request.instance_id.as_deref())?;
+
         let owned = request.topic_partitions.as_ref().map(|topics| {
             partitions_of(
                 topics
@@ -121,10 +135,12 @@ impl Draft<'_> {
             )
         });
         let member = self.admit(request, &member_id, owned.as_ref())?;
+
         let subscription = updated(&member.subscription, context, request);
         let change = self.resubscribe(surroundings, &member, subscription)?;
         let refresh =
             may_see.and_then(|may_see| self.refresh_regexes(surroundings, change.regex, may_see));
+
         // Three epochs follow each other: a change raises the group's, a new target assignment
         // catches up with that, and then the member moves towards the target.
         if change.needs_assignment() || needs_check {
@@ -137,10 +153,12 @@ impl Draft<'_> {
             owned.as_ref(),
             change.has_resubscribed(),
         )?;
+
         // Nothing reads the draft after this record. Leaving it unapplied spares most heartbeats of a
         // rebalance their copy of the group.
         self.records
             .extend(next.iter().map(|next| record::current(self.group_id, next)));
+
         let now = next
             .as_ref()
             .unwrap_or_else(|| self.state.members.get(&member_id).unwrap_or(&member));
@@ -154,7 +172,7 @@ impl Draft<'_> {
         })
     }
 
-    /// The member that a request speaks for, as it was before.
+    /// Returns the member that sent a request, as it was before the request.
     fn admit(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest<'_>,
@@ -172,6 +190,7 @@ impl Draft<'_> {
                 None => Err(Refusal::UnknownMember((&**member_id).into())),
             };
         };
+
         let holder = self.state.static_member(instance_id).cloned();
         match holder {
             None if is_joining => Ok(Arc::new(Member::new(Arc::clone(member_id)))),
@@ -192,7 +211,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Gives everything that a static member has to the one that comes in its place.
+    /// Replaces a static member by `new_id`, which inherits its subscription and assignment.
     pub(super) fn replace_static_member(&mut self, old: &Member, new_id: &Arc<str>) -> Arc<Member> {
         let new = Member {
             id: Arc::clone(new_id),
@@ -202,6 +221,7 @@ impl Draft<'_> {
         };
         let target = self.state.target(&old.id);
         self.remove_member(&old.id);
+
         self.write(record::subscription(
             self.group_id,
             new_id,
@@ -218,7 +238,7 @@ impl Draft<'_> {
         self.write(record::subscription_tombstone(self.group_id, member_id));
     }
 
-    /// Writes what a member says about itself, if that is new.
+    /// Writes a member's subscription, if it is new or has changed.
     pub(super) fn resubscribe(
         &mut self,
         surroundings: &Surroundings<'_>,
@@ -227,6 +247,7 @@ impl Draft<'_> {
     ) -> Result<Resubscription, Refusal> {
         let old = &member.subscription;
         let names_changed = old.topics != subscription.topics;
+
         let default = surroundings.settings.consumer.default_assignor().name();
         let preferred = |draft: &Self| -> Box<str> {
             draft
@@ -237,6 +258,7 @@ impl Draft<'_> {
                 .into()
         };
         let preferred_before = preferred(self);
+
         let is_new = !self.state.members.contains_key(&member.id);
         if is_new || *old != subscription {
             self.write(record::subscription(
@@ -245,6 +267,7 @@ impl Draft<'_> {
                 &subscription,
             ));
         }
+
         let regex = self.change_regex(&old.regex, &subscription.regex)?;
         Ok(Resubscription {
             names_changed,
@@ -269,6 +292,7 @@ impl Draft<'_> {
             && request.topic_partitions.is_some();
         let is_told =
             is_full || request.member_epoch == JOINING_EPOCH || member.assigned != *assigned_before;
+
         ConsumerGroupHeartbeatResponse {
             member_id: Some(member.id.to_string().into()),
             member_epoch: member.epoch,
@@ -293,8 +317,8 @@ impl Resubscription {
     }
 }
 
-/// A member may be one epoch behind if it owns nothing but what it was assigned: the answer that told it of
-/// the new one was lost.
+/// Checks a member's epoch. A member may be one epoch behind if it owns only assigned partitions,
+/// since the response with the new epoch may have been lost.
 fn check_epoch(member: &Member, given: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
     let has_lost_answer =
         given == member.previous_epoch && owned.is_some_and(|owned| covers(member, owned));
@@ -315,8 +339,8 @@ fn covers(member: &Member, owned: &Partitions) -> bool {
     })
 }
 
-/// What the member said before, and what this request changes of it. A member that speaks this protocol is
-/// none of the classic one.
+/// Returns the old subscription with this request's changes. The request shows that the member does
+/// not use the classic protocol.
 fn updated(
     old: &Subscription,
     context: &RequestContext<'_>,
@@ -328,10 +352,11 @@ fn updated(
             .map(|name| Arc::from(name.as_ref()))
             .collect::<BTreeSet<Arc<str>>>()
     });
-    // Shared where it says the same as before: many members of large groups then compare by pointer.
+    // An unchanged set stays shared, so that many members of a large group compare by pointer.
     let topics = topics
         .filter(|topics| *topics != *old.topics)
         .map_or_else(|| Arc::clone(&old.topics), Arc::new);
+
     let rebalance_timeout_ms = request.rebalance_timeout_ms;
     Subscription {
         instance_id: request

@@ -15,11 +15,13 @@ impl ConsumerGroup {
     /// If one does not hold.
     pub(crate) fn check_invariants(&self) {
         self.check_ownership();
+
         let state = &self.state;
         let resolved = state.regexes.values().flat_map(|resolved| &resolved.topics);
         let counted =
             Subscriptions::count(state.members.values().map(|member| &**member), resolved);
         assert_eq!(state.subscriptions, counted, "subscriptions are miscounted");
+
         for (id, member) in &state.members {
             assert_eq!(*id, member.id);
             let has_to_revoke = member.state == MemberState::UnrevokedPartitions;
@@ -28,6 +30,7 @@ impl ConsumerGroup {
                 "{id} gives up partitions unasked"
             );
         }
+
         let instances: Vec<_> = state
             .members
             .values()
@@ -45,7 +48,7 @@ impl ConsumerGroup {
         self.member_count() + self.state.owned_count() + self.state.subscriptions.topic_count()
     }
 
-    /// The promise of the protocol.
+    /// Checks the protocol's guarantee: no partition has two owners.
     fn check_ownership(&self) {
         let mut held = BTreeSet::new();
         for member in self.state.members.values() {
@@ -57,6 +60,7 @@ impl ConsumerGroup {
                 assert_eq!(self.state.owner(topic, partition), Some(&member.id));
             }
         }
+
         assert_eq!(
             self.state.owned_count(),
             held.len(),
@@ -79,6 +83,7 @@ impl ConsumerGroup {
                 "{key:?} is not queued"
             );
         };
+
         assert!(
             self.deadlines.keys().eq(self.state.members.keys()),
             "deadlines of others than the members"

@@ -1,4 +1,4 @@
-//! How members leave: for good, for a while, or because they were not heard of.
+//! How members leave: permanently, temporarily, or because their session expired.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::record::CoordinatorRecord;
 pub(crate) enum Departure {
     /// The same group.
     Records(Vec<CoordinatorRecord<'static>>),
-    /// A classic group: nobody is left who speaks the newer protocol.
+    /// A classic group, since no member of the consumer protocol is left.
     Downgrade(Downgrade),
 }
 
@@ -33,6 +33,7 @@ impl Draft<'_> {
             member_epoch: request.member_epoch,
             ..ConsumerGroupHeartbeatResponse::default()
         };
+
         let departure = if request.member_epoch == AWAY_EPOCH {
             Departure::Records(self.let_go_for_a_while(&member))
         } else {
@@ -53,6 +54,7 @@ impl Draft<'_> {
                 .cloned()
                 .ok_or_else(|| Refusal::UnknownMember(member_id.into()));
         };
+
         match self.state.static_member(instance_id) {
             None => Err(Refusal::UnknownInstance(instance_id.into())),
             Some(holder) if *holder.id != *member_id => {
@@ -62,23 +64,25 @@ impl Draft<'_> {
         }
     }
 
-    /// A static member keeps its place until its session ends. Whoever comes in its place counts as having
-    /// had the partitions all along.
+    /// A static member keeps its assignment until its session ends. The partitions get epoch 0, so
+    /// its successor counts as having owned them all along.
     fn let_go_for_a_while(mut self, member: &Member) -> Vec<CoordinatorRecord<'static>> {
         let mut away = Member {
             epoch: AWAY_EPOCH,
             revoking: EpochedPartitions::new(),
             ..member.clone()
         };
-        away.assigned
-            .values_mut()
-            .flat_map(|partitions| partitions.values_mut())
-            .for_each(|epoch| *epoch = 0);
+        for partitions in away.assigned.values_mut() {
+            for epoch in partitions.values_mut() {
+                *epoch = 0;
+            }
+        }
         self.write(record::current(self.group_id, &away));
         self.records
     }
 
-    /// Takes members out. The group becomes a classic one if that is all its other members speak.
+    /// Removes members. The group becomes a classic one if all remaining members use the classic
+    /// protocol.
     pub(crate) fn remove_members(
         mut self,
         surroundings: &mut Surroundings<'_>,
@@ -87,6 +91,7 @@ impl Draft<'_> {
         if members.is_empty() {
             return Departure::Records(self.records);
         }
+
         let had_consumers = self.state.subscriptions.classic_members() < self.state.members.len();
         for member_id in members {
             let regex = self
@@ -102,16 +107,18 @@ impl Draft<'_> {
                 self.write(record::regex_tombstone(self.group_id, &regex));
             }
         }
+
         if had_consumers && self.may_downgrade(surroundings) {
             return Departure::Downgrade(self.downgrade(surroundings, true));
         }
+
         let metadata_hash = surroundings
             .cluster
             .hash_of(self.state.subscriptions.topics());
         let epoch = self.state.epoch + 1;
         self.write(record::epoch(self.group_id, epoch, metadata_hash));
         if self.state.members.is_empty() {
-            // Whoever joins next need not wait for the assignment interval.
+            // The next member to join need not wait for the assignment interval.
             self.write(record::target_epoch(self.group_id, epoch, 0));
         }
         Departure::Records(self.records)

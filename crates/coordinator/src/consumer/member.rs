@@ -7,7 +7,7 @@ use klamm_protocol::Uuid;
 
 use crate::assignor::Partitions;
 
-/// The epoch of a member that is about to join, or to join anew.
+/// The epoch of a member that is about to join, or to join again.
 pub(crate) const JOINING_EPOCH: i32 = 0;
 /// The epoch with which a member leaves for good.
 pub(crate) const LEAVING_EPOCH: i32 = -1;
@@ -135,7 +135,8 @@ impl Member {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
-    /// Every partition that nobody else may get.
+    /// Returns the partitions that the member owns or has yet to revoke. No other member may get
+    /// them.
     pub(crate) fn held(&self) -> impl Iterator<Item = (Uuid, i32)> {
         let all = self.assigned.iter().chain(&self.revoking);
         all.flat_map(|(topic, partitions)| partitions.keys().map(|partition| (*topic, *partition)))
@@ -144,8 +145,9 @@ impl Member {
     /// The same, by topic.
     pub(crate) fn held_partitions(&self) -> Partitions {
         let mut held = Partitions::new();
-        self.held()
-            .for_each(|(topic, index)| _ = held.entry(topic).or_default().insert(index));
+        for (topic, index) in self.held() {
+            held.entry(topic).or_default().insert(index);
+        }
         held
     }
 }

@@ -1,15 +1,15 @@
 //! Consumer groups: the protocol in which the coordinator assigns (KIP-848).
 //!
-//! Three epochs tell who knows what. The group's epoch rises with every change that asks for a new
-//! assignment. The assignment's epoch is the group's epoch that the target assignment was computed for. A
-//! member's epoch is the assignment's epoch that it has reached. In between it goes through states: it first
-//! gives up what it has to (`UnrevokedPartitions`), and takes over what is free, perhaps waiting for others
+//! A group has three kinds of epochs. The group's epoch rises with every change that needs a new
+//! assignment. The assignment's epoch is the group's epoch that the target assignment was computed
+//! for. A member's epoch is the assignment's epoch that it has reached. A member first revokes
+//! partitions (`UnrevokedPartitions`). It then takes the free ones and may wait for others
 //! (`UnreleasedPartitions`), until it has all of its target (`Stable`).
 //!
-//! All of this is in the log: [`State`] is what the records of a group say, and changes by applying records
-//! alone. A decision is made on a [`Draft`], to which each record it writes is applied at once, so that the
-//! next part of the decision sees it; the group itself changes when the records are in the log. Only
-//! deadlines are kept beside it.
+//! All of this is in the log. [`StoredConsumerGroup`] holds what a group's records say, and changes
+//! only by applying records. A decision is made on a [`Draft`]. Each record that it writes is
+//! applied to the draft at once, so that its next step sees it. The group itself changes when the
+//! records are in the log. Only deadlines are kept outside the log.
 //!
 //! Members of the classic protocol can be in such a group too, so that an application can be moved from one
 //! protocol to the other member by member: `classic_member` answers them, `conversion` turns one kind of

@@ -15,8 +15,8 @@ const COMMIT_KNOWS_EPOCHS_FROM: i16 = 9;
 pub(crate) enum CommitRight {
     /// Every partition.
     All,
-    /// The member has gone on to a later epoch than the commit is from: partitions that it has had since
-    /// then.
+    /// The commit is from an earlier epoch than the member's. It may contain only partitions that
+    /// the member has owned since that epoch.
     HeldSince { member: Arc<Member>, epoch: i32 },
 }
 
@@ -26,6 +26,7 @@ impl CommitRight {
         let Self::HeldSince { member, epoch } = self else {
             return ErrorCode::NONE;
         };
+
         let held = [&member.assigned, &member.revoking];
         let since = held
             .iter()
@@ -47,8 +48,9 @@ fn stale(member: &Member) -> ErrorCode {
 }
 
 impl ConsumerGroup {
-    /// What may be committed in the name of this member and epoch. A commit without either comes from an
-    /// administrator or from a consumer that assigns itself, and needs an empty group.
+    /// Returns what this member may commit in this epoch. A commit without a member and an epoch
+    /// comes from an administrator or from a consumer that assigns itself, and needs an empty
+    /// group.
     pub(crate) fn admit_commit(
         &self,
         member_id: &str,
@@ -58,6 +60,7 @@ impl ConsumerGroup {
         if epoch < 0 && self.is_empty() {
             return Ok(CommitRight::All);
         }
+
         let member = self
             .state
             .members
@@ -66,6 +69,7 @@ impl ConsumerGroup {
         if !member.is_classic() && api_version < COMMIT_KNOWS_EPOCHS_FROM {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
+
         match epoch.cmp(&member.epoch) {
             std::cmp::Ordering::Equal => Ok(CommitRight::All),
             std::cmp::Ordering::Greater => Err(stale(member)),
@@ -76,7 +80,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether offsets may be fetched in the name of this member and epoch. Anybody may who names neither.
+    /// Checks that this member may fetch offsets in this epoch. A request without either is always
+    /// allowed.
     pub(crate) fn admit_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member_id.is_none() && epoch < 0 {
             return Ok(());

@@ -72,7 +72,7 @@ pub(super) fn epoch_tombstone(group_id: &str) -> Record {
     )
 }
 
-/// Takes back what Kafka before 4.1 wrote about the topics of a group.
+/// Returns the tombstone for the record in which Kafka before 4.1 kept a group's topics.
 pub(super) fn partition_metadata_tombstone(group_id: &str) -> Record {
     let key = ConsumerGroupPartitionMetadataKey {
         group_id: group_id.to_owned().into(),
@@ -96,6 +96,7 @@ pub(super) fn subscription(group_id: &str, member_id: &str, subscription: &Subsc
                 })
                 .collect(),
         });
+
     let value = ConsumerGroupMemberMetadataValue {
         instance_id: subscription.instance_id.as_deref().map(text),
         rack_id: subscription.rack_id.as_deref().map(text),
@@ -247,6 +248,7 @@ pub(super) fn read_subscription(value: &ConsumerGroupMemberMetadataValue<'_>) ->
                 .collect(),
         })
     });
+
     Subscription {
         instance_id: value.instance_id.as_deref().map(Into::into),
         rack_id: value.rack_id.as_deref().map(Into::into),
@@ -288,7 +290,7 @@ pub(super) fn read_current(member: &mut Member, value: &ConsumerGroupCurrentMemb
     member.revoking = read_epoched(&value.partitions_pending_revocation, value.member_epoch);
 }
 
-/// Kafka before 4.3 wrote no epochs for the partitions; the member's then counts for all.
+/// Kafka before 4.3 wrote no epochs for the partitions. The member's epoch is then used for all.
 fn read_epoched(topics: &[TopicPartitions], member_epoch: i32) -> EpochedPartitions {
     let read = |topic: &TopicPartitions| {
         let epochs = topic

@@ -1,5 +1,5 @@
-//! Subscriptions by regular expression: the topics that match are looked up now and then, and kept in the
-//! log.
+//! Subscriptions by regular expression. The matching topics are resolved periodically, and stored
+//! in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ pub(crate) struct RegexRefresh {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct RegexChange {
     pub(super) has_changed: bool,
-    /// The topics are known already, so the group can be assigned anew.
+    /// Whether the topics are known already, so that the group can be assigned again.
     pub(super) is_resolved: bool,
-    /// Nobody subscribed to it before.
+    /// Whether no other member subscribes to it.
     is_new: bool,
 }
 
@@ -39,6 +39,7 @@ impl Draft<'_> {
         if !old.is_empty() && self.state.subscriptions.regex_count(old) == 0 {
             self.write(record::regex_tombstone(self.group_id, old));
         }
+
         let is_new = !new.is_empty() && self.state.subscriptions.regex_count(new) == 1;
         if is_new {
             TopicPattern::new(new)?;
@@ -63,6 +64,7 @@ impl Draft<'_> {
         if !is_subscribed || !(self.are_regexes_stale(surroundings, change.is_new)) {
             return None;
         }
+
         let regexes: Vec<&Arc<str>> = self.state.subscriptions.regexes().collect();
         let resolved_ms = surroundings.now.wall_ms;
         let resolved = regexes.into_iter().map(|regex| {
@@ -78,10 +80,11 @@ impl Draft<'_> {
     }
 
     fn are_regexes_stale(&self, surroundings: &Surroundings<'_>, is_new: bool) -> bool {
-        // All were looked up together.
+        // All expressions are resolved together, so any one tells when that was.
         let Some(last) = self.state.regexes.values().next() else {
             return true;
         };
+
         let now_ms = surroundings.now.wall_ms;
         let is_due = now_ms > last.resolved_ms + REGEX_REFRESH_MIN_INTERVAL_MS;
         is_due
@@ -107,6 +110,7 @@ impl Draft<'_> {
             has_other_topics |= old.topics != resolved.topics;
             self.write(record::regex(self.group_id, regex, resolved));
         }
+
         if !self.records.is_empty() {
             self.advance_epoch(cluster, has_other_topics);
         }
@@ -131,6 +135,7 @@ fn resolve(
         // It was checked before it was accepted, but perhaps by other software.
         Err(_) => Default::default(),
     };
+
     ResolvedRegex {
         topics,
         metadata_offset: cluster.offset(),

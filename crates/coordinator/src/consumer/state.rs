@@ -30,7 +30,7 @@ pub(crate) struct ResolvedRegex {
 /// A consumer group without its deadlines. Each heartbeat that changes something works on a clone,
 /// so the maps that grow with the group share their structure.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct State {
+pub(crate) struct StoredConsumerGroup {
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
     pub(crate) members: OrdMap<Arc<str>, Arc<Member>>,
@@ -44,13 +44,13 @@ pub(crate) struct State {
     pub(crate) targets: OrdMap<Arc<str>, Arc<Partitions>>,
     pub(crate) regexes: BTreeMap<Arc<str>, Arc<ResolvedRegex>>,
     pub(crate) subscriptions: Subscriptions,
-    /// Who holds a partition, or has yet to give it up.
+    /// The member that owns each partition, or has yet to revoke it.
     owners: OrdMap<(Uuid, i32), Arc<str>>,
     /// Whether the log has a record of the group's topics as Kafka wrote them before 4.1.
     pub(crate) has_partition_metadata: bool,
 }
 
-impl Default for State {
+impl Default for StoredConsumerGroup {
     fn default() -> Self {
         Self {
             epoch: FIRST_EPOCH,
@@ -68,8 +68,9 @@ impl Default for State {
     }
 }
 
-impl State {
-    /// Applies a record of this group. The one that deletes the group is the shard's business.
+impl StoredConsumerGroup {
+    /// Applies a record of this group. The shard itself handles the tombstone that deletes the
+    /// group.
     pub(crate) fn apply(&mut self, key: &GroupKey<'_>, value: Option<&GroupValue<'_>>) {
         match (key, value) {
             (
@@ -147,7 +148,7 @@ impl State {
         }
     }
 
-    /// Changes a member, or a new one, and everything that is counted of it.
+    /// Changes a member, which is created if needed, and updates the counts and owners.
     fn change_member(&mut self, member_id: &str, change: impl FnOnce(&mut Member)) {
         let before = self.members.get(member_id).cloned();
         let mut member = before
@@ -155,14 +156,18 @@ impl State {
             .cloned()
             .unwrap_or_else(|| Member::new(member_id.into()));
         change(&mut member);
+
         // In a rebalance most members change nothing but their epoch.
         let counts_the_same = before.as_ref().is_some_and(|before| {
             before.subscription == member.subscription && before.held().eq(member.held())
         });
         if !counts_the_same {
-            before.iter().for_each(|before| self.uncount(before));
+            if let Some(before) = &before {
+                self.uncount(before);
+            }
             self.subscriptions.add(&member.subscription);
         }
+
         self.claim(&member);
         self.members
             .insert(Arc::clone(&member.id), Arc::new(member));
@@ -201,7 +206,7 @@ impl State {
         }
     }
 
-    /// Who holds a partition, or has yet to give it up.
+    /// Returns the member that owns a partition, or has yet to revoke it.
     pub(crate) fn owner(&self, topic: Uuid, partition: i32) -> Option<&Arc<str>> {
         self.owners.get(&(topic, partition))
     }

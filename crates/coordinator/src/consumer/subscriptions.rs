@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::member::{Member, Subscription};
 
-/// Who wants a topic.
+/// How often a topic is subscribed to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Wanted {
     /// Members that name it.
@@ -68,10 +68,9 @@ impl Subscriptions {
         }
         if let Some(classic) = &subscription.classic {
             self.classic_members -= 1;
-            classic
-                .protocols
-                .iter()
-                .for_each(|(name, _)| decrement(&mut self.classic_protocols, &**name));
+            for (name, _) in &classic.protocols {
+                decrement(&mut self.classic_protocols, &**name);
+            }
         }
     }
 
@@ -152,13 +151,15 @@ impl Subscriptions {
         self.classic_protocols.get(protocol).copied().unwrap_or(0) == self.classic_members
     }
 
-    /// The counts as they have to be.
+    /// Counts from scratch, to check the running counts.
     pub(super) fn count<'m>(
         members: impl Iterator<Item = &'m Member>,
         resolved: impl Iterator<Item = &'m Arc<str>>,
     ) -> Self {
         let mut subscriptions = Self::default();
-        members.for_each(|member| subscriptions.add(&member.subscription));
+        for member in members {
+            subscriptions.add(&member.subscription);
+        }
         subscriptions.add_resolved(resolved);
         subscriptions
     }

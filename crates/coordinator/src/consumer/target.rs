@@ -12,7 +12,7 @@ use crate::assignor::{ConsumerAssignor, Partitions, Subscriber, Subscribers};
 use crate::cluster::ClusterView;
 
 impl Draft<'_> {
-    /// Begins the next epoch, if something asks for it or the topics of the group have changed.
+    /// Begins the next epoch if `is_asked_for`, or if the group's topics have changed.
     pub(super) fn advance_epoch(&mut self, cluster: &mut ClusterView, is_asked_for: bool) {
         let metadata_hash = cluster.hash_of(self.state.subscriptions.topics());
         if is_asked_for || metadata_hash != self.state.metadata_hash {
@@ -27,11 +27,13 @@ impl Draft<'_> {
         }
     }
 
-    /// Computes the target assignment of the present epoch, unless it is there or the last one is too young.
+    /// Computes the target assignment of the present epoch, unless it exists or the assignment
+    /// interval has not passed.
     pub(super) fn assign_if_due(&mut self, surroundings: &Surroundings<'_>) {
         if self.state.assignment_epoch >= self.state.epoch || !self.may_assign(surroundings) {
             return;
         }
+
         let subscribers = self.subscribers(surroundings.cluster);
         let assigned = self.assignor(surroundings).assign(&subscribers);
         for (member, partitions) in subscribers.members.iter().zip(assigned) {
@@ -41,6 +43,7 @@ impl Draft<'_> {
                 self.write(record::target(self.group_id, &member.id, &partitions));
             }
         }
+
         self.write(record::target_epoch(
             self.group_id,
             self.state.epoch,
@@ -75,6 +78,7 @@ impl Draft<'_> {
             .next()
             .filter(|_| is_uniform)
             .map(|member| Arc::new(find(member)));
+
         let mut subscribed = SubscribedTopics::default();
         let members = self.state.members.values().map(|member| Subscriber {
             id: Arc::clone(&member.id),
@@ -85,6 +89,7 @@ impl Draft<'_> {
             assigned: self.state.target(&member.id),
         });
         let members: Vec<Subscriber> = members.collect();
+
         let distinct = common.iter().chain(subscribed.0.values());
         let topics: BTreeSet<Uuid> = distinct.flat_map(|topics| topics.iter().copied()).collect();
         let count = |id| {
@@ -103,7 +108,7 @@ impl Draft<'_> {
 /// Names and a regular expression.
 type Wanted = (Arc<BTreeSet<Arc<str>>>, Arc<str>);
 
-/// The topics of members that were looked at. Most members of a group subscribe to the same, so most share
+/// Caches the topic ids of each distinct subscription. Most members have the same one, and so share
 /// one set.
 #[derive(Default)]
 struct SubscribedTopics(BTreeMap<Wanted, Arc<BTreeSet<Uuid>>>);

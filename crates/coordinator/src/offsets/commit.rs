@@ -40,8 +40,8 @@ pub(crate) struct CommitCheck {
 }
 
 impl CommitCheck {
-    /// The records of a commit, and the answer for when they are committed. The records borrow from the
-    /// request.
+    /// Returns the records of a commit, and the response to send once they are committed. The
+    /// records borrow from the request.
     pub(crate) fn commit<'a>(
         &self,
         request: &'a OffsetCommitRequest<'_>,
@@ -52,6 +52,7 @@ impl CommitCheck {
             .map(|topic| topic.partitions.len())
             .sum();
         let mut records = Vec::with_capacity(count);
+
         let topics = request
             .topics
             .iter()
@@ -64,6 +65,7 @@ impl CommitCheck {
             topics: topics.collect(),
             ..OffsetCommitResponse::default()
         };
+
         for (topic, answered) in request.topics.iter().zip(&mut response.topics) {
             for partition in &topic.partitions {
                 let error_code = self.check(&topic.name, topic.topic_id, partition);
@@ -80,6 +82,7 @@ impl CommitCheck {
                         value,
                     ));
                 }
+
                 let partition_index = partition.partition_index;
                 answered.partitions.push(OffsetCommitResponsePartition {
                     partition_index,
@@ -87,6 +90,7 @@ impl CommitCheck {
                 });
             }
         }
+
         (records, response)
     }
 
@@ -100,6 +104,7 @@ impl CommitCheck {
         if refused != ErrorCode::NONE {
             return refused;
         }
+
         let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
         // Kafka counts UTF-16 units. There are never more of them than bytes, so most commits skip
         // the count.

@@ -27,6 +27,7 @@ impl Offsets {
             .partitions
             .iter()
             .map(|partition| partition.partition_index);
+
         if !is_subscribed {
             let known = partitions
                 .clone()
@@ -36,6 +37,7 @@ impl Offsets {
                     CoordinatorRecord::offset_tombstone(group_id, &topic.name, index)
                 }));
         }
+
         OffsetDeleteResponseTopic {
             name: topic.name.to_string().into(),
             partitions: partitions
@@ -56,6 +58,7 @@ impl Offsets {
                     .map(|index| CoordinatorRecord::offset_tombstone(group_id, topic, *index)),
             );
         }
+
         let only_open = self
             .open_partitions(group_id)
             .filter(|(topic, index)| self.committed.get(group_id, topic, *index).is_none());

@@ -1,4 +1,4 @@
-//! Which offsets may go, and the scans that look for them.
+//! The expiry of offsets, and the scans that delete them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl ExpiryClock {
     }
 }
 
-/// A topic that is no more.
+/// A deleted topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DeletedTopic {
     pub(crate) id: Uuid,
@@ -46,10 +46,10 @@ pub(crate) struct DeletedTopic {
 /// A walk over all groups, done in slices.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// When it was asked for; it is due since then.
+    /// When the scan became due.
     pub(crate) since_ms: i64,
     pub(crate) remaining: VecDeque<Arc<str>>,
-    /// What to remove everywhere; none to remove what has expired.
+    /// The topics whose offsets are removed; `None` for a scan that removes expired offsets.
     pub(crate) deleted_topics: Option<Vec<DeletedTopic>>,
 }
 
@@ -79,8 +79,8 @@ impl Tombstones {
 }
 
 impl Offsets {
-    /// Deletes the expired offsets of a group, until the slice is full. True when the group then has none,
-    /// those of open transactions included.
+    /// Deletes the expired offsets of a group, until the slice is full. Returns whether the group
+    /// then has none left, including those of open transactions.
     pub(crate) fn expire(
         &self,
         group_id: &str,
@@ -106,8 +106,8 @@ impl Offsets {
         all_expired
     }
 
-    /// Deletes a group's offsets of topics that are no more, until the slice is full. Offsets of a topic of
-    /// the same name and another id stay.
+    /// Deletes a group's offsets of deleted topics, until the slice is full. Offsets of a topic
+    /// with the same name and another id stay.
     pub(crate) fn forget_topics(
         &self,
         group_id: &str,
@@ -116,13 +116,14 @@ impl Offsets {
     ) {
         let stores = std::iter::once(&self.committed).chain(self.pending_stores());
         let groups: Vec<_> = stores.filter_map(|store| store.group(group_id)).collect();
+
         for topic in deleted {
             let partitions = groups
                 .iter()
                 .filter_map(|topics| topics.get(&topic.name))
                 .flatten();
-            let gone =
-                partitions.filter(|(_, at)| at.topic_id == Uuid::ZERO || at.topic_id == topic.id);
+            let gone = partitions
+                .filter(|(_, offset)| offset.topic_id == Uuid::ZERO || offset.topic_id == topic.id);
             let indexes: BTreeSet<i32> = gone.map(|(index, _)| *index).collect();
             for index in indexes {
                 if !tombstones.is_full() {

@@ -48,12 +48,14 @@ impl Offsets {
                 return unstable(index);
             }
             let offset = committed.and_then(|partitions| partitions.get(&index));
-            // A topic that was deleted and made anew has a new id; the old one's offsets mean nothing to it.
+            // A topic that was deleted and created again has a new id. The old topic's offsets do
+            // not apply to it.
             match offset.filter(|offset| may_be_same(offset.topic_id, topic.topic_id)) {
                 Some(offset) => found(index, offset),
                 None => nothing(index),
             }
         });
+
         OffsetFetchResponseTopics {
             name: topic.name.to_string().into(),
             topic_id: topic.topic_id,
@@ -74,6 +76,7 @@ impl Offsets {
                 found(index, offset)
             }
         };
+
         topics
             .map(|(topic, partitions)| OffsetFetchResponseTopics {
                 name: topic.to_string().into(),
@@ -101,7 +104,7 @@ fn found(partition_index: i32, offset: &CommittedOffset) -> OffsetFetchResponseP
     }
 }
 
-/// What stands for "no offset": it is no error.
+/// Returns the answer for a partition without an offset, which is not an error.
 fn nothing(partition_index: i32) -> OffsetFetchResponsePartitions<'static> {
     OffsetFetchResponsePartitions {
         partition_index,

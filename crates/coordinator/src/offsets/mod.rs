@@ -1,11 +1,11 @@
 //! Committed offsets.
 //!
-//! An offset belongs to a group, a topic and a partition, and is a record of its own in the log; the last one
-//! counts. An offset committed within a transaction waits aside until the transaction's marker says whether
-//! it counts, and then counts only if nothing later in the log has taken its place.
+//! An offset belongs to a group, a topic and a partition. Each is one record in the log, and the
+//! last record wins. An offset that is committed in a transaction is pending until the
+//! transaction's marker. A commit marker applies it, unless a later record has replaced it.
 //!
-//! Invariants: no map is kept empty; every offset that waits aside is in the index of open transactions, and
-//! the reverse.
+//! Invariants: no map is kept empty; the pending offsets and the index of open transactions have
+//! the same entries.
 
 mod commit;
 mod delete;

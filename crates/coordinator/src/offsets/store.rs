@@ -10,7 +10,7 @@ use klamm_protocol::messages::OffsetCommitValue;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
-    /// −1 where the committer did not tell.
+    /// −1 if the commit had none.
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: Box<str>,
     pub(crate) commit_timestamp_ms: i64,
@@ -89,6 +89,7 @@ impl OffsetStore {
         let Some(partitions) = topics.get_mut(topic) else {
             return;
         };
+
         partitions.remove(&partition);
         if partitions.is_empty() {
             topics.remove(topic);

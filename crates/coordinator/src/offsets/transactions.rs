@@ -1,4 +1,4 @@
-//! Offsets as they are in the log, those of open transactions aside.
+//! The committed offsets of a shard, and the pending offsets of open transactions.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -65,6 +65,7 @@ impl Offsets {
         if producer_id == NO_PRODUCER_ID {
             return self.committed.put(group_id, topic, partition, offset);
         }
+
         self.pending
             .entry(producer_id)
             .or_default()
@@ -93,6 +94,7 @@ impl Offsets {
         let Some(pending) = self.pending.remove(&producer_id) else {
             return;
         };
+
         for (group_id, topics) in pending.groups() {
             for (topic, partitions) in topics {
                 for (partition, offset) in partitions {
@@ -125,13 +127,14 @@ impl Offsets {
         else {
             return;
         };
+
         producers.remove(&producer_id);
         if producers.is_empty() {
             self.close(group_id, topic, partition);
         }
     }
 
-    /// Forgets that transactions are open for this partition; gives their producers.
+    /// Removes this partition from the index of open transactions. Returns their producers.
     fn close(&mut self, group_id: &str, topic: &str, partition: i32) -> BTreeSet<i64> {
         let Some(topics) = self.open.get_mut(group_id) else {
             return BTreeSet::new();
@@ -139,6 +142,7 @@ impl Offsets {
         let Some(partitions) = topics.get_mut(topic) else {
             return BTreeSet::new();
         };
+
         let producers = partitions.remove(&partition).unwrap_or_default();
         if partitions.is_empty() {
             topics.remove(topic);
@@ -159,6 +163,7 @@ impl Offsets {
             self.pending.values().all(OffsetStore::is_tight),
             "a pending offset map is kept empty"
         );
+
         let mut open = 0;
         for (group_id, topics) in &self.open {
             for (topic, partitions) in topics {
@@ -176,6 +181,7 @@ impl Offsets {
                 }
             }
         }
+
         let stores = self.pending.values().flat_map(|store| store.groups());
         let pending: usize = stores
             .flat_map(|(_, topics)| topics.values())

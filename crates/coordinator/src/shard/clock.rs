@@ -14,16 +14,17 @@ use crate::timer::{DueEntry, Guards};
 use crate::turn::Turn;
 
 impl Shard {
-    /// When [`Shard::on_timer`] is to be called next, if ever. It may turn out that there was nothing to do:
-    /// deadlines that moved away are noticed only when their old time comes.
+    /// Returns when [`Shard::on_timer`] must be called next, if ever. That call may find nothing to
+    /// do, since a postponed deadline is noticed only at its old time.
     #[must_use]
     pub fn next_deadline_ms(&self) -> Option<i64> {
         if self.phase != Phase::Active {
             return None;
         }
+
         let answer = self.waiting.front().map(|waiting| waiting.deadline_ms);
         let scan = self.scans.front().map(|scan| scan.since_ms);
-        // What was looked up is to be written at once.
+        // Resolved regular expressions are written at once.
         let refresh = self.regex_refreshes.front().map(|_| i64::MIN);
         let next = [
             answer,
@@ -40,6 +41,7 @@ impl Shard {
         if self.phase != Phase::Active {
             return Step::default();
         }
+
         if self
             .waiting
             .front()
@@ -53,6 +55,7 @@ impl Shard {
         if let Some(entry) = self.timers.pop(now.monotonic_ms) {
             return self.on_group_timer(&entry, now);
         }
+
         if self.next_expiry_ms <= now.monotonic_ms {
             self.next_expiry_ms =
                 now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
@@ -68,8 +71,8 @@ impl Shard {
         Step::default()
     }
 
-    /// Topics are gone, and so are the offsets of all groups in them. The work is due at once, in
-    /// [`Shard::on_timer`].
+    /// Starts deleting the offsets that any group has for these deleted topics. The work is due at
+    /// once, in [`Shard::on_timer`].
     pub fn topics_deleted(&mut self, topics: &[(Uuid, &str)], now: Moment) {
         let deleted = topics.iter().map(|(id, name)| DeletedTopic {
             id: *id,
@@ -135,6 +138,7 @@ impl Shard {
         if scan.remaining.is_empty() {
             return Step::default();
         }
+
         let mut tombstones = Tombstones::default();
         let mut groups = Vec::new();
         while groups.len() < SCAN_SLICE_GROUPS_MAX && !tombstones.is_full() {
@@ -152,14 +156,15 @@ impl Shard {
             }
             groups.push(group_id);
         }
-        if tombstones.is_full() {
-            // Perhaps the last group has more: the next slice begins with it.
-            groups
-                .pop()
-                .into_iter()
-                .for_each(|group_id| scan.remaining.push_front(group_id));
+
+        // The last group may have more to delete, so the next slice begins with it.
+        if tombstones.is_full()
+            && let Some(group_id) = groups.pop()
+        {
+            scan.remaining.push_front(group_id);
         }
         self.scans.push_front(scan);
+
         if tombstones.records.is_empty() {
             return Step::default();
         }
@@ -175,12 +180,14 @@ impl Shard {
         let Some(group) = self.groups.get(group_id) else {
             return;
         };
+
         let retention_ms = self.settings.offsets_retention_ms;
         let clock = ExpiryClock {
             expiry: group.expiry(),
             now_ms: now.wall_ms,
             retention_ms,
         };
+
         let is_subscribed = |topic: &str| group.is_subscribed(topic);
         let all_expired = self
             .offsets

@@ -1,4 +1,4 @@
-//! Consumer groups in the shard: the requests of their members, and what happens by itself.
+//! Consumer groups in the shard: the requests of their members, and their timers.
 
 use std::sync::Arc;
 
@@ -50,6 +50,7 @@ impl Shard {
             };
             return Step::answer(context.request, Response::ConsumerGroupHeartbeat(response));
         }
+
         let outcome = if request.member_epoch < JOINING_EPOCH {
             self.leave_consumer_group(context, request)
         } else {
@@ -71,12 +72,14 @@ impl Shard {
             .iter()
             .any(|refresh| *refresh.group_id == *group_id);
         let may_see = Some(may_see).filter(|_| !is_refreshing);
+
         let changes = self.cluster.changes();
         let mut surroundings = Surroundings {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
         };
+
         let group = self.groups.get(group_id);
         let draft = match group {
             Some(Group::Consumer(group)) => group.draft(),
@@ -92,6 +95,7 @@ impl Shard {
             Some(Group::Consumer(group)) => group.needs_check(changes),
             _ => true,
         };
+
         let beat = draft.heartbeat(
             &mut surroundings,
             context,
@@ -103,7 +107,7 @@ impl Shard {
         Ok(self.follow_beat(context, group_id, beat, changes))
     }
 
-    /// What a heartbeat changes beside the log, and its answer.
+    /// Applies a heartbeat's changes that are not in the log, and answers it.
     fn follow_beat(
         &mut self,
         context: &RequestContext<'_>,
@@ -122,6 +126,7 @@ impl Shard {
             Some(Group::Share(_) | Group::Streams(_)) | None => {}
         }
         let step = turn.into_step();
+
         self.regex_refreshes.extend(beat.refresh);
         let response = Response::ConsumerGroupHeartbeat(beat.response);
         self.write_and_answer(
@@ -143,12 +148,14 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get(&*request.group_id) else {
             return Err(Refusal::NoSuchGroup);
         };
+
         let mut surroundings = Surroundings {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
         };
         let (departure, response) = group.draft().leave(&mut surroundings, request)?;
+
         let response = Response::ConsumerGroupHeartbeat(response);
         let answer = Answer {
             request: context.request,
@@ -157,7 +164,7 @@ impl Shard {
         Ok(self.write_departure(departure, Some(answer), context.now))
     }
 
-    /// A member has let a deadline pass.
+    /// Removes a member that has missed a deadline.
     pub(super) fn fence_member(
         &mut self,
         group_id: &str,
@@ -167,6 +174,7 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return Step::default();
         };
+
         let mut surroundings = Surroundings {
             now,
             settings: &self.settings,
@@ -197,7 +205,8 @@ impl Shard {
         }
     }
 
-    /// Answers when `records` are committed, or, without any, when everything is that the answer may tell of.
+    /// Answers once `records` are committed. Without records it waits for all earlier writes, since
+    /// the answer may depend on them.
     pub(super) fn write_and_answer(
         &mut self,
         step: Step<'static>,
@@ -241,6 +250,7 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get(&*request.group_id) else {
             return Step::default();
         };
+
         let join = ClassicJoin {
             context,
             request,
@@ -254,6 +264,7 @@ impl Shard {
             request: context.request,
             response: Response::JoinGroup(response),
         };
+
         match joined {
             Err(refusal) => self.answer_join(context, join_error("", refusal.code())),
             Ok(ClassicJoined::MemberIdRequired(member_id)) => self.answer_join(
@@ -275,6 +286,7 @@ impl Shard {
                         context.now,
                     );
                 }
+
                 let group_id = request.group_id.as_ref().into();
                 let completion = Completion::JoinedConsumerGroup {
                     group_id,
@@ -318,9 +330,11 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get_mut(&*request.group_id) else {
             return Step::default();
         };
+
         let response = match group.sync_classic(request, &self.cluster) {
             Ok(response) => {
                 group.note_sync(&request.member_id);
+                // A classic member has its own session timeout, so the default is not used.
                 group.hear_from(&mut turn, &request.member_id, 0);
                 response
             }
@@ -331,6 +345,7 @@ impl Shard {
                 sync_error(refusal.code())
             }
         };
+
         let answer = Answer {
             request: context.request,
             response: Response::SyncGroup(response),
@@ -348,8 +363,10 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get_mut(&*request.group_id) else {
             return ErrorCode::UNKNOWN_MEMBER_ID;
         };
+
         let refusal = group.heartbeat_classic(request).err();
         if refusal.is_none() || refusal == Some(Refusal::RebalanceInProgress) {
+            // A classic member has its own session timeout, so the default is not used.
             group.hear_from(&mut turn, &request.member_id, 0);
         }
         if refusal == Some(Refusal::RebalanceInProgress) {
@@ -368,11 +385,13 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get(&*request.group_id) else {
             return Step::default();
         };
+
         let mut surroundings = Surroundings {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
         };
+
         let (members, departure) = group.draft().leave_classic(&mut surroundings, leaving);
         let answer = Answer {
             request: context.request,
@@ -397,6 +416,7 @@ impl Shard {
                 Some(format!("Group {group_id} not found.")),
             ),
         };
+
         DescribedGroup {
             group_id: group_id.to_owned().into(),
             error_code,
@@ -417,8 +437,8 @@ impl Shard {
         }
     }
 
-    /// What has to happen as soon as records are in the log, before they are committed. Returns what remains
-    /// to wait for.
+    /// Does what must happen as soon as records are appended, before they are committed. Returns
+    /// the completion that still waits for the commit.
     pub(super) fn take_effect(&mut self, completion: Completion, now: Moment) -> Completion {
         match completion {
             Completion::JoinedConsumerGroup {
@@ -456,6 +476,7 @@ impl Shard {
                 "its last member of the consumer protocol left".to_owned(),
             );
         }
+
         self.groups
             .insert(Arc::clone(group.id()), Group::Classic(group));
     }

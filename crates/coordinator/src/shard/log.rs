@@ -23,19 +23,21 @@ use crate::turn::Turn;
 const NO_PRODUCER_ID: i64 = -1;
 
 impl Shard {
-    /// The write of the last step is in the log, its first record at `base_offset`. What it says counts from
-    /// now on; the answers come when it is committed.
+    /// Reports that the last step's write is in the log, its first record at `base_offset`. The
+    /// records take effect now. Their answers are returned when they are committed.
     pub fn appended(&mut self, mut write: Write<'_>, base_offset: i64, now: Moment) {
         if let Completion::Transactional { batch, answer } = write.completion {
             write.completion = Completion::Nothing;
             return self.transactional_appended(write, batch, answer, base_offset, now);
         }
+
         self.rebalance = self.rebalance_of(&write);
         let Write {
             records,
             completion,
             conversion,
         } = write;
+
         for (record_offset, record) in (base_offset..).zip(&records) {
             // A classic group's record is not replayed. The live group has more than the record,
             // such as the members that are joining.
@@ -52,6 +54,7 @@ impl Shard {
             }
         }
         self.written_end = base_offset + records.len() as i64;
+
         if let Some(Conversion::Downgrade { group, rebalances }) = conversion {
             self.finish_downgrade(group, rebalances, now);
         }
@@ -77,16 +80,19 @@ impl Shard {
             }
             completion => self.fail(completion, error, now),
         };
+
         if let Some(Conversion::Replaced { group_id, group }) = write.conversion {
             self.groups.insert(group_id, Group::Consumer(group));
         }
         answers
     }
 
-    /// Everything below `end_offset` is committed: the partition's high watermark.
+    /// Reports the partition's high watermark. Returns the answers that waited for records below
+    /// `end_offset`.
     #[must_use]
     pub fn committed(&mut self, end_offset: i64, now: Moment) -> Vec<Answer> {
         self.committed_end = self.committed_end.max(end_offset.min(self.written_end));
+
         let mut answers = Vec::new();
         while self
             .waiting
@@ -100,7 +106,7 @@ impl Shard {
         answers
     }
 
-    /// Whether everything that was appended is committed, so that what is read may be told.
+    /// Whether everything that was appended is committed, so that reads can be answered at once.
     pub(super) fn is_settled(&self) -> bool {
         self.committed_end >= self.written_end
     }
@@ -179,10 +185,9 @@ impl Shard {
 
     fn retry_scan(&mut self, groups: Vec<Arc<str>>, now: Moment) {
         if let Some(scan) = self.scans.front_mut() {
-            groups
-                .into_iter()
-                .rev()
-                .for_each(|group_id| scan.remaining.push_front(group_id));
+            for group_id in groups.into_iter().rev() {
+                scan.remaining.push_front(group_id);
+            }
             scan.since_ms = now.monotonic_ms + SCAN_RETRY_MS;
         }
     }
@@ -205,6 +210,7 @@ impl Shard {
             }
             decoded => decoded?,
         };
+
         let value = value
             .map(|bytes| GroupValue::decode(key.key(), bytes))
             .transpose()?;
@@ -265,8 +271,8 @@ impl Shard {
         }
     }
 
-    /// A transaction marker is in the log at `record_offset`: the producer's pending offsets count, or are
-    /// dropped.
+    /// Replays a transaction marker at `record_offset`, which applies or drops the producer's
+    /// pending offsets.
     pub fn replay_marker(&mut self, record_offset: i64, producer_id: i64, is_commit: bool) {
         self.written_end = self.written_end.max(record_offset + 1);
         self.offsets.end_transaction(producer_id, is_commit);
@@ -295,7 +301,8 @@ impl Shard {
         self.groups.insert(id, Group::Classic(Box::new(group)));
     }
 
-    /// Only a classic group: the id may belong to another kind of group by now.
+    /// Removes the group only if it is a classic one, since the id may belong to another kind by
+    /// now.
     fn remove_classic(&mut self, group_id: &str) {
         if let Some(Group::Classic(_)) = self.groups.get(group_id) {
             self.groups.remove(group_id);
@@ -325,6 +332,7 @@ impl Shard {
                 Group::Consumer(Box::new(ConsumerGroup::new(id))),
             );
         }
+
         let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else {
             return;
         };

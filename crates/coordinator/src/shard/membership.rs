@@ -42,12 +42,15 @@ impl Shard {
         if self.has_consumers(&request.group_id) {
             return self.join_consumer_group(context, request, random);
         }
+
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         let join = Join::new(context, request);
         if let Some(Group::Classic(group)) = self.groups.get_mut(request.group_id.as_ref()) {
             group.join(&mut turn, join, random);
             return turn.into_step();
         }
+
+        // The join creates a classic group, which replaces an empty group of another kind.
         let group_id: Arc<str> = request.group_id.as_ref().into();
         let mut group = Box::new(ClassicGroup::new(
             Arc::clone(&group_id),
@@ -58,6 +61,7 @@ impl Shard {
         let replaced = self
             .groups
             .insert(Arc::clone(&group_id), Group::Classic(group));
+
         let (mut records, replaced) = match replaced {
             Some(Group::Consumer(group)) => (group.tombstones(), Some(group)),
             Some(Group::Streams(group)) => (group.tombstones(), None),
@@ -68,6 +72,7 @@ impl Shard {
             group_id: Arc::clone(&group_id),
             group,
         });
+
         turn.write(
             records,
             Completion::NewGroup {
@@ -85,7 +90,8 @@ impl Shard {
         }
     }
 
-    /// Whether this is a consumer group that somebody is in. An empty one gives way to whoever joins.
+    /// Whether this is a consumer group with members. An empty one is replaced when a classic
+    /// member joins.
     fn has_consumers(&self, group_id: &str) -> bool {
         matches!(self.groups.get(group_id), Some(Group::Consumer(group)) if !group.is_empty())
     }
@@ -96,17 +102,20 @@ impl Shard {
         if let Some(error) = self.unavailable_to_members(&request.group_id) {
             return Some((member_id, error));
         }
+
         let settings = &self.settings;
         let allowed = settings.group_min_session_timeout_ms..=settings.group_max_session_timeout_ms;
         if !allowed.contains(&request.session_timeout_ms) {
             return Some((member_id, ErrorCode::INVALID_SESSION_TIMEOUT));
         }
+
         match self.groups.get(request.group_id.as_ref()) {
             Some(Group::Share(_)) => Some(("", ErrorCode::INCONSISTENT_GROUP_PROTOCOL)),
             Some(Group::Streams(group)) if !group.is_empty() => {
                 Some(("", ErrorCode::INCONSISTENT_GROUP_PROTOCOL))
             }
-            // Only a newcomer makes a group: anybody else must have been told its id by one that is gone.
+            // Only a new member creates a group. A member with an id got it from a group that is
+            // gone.
             None | Some(Group::Streams(_)) if !member_id.is_empty() => {
                 Some((member_id, ErrorCode::UNKNOWN_MEMBER_ID))
             }
@@ -129,6 +138,7 @@ impl Shard {
         if !is_refused && unavailable.is_none() && self.has_consumers(&request.group_id) {
             return self.sync_consumer_group(context, request);
         }
+
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         let parked = Parked::new(context);
         if is_refused {
@@ -150,11 +160,12 @@ impl Shard {
         request: &HeartbeatRequest<'_>,
     ) -> Step<'static> {
         let error_code = match self.unavailable_to_members(&request.group_id) {
-            // Nobody can tell yet whether it is a member; telling it to stay calm is no harm.
+            // Membership is unknown while the shard loads, and a successful heartbeat does no harm.
             Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => ErrorCode::NONE,
             Some(error) => error,
             None => self.heartbeat_code(context, request),
         };
+
         let response = HeartbeatResponse {
             error_code,
             ..HeartbeatResponse::default()
@@ -170,6 +181,7 @@ impl Shard {
         if self.has_consumers(&request.group_id) {
             return self.heartbeat_consumer_group(context, request);
         }
+
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         let Some(Group::Classic(group)) = self.groups.get_mut(request.group_id.as_ref()) else {
             return ErrorCode::UNKNOWN_MEMBER_ID;
@@ -196,6 +208,7 @@ impl Shard {
             };
             return Step::answer(context.request, Response::LeaveGroup(response));
         }
+
         let names_members = context.api_version >= LEAVE_NAMES_MEMBERS_FROM;
         let only = [MemberIdentity {
             member_id: request.member_id.as_ref().into(),
@@ -209,6 +222,7 @@ impl Shard {
         if self.has_consumers(&request.group_id) {
             return self.leave_by_request(context, request, leaving);
         }
+
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         let members: Vec<_> = match self.groups.get_mut(request.group_id.as_ref()) {
             Some(Group::Classic(group)) => group.leave(&mut turn, leaving),
@@ -237,6 +251,7 @@ impl Shard {
             ..DeletableGroupResult::default()
         });
         let response = Response::DeleteGroups(results.collect());
+
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         if !records.is_empty() {
             turn.write(records, Completion::Nothing);
@@ -261,13 +276,15 @@ impl Shard {
             Some(_) => return Err(ErrorCode::NON_EMPTY_GROUP),
             None => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
         };
+
         self.offsets.delete_all(group_id, records);
         records.extend(tombstones);
         Ok(())
     }
 }
 
-/// The answer to a LeaveGroup: before it named members, the error of the only one is that of the whole.
+/// Builds the response to a LeaveGroup. Before version 3, the only member's error is the error of
+/// the request.
 pub(super) fn left(
     context: &RequestContext<'_>,
     members: Vec<MemberResponse<'static>>,

@@ -12,8 +12,8 @@
 //!
 //! # What it promises
 //! - Every request is answered once, by this step or a later one.
-//! - An answer that tells of records leaves only when they are committed. What is read (OffsetFetch) counts
-//!   as told: if anything is written and not yet committed, the answer waits for it.
+//! - An answer that depends on records is sent only when they are committed. This includes reads
+//!   (OffsetFetch): if anything is written and not yet committed, the answer waits for it.
 //! - A shard that replays the log has the same offsets, and the same groups as of their last record, as the
 //!   shard that wrote it.
 
@@ -107,7 +107,7 @@ impl Group {
         }
     }
 
-    /// From when on the retention time of the group's offsets runs (KIP-211).
+    /// Returns when the retention time of the group's offsets starts (KIP-211).
     fn expiry(&self) -> Expiry {
         match self {
             Self::Classic(group) => group.expiry(),
@@ -185,13 +185,13 @@ impl Shard {
         self
     }
 
-    /// Changes the settings; what is under way keeps its deadlines.
+    /// Changes the settings. Running timers keep their deadlines.
     pub fn set_settings(&mut self, settings: GroupSettings) {
         self.settings = settings;
     }
 
-    /// The cluster's metadata is `image` now; `delta` lies between it and the image before. A shard that was
-    /// told of none yet takes the first for all there is to know.
+    /// Updates the cluster's metadata to `image`; `delta` is the difference from the previous
+    /// image. The first image that a shard gets is taken as complete.
     pub fn follow_metadata(&mut self, image: Arc<MetadataImage>, delta: &MetadataDelta) {
         self.cluster.follow(image, delta);
     }
@@ -214,6 +214,7 @@ impl Shard {
         self.written_end = end_offset;
         self.committed_end = end_offset;
         self.next_expiry_ms = now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
+
         let surroundings = Surroundings {
             now,
             settings: &self.settings,
@@ -256,12 +257,14 @@ impl Shard {
             ..
         } = emptied;
         self.cluster = cluster;
+
         let mut turn = Turn::new(now, &settings, &mut timers);
         for Waiting { completion, .. } in waiting {
             if let Completion::Answer(Answer { request, response }) = completion {
                 turn.answer(request, response.into_failure(ErrorCode::NOT_COORDINATOR));
             }
         }
+
         let mut groups: Vec<_> = groups.into_iter().collect();
         groups.sort_by(|(left, _), (right, _)| left.cmp(right));
         for (_, group) in groups {
@@ -292,10 +295,10 @@ impl Shard {
         }
     }
 
-    /// Checks everything that always holds.
+    /// Checks the shard's invariants.
     ///
     /// # Panics
-    /// If something does not.
+    /// If one does not hold.
     pub fn check_invariants(&self) {
         let mut parked: BTreeSet<RequestId> = BTreeSet::new();
         for (group_id, group) in &self.groups {
@@ -326,6 +329,7 @@ impl Shard {
                 }
             }
         }
+
         self.offsets.check_invariants();
         assert!(
             self.committed_end <= self.written_end,
@@ -337,6 +341,7 @@ impl Shard {
                 .is_sorted_by_key(|waiting| waiting.end_offset),
             "waiting out of order"
         );
+
         for waiting in &self.waiting {
             assert!(
                 waiting.end_offset > self.committed_end,

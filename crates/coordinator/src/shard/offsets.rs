@@ -33,6 +33,7 @@ impl Shard {
                 );
             }
         };
+
         let metadata_length_max = self.settings.offset_metadata_max_bytes;
         let check = CommitCheck {
             now_ms: context.now.wall_ms,
@@ -40,6 +41,7 @@ impl Shard {
             right,
         };
         let (records, response) = check.commit(request);
+
         let response = Response::OffsetCommit(response);
         if records.is_empty() {
             return Step::answer(context.request, response);
@@ -60,6 +62,7 @@ impl Shard {
         request: &OffsetCommitRequest<'_>,
     ) -> Result<CommitRight, ErrorCode> {
         self.unavailable().map_or(Ok(()), Err)?;
+
         let generation = request.generation_id_or_member_epoch;
         let is_simple = generation < 0;
         match self.groups.get_mut(request.group_id.as_ref()) {
@@ -108,12 +111,14 @@ impl Shard {
             };
             return Step::answer(context.request, Response::OffsetFetch(response));
         }
+
         let response = if self.groups.contains_key(group.group_id.as_ref()) {
             self.offsets.fetch(group, require_stable)
         } else {
             Offsets::default().fetch(group, require_stable)
         };
         let response = Response::OffsetFetch(response);
+
         if self.is_settled() {
             return Step::answer(context.request, response);
         }
@@ -153,6 +158,7 @@ impl Shard {
             };
             return Step::answer(context.request, Response::OffsetDelete(response));
         }
+
         let mut records = Vec::new();
         let group_id = &request.group_id;
         let topics = request.topics.iter().map(|topic| {
@@ -165,6 +171,7 @@ impl Shard {
             topics: topics.collect(),
             ..OffsetDeleteResponse::default()
         };
+
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         if !records.is_empty() {
             turn.write(records, Completion::Nothing);
@@ -173,7 +180,7 @@ impl Shard {
         turn.into_step()
     }
 
-    /// A group with members may lose offsets only if it can be told which of them are in use.
+    /// A group with members may lose offsets only if its subscriptions can be read.
     fn admit_delete(&self, group_id: &str) -> Result<(), ErrorCode> {
         self.unavailable_to_members(group_id).map_or(Ok(()), Err)?;
         match self.groups.get(group_id) {

@@ -13,8 +13,9 @@ use super::{Group, Shard};
 const DESCRIBE_NOT_FOUND_FROM: i16 = 6;
 
 impl Shard {
-    /// ListGroups 0–5: the groups of this shard that pass both filters, by id. Filters know no case; an empty
-    /// one passes everything. A shard that is not active has no groups.
+    /// ListGroups 0–5: returns the groups of this shard that pass both filters, sorted by id.
+    /// Filters ignore case, and an empty one passes everything. A shard that is not active has no
+    /// groups.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS while the shard loads; that then is the answer to the whole request.
@@ -29,6 +30,7 @@ impl Shard {
             Some(_) => return Ok(Vec::new()),
             None => {}
         }
+
         let passes = |filter: &[Cow<'_, str>], value: &str| {
             filter.is_empty()
                 || filter
@@ -39,6 +41,7 @@ impl Shard {
             passes(&request.types_filter, &group.group_type)
                 && passes(&request.states_filter, &group.group_state)
         };
+
         let mut listed: Vec<_> = self
             .groups
             .values()
@@ -60,11 +63,13 @@ impl Shard {
                 ..DescribedGroup::default()
             };
         }
+
         let reason = match self.groups.get(group_id) {
             Some(Group::Classic(group)) => return group.describe(),
             Some(_) => format!("Group {group_id} is not a classic group."),
             None => format!("Group {group_id} not found."),
         };
+
         let dead = DescribedGroup {
             group_id: id,
             group_state: "Dead".into(),

@@ -1,4 +1,4 @@
-//! Tells of each rebalance and its reason, once a write has stored its generation or group epoch.
+//! Reports each rebalance and its reason, once a write has stored its generation or group epoch.
 
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 
@@ -66,12 +66,14 @@ fn reason(group: Option<&Group>, write: &Write<'_>) -> String {
     let Some((member_id, is_removed)) = write.records.iter().find_map(changed_member) else {
         return "its topics or settings have changed".to_owned();
     };
+
     let is_known = match group {
         Some(Group::Consumer(group)) => group.knows_member(member_id),
         Some(Group::Share(group)) => group.knows_member(member_id),
         Some(Group::Streams(group)) => group.knows_member(member_id),
         Some(Group::Classic(_)) | None => false,
     };
+
     let why = match (is_removed, is_known) {
         // Only a timer writes without a request that waits.
         (true, _) if write.completion == Completion::Nothing && write.conversion.is_none() => {

@@ -1,4 +1,4 @@
-//! Share groups in the shard: the requests of their members and administrators, and what happens by itself.
+//! Share groups in the shard: the requests of their members and administrators, and their timers.
 
 use std::sync::Arc;
 
@@ -44,6 +44,7 @@ impl Shard {
             }
             None => self.beat_share_group(context, request),
         };
+
         outcome.unwrap_or_else(|refusal| {
             let response = ShareGroupHeartbeatResponse {
                 error_code: refusal.code(),
@@ -62,6 +63,7 @@ impl Shard {
         let group_id = &*request.group_id;
         let intervals = Intervals::of(group_id, &self.settings.share, &self.cluster);
         let changes = self.cluster.changes();
+
         let (draft, needs_check, since_ms) = match self.groups.get(group_id) {
             Some(Group::Share(group)) => (
                 group.draft(),
@@ -73,11 +75,13 @@ impl Shard {
         };
         let checks = (needs_check, intervals.is_starting(since_ms, context.now));
         let beat = draft.heartbeat(&mut self.cluster, &intervals, context, request, checks)?;
+
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         if let Some(Group::Share(group)) = self.groups.get_mut(group_id) {
             group.note_check(changes, beat.epoch);
             group.hear_from(&mut turn, &request.member_id, intervals.session_timeout_ms);
         }
+
         let response = Response::ShareGroupHeartbeat(Box::new((beat.response, beat.start)));
         let answer = Answer {
             request: context.request,
@@ -95,6 +99,7 @@ impl Shard {
         let records = group
             .draft()
             .remove_member(&mut self.cluster, &request.member_id)?;
+
         let response = Response::share_group_heartbeat(ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id.to_string().into()),
             member_epoch: request.member_epoch,
@@ -116,7 +121,7 @@ impl Shard {
         write_unanswered(records.unwrap_or_default())
     }
 
-    /// The share coordinators have initialised the states of these partitions, or could not.
+    /// Reports whether the share coordinators have initialised the states of these partitions.
     pub fn share_state_started(
         &mut self,
         context: &RequestContext<'_>,
@@ -147,11 +152,13 @@ impl Shard {
                 Response::alter_share_group_offsets(response),
             );
         }
+
         let draft = match self.groups.get(&*request.group_id) {
             Some(Group::Share(group)) => Ok(group.draft()),
             Some(_) => Err(ShareRefusal::NoSuchGroup),
             None => Ok(Draft::new(&request.group_id)),
         };
+
         match draft.and_then(|draft| draft.alter_offsets(&self.cluster, &request.topics)) {
             Ok((responses, start, records)) => {
                 let response = AlterShareGroupOffsetsResponse {
@@ -195,6 +202,7 @@ impl Shard {
                 Response::delete_share_group_offsets(response),
             );
         }
+
         let names: Vec<&str> = request
             .topics
             .iter()
@@ -202,6 +210,7 @@ impl Shard {
             .collect();
         let ended = share_group(self.groups.get(&*request.group_id))
             .and_then(|group| group.draft().end_topics(&self.cluster, &names));
+
         match ended {
             Ok((responses, end, records)) => {
                 let response = DeleteShareGroupOffsetsResponse {
@@ -229,8 +238,8 @@ impl Shard {
         }
     }
 
-    /// What has to be deleted of a share group with the share coordinators before DeleteGroups may delete the
-    /// group. Groups of other kinds have nothing there.
+    /// Answers with the states that the share coordinators must delete before DeleteGroups may
+    /// delete the group. Groups of other kinds have none.
     pub fn end_share_group(
         &mut self,
         context: &RequestContext<'_>,
@@ -247,6 +256,7 @@ impl Shard {
                 .map_err(|refusal| refusal.code()),
             _ => Ok((nothing(), Vec::new())),
         };
+
         match ended {
             Ok((end, records)) => {
                 let answer = Answer {
@@ -270,7 +280,7 @@ impl Shard {
         self.acknowledge(context, records)
     }
 
-    /// What changes in a share group when it has no states of these topics any more.
+    /// Returns the records that remove these topics' states from a share group.
     pub(super) fn forget_share_topics(
         &self,
         group_id: &str,
@@ -310,6 +320,7 @@ impl Shard {
                 Some(format!("Group {group_id} not found.")),
             ),
         };
+
         DescribedGroup {
             group_id: group_id.to_owned().into(),
             error_code,
@@ -321,7 +332,7 @@ impl Shard {
     /// The partitions that a share group has begun to consume; none if there is no such group.
     ///
     /// # Errors
-    /// Where the shard does not coordinate.
+    /// If the shard is not active.
     pub fn share_group_partitions(&self, group_id: &str) -> Result<Partitions, ErrorCode> {
         self.unavailable().map_or(Ok(()), Err)?;
         match self.groups.get(group_id) {
@@ -341,6 +352,7 @@ impl Shard {
             self.groups
                 .insert(Arc::clone(&id), Group::Share(Box::new(ShareGroup::new(id))));
         }
+
         let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {
             return;
         };

@@ -1,4 +1,4 @@
-//! Streams groups in the shard: the requests of their members, and what happens by itself.
+//! Streams groups in the shard: the requests of their members, and their timers.
 
 use std::sync::Arc;
 
@@ -42,6 +42,7 @@ impl Shard {
                 Response::StreamsGroupHeartbeat(Box::new((response, Vec::new()))),
             );
         }
+
         let outcome = if request.member_epoch < JOINING_EPOCH {
             self.leave_streams_group(context, request)
         } else {
@@ -61,6 +62,7 @@ impl Shard {
             settings: &self.settings,
             cluster: &mut self.cluster,
         };
+
         let new = || StreamsGroup::new(group_id.into());
         let beat = match self.groups.get(group_id) {
             Some(Group::Streams(group)) => {
@@ -77,7 +79,7 @@ impl Shard {
         Ok(self.follow_streams_beat(context, request, beat))
     }
 
-    /// What a heartbeat changes beside the log, and its answer.
+    /// Applies a heartbeat's changes that are not in the log, and answers it.
     fn follow_streams_beat(
         &mut self,
         context: &RequestContext<'_>,
@@ -93,12 +95,14 @@ impl Shard {
             group.note(notes);
             group.hear_from(&mut turn, &request.member_id, session_timeout_ms);
         }
+
         let response =
             Response::StreamsGroupHeartbeat(Box::new((beat.response, beat.missing_topics)));
         let answer = Answer {
             request: context.request,
             response,
         };
+
         match beat.initial_delay_ms {
             Some(delay_ms) if !beat.records.is_empty() => {
                 let completion = Completion::OpenedStreamsGroup {
@@ -127,6 +131,7 @@ impl Shard {
         if request.shutdown_application {
             group.shut_down(&request.member_id);
         }
+
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.to_string().into(),
             member_epoch: request.member_epoch,
@@ -140,13 +145,14 @@ impl Shard {
         Ok(self.write_and_answer(Step::default(), records, answer, context.now))
     }
 
-    /// A deadline of a streams group has come: that of a member, or the group has waited long enough for more
-    /// members.
+    /// Handles a timer of a streams group: a member's deadline, or the end of the initial rebalance
+    /// delay.
     pub(super) fn on_streams_timer(&mut self, entry: &DueEntry, now: Moment) -> Step<'static> {
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         let Some(Group::Streams(group)) = self.groups.get_mut(&entry.key.group_id) else {
             return Step::default();
         };
+
         let records = if group.has_waited(&mut turn, entry) {
             let mut surroundings = Surroundings {
                 now,
@@ -160,6 +166,7 @@ impl Shard {
                 group.draft().remove_member(&member_id)
             })
         };
+
         if records.is_empty() {
             return Step::default();
         }
@@ -208,6 +215,7 @@ impl Shard {
                 Some(format!("Group {group_id} not found.")),
             ),
         };
+
         DescribedGroup {
             group_id: group_id.to_owned().into(),
             error_code,
@@ -229,6 +237,7 @@ impl Shard {
                 Group::Streams(Box::new(StreamsGroup::new(id))),
             );
         }
+
         let Some(Group::Streams(group)) = self.groups.get_mut(group_id) else {
             return;
         };

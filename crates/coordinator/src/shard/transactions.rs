@@ -10,13 +10,13 @@ use crate::moment::Moment;
 use crate::offsets::{CommitCheck, CommitRight, refuse_commit};
 use crate::step::{Step, Write};
 
-/// From this version on TxnOffsetCommit tells that a group does not exist, and of epochs of members.
+/// From this version on, TxnOffsetCommit can return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
 const KIP_1319_FROM: i16 = 6;
 
 impl Shard {
-    /// TxnOffsetCommit 0–6 of a producer, as the OffsetCommit that it resembles. The offsets count when the
-    /// marker of the producer's transaction says so. The caller has left out unknown topics and partitions,
-    /// and gives both name and id of every topic.
+    /// TxnOffsetCommit 0–6, given as the equivalent OffsetCommit. The offsets take effect when a
+    /// marker commits the producer's transaction. The caller has left out unknown topics and
+    /// partitions, and gives both name and id of every topic.
     pub fn txn_offset_commit<'a>(
         &mut self,
         context: &RequestContext<'_>,
@@ -24,7 +24,7 @@ impl Shard {
         request: &'a OffsetCommitRequest<'_>,
     ) -> Step<'a> {
         let refuse = |error| {
-            // Old producers know epochs of members as generations.
+            // Older producers know a stale member epoch only as an illegal generation.
             let is_known =
                 context.api_version >= KIP_1319_FROM || error != ErrorCode::STALE_MEMBER_EPOCH;
             let error = if is_known {
@@ -37,10 +37,12 @@ impl Shard {
                 Response::OffsetCommit(refuse_commit(request, error)),
             )
         };
+
         let right = match self.admit_txn_commit(context, request) {
             Ok(right) => right,
             Err(error) => return refuse(error),
         };
+
         let metadata_length_max = self.settings.offset_metadata_max_bytes;
         let check = CommitCheck {
             now_ms: context.now.wall_ms,
@@ -52,6 +54,7 @@ impl Shard {
         if partitions.any(|partition| partition.error_code == ErrorCode::STALE_MEMBER_EPOCH) {
             return refuse(ErrorCode::STALE_MEMBER_EPOCH);
         }
+
         let answer = Answer {
             request: context.request,
             response: Response::OffsetCommit(response),
@@ -62,6 +65,7 @@ impl Shard {
                 write: None,
             };
         }
+
         let batch = TransactionalBatch::Offsets(producer);
         let completion = Completion::Transactional { batch, answer };
         Step {
@@ -70,7 +74,8 @@ impl Shard {
         }
     }
 
-    /// A producer that names no member may commit, whatever the group does: old ones know of none.
+    /// A producer that names no member may commit in any state of the group, since old producers
+    /// never name one.
     fn admit_txn_commit(
         &self,
         context: &RequestContext<'_>,
@@ -78,10 +83,12 @@ impl Shard {
     ) -> Result<CommitRight, ErrorCode> {
         self.unavailable_to_members(&request.group_id)
             .map_or(Ok(()), Err)?;
+
         let member_id = &*request.member_id;
         let generation = request.generation_id_or_member_epoch;
         let instance_id = request.group_instance_id.as_deref();
         let is_nobody = generation < 0 && member_id.is_empty() && instance_id.is_none();
+
         match self.groups.get(request.group_id.as_ref()) {
             Some(Group::Share(_)) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Some(_) if is_nobody => Ok(CommitRight::All),
@@ -104,7 +111,7 @@ impl Shard {
         }
     }
 
-    /// WriteTxnMarkers for this partition: the producer's offsets count from now on, or are dropped.
+    /// WriteTxnMarkers for this partition: applies or drops the producer's pending offsets.
     pub fn end_transaction(
         &mut self,
         context: &RequestContext<'_>,
@@ -113,6 +120,7 @@ impl Shard {
         if let Some(error) = self.unavailable() {
             return Step::answer(context.request, Response::TransactionEnded(error));
         }
+
         let batch = TransactionalBatch::Marker(marker);
         let response = Response::TransactionEnded(ErrorCode::NONE);
         let answer = Answer {
@@ -155,6 +163,7 @@ impl Shard {
                 self.replay_marker(base_offset, producer_id, is_commit);
             }
         }
+
         self.wait_for_commit(Completion::Answer(answer), now);
     }
 }

@@ -62,7 +62,7 @@ fn describe_member(
 ) -> DescribedMember<'static> {
     let text = |text: &str| text.to_owned().into();
     let subscription = &member.subscription;
-    // Topics that are gone have no name to tell, and are left out.
+    // Deleted topics have no name, and are left out.
     let topics = member.assigned.iter().filter_map(|(topic_id, partitions)| {
         let topic = cluster.topic_by_id(*topic_id)?;
         Some(TopicPartitions {
@@ -71,6 +71,7 @@ fn describe_member(
             partitions: partitions.iter().copied().collect(),
         })
     });
+
     DescribedMember {
         member_id: text(id),
         rack_id: subscription.rack_id.as_deref().map(text),

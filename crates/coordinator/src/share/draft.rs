@@ -1,4 +1,4 @@
-//! A decision about a share group while it is made.
+//! The draft of a change to a share group.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use klamm_protocol::{ErrorCode, Uuid};
 
 use super::partitions::StatePartitions;
 use super::record;
-use super::state::State;
+use super::state::StoredShareGroup;
 use crate::assignor::{Subscriber, Subscribers, simple};
 use crate::cluster::ClusterView;
 use crate::moment::Moment;
@@ -46,16 +46,16 @@ impl ShareRefusal {
     }
 }
 
-/// A group with the records that a decision has come to so far. Each is applied as it is written, so that
-/// what follows sees it; the group itself stays as it is until they are in the log.
+/// A group with the records that a decision has written so far. Each record is applied to the draft
+/// at once, so later steps see it. The group itself changes only when the records are in the log.
 pub(crate) struct Draft<'g> {
     pub(super) group_id: &'g str,
-    pub(super) state: Cow<'g, State>,
+    pub(super) state: Cow<'g, StoredShareGroup>,
     pub(crate) records: Vec<CoordinatorRecord<'static>>,
 }
 
 impl<'g> Draft<'g> {
-    pub(crate) fn of(group_id: &'g str, state: &'g State) -> Self {
+    pub(crate) fn of(group_id: &'g str, state: &'g StoredShareGroup) -> Self {
         Self {
             group_id,
             state: Cow::Borrowed(state),
@@ -67,7 +67,7 @@ impl<'g> Draft<'g> {
     pub(crate) fn new(group_id: &'g str) -> Self {
         Self {
             group_id,
-            state: Cow::Owned(State::default()),
+            state: Cow::Owned(StoredShareGroup::default()),
             records: Vec::new(),
         }
     }
@@ -79,7 +79,7 @@ impl<'g> Draft<'g> {
         self.records.push(record);
     }
 
-    /// Writes how far the states of the group's partitions are, if that is new.
+    /// Changes which partitions have a state, and writes the result if it is new.
     pub(super) fn change_partitions(&mut self, change: impl FnOnce(&mut StatePartitions)) {
         let before = self.partitions();
         let mut partitions = (*before).clone();
@@ -93,7 +93,7 @@ impl<'g> Draft<'g> {
         self.state.partitions.clone().unwrap_or_default()
     }
 
-    /// Begins the next epoch, if something asks for it or the topics of the group have changed.
+    /// Begins the next epoch if `is_asked_for`, or if the group's topics have changed.
     pub(super) fn advance_epoch(&mut self, cluster: &mut ClusterView, is_asked_for: bool) {
         let topics = self.state.subscribed_topics();
         let metadata_hash = cluster.hash_of(topics.iter().map(|topic| &**topic));
@@ -106,9 +106,10 @@ impl<'g> Draft<'g> {
         }
     }
 
-    /// Computes the target assignment of the present epoch, unless it is there or the last one is too young.
+    /// Computes the target assignment of the present epoch, unless it exists or the assignment
+    /// interval has not passed.
     pub(super) fn assign_if_due(&mut self, cluster: &ClusterView, interval_ms: i64, now: Moment) {
-        let State {
+        let StoredShareGroup {
             epoch,
             assignment_epoch,
             assigned_ms,
@@ -118,6 +119,7 @@ impl<'g> Draft<'g> {
         if assignment_epoch >= epoch || is_too_young {
             return;
         }
+
         let subscribers = self.subscribers(cluster);
         let assigned = simple::assign(&subscribers, &self.partitions().assignable());
         for (member, partitions) in subscribers.members.iter().zip(assigned) {
@@ -145,6 +147,7 @@ impl<'g> Draft<'g> {
                 assigned: self.state.target(id),
             }
         });
+
         let members = members.collect();
         Subscribers {
             members,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 
 use super::draft::Draft;
-use super::state::State;
+use super::state::StoredShareGroup;
 use crate::bounds::FENCE_RETRY_MS;
 use crate::timer::{DueEntry, Guards, Timer};
 use crate::turn::Turn;
@@ -15,12 +15,12 @@ use crate::turn::Turn;
 #[derive(Debug)]
 pub(crate) struct ShareGroup {
     pub(super) id: Arc<str>,
-    pub(super) state: State,
+    pub(super) state: StoredShareGroup,
     /// The session of every member, while the shard is active.
     sessions: BTreeMap<Arc<str>, Option<Timer>>,
-    /// Up to which change of the cluster, and in which epoch, the group's topics were compared with the
-    /// cluster's. The epoch may be one that never came to be, because its record was not written: then it
-    /// does not count.
+    /// The cluster's change count and the group's epoch when the group's topics were last compared
+    /// with the cluster's. If the record of that epoch was never written, the comparison does not
+    /// count.
     checked: Option<(u64, i32)>,
     /// Since when states are being initialised, as far as this coordinator knows.
     starting_since_ms: Option<i64>,
@@ -31,7 +31,7 @@ impl ShareGroup {
         let sessions = BTreeMap::new();
         Self {
             id,
-            state: State::default(),
+            state: StoredShareGroup::default(),
             sessions,
             checked: None,
             starting_since_ms: None,
@@ -104,9 +104,9 @@ impl ShareGroup {
     /// The shard is now the group's coordinator: every member gets a whole session to report.
     pub(crate) fn take_over(&mut self, turn: &mut Turn<'_>, session_timeout_ms: i64) {
         let member_ids: Vec<Arc<str>> = self.state.members.keys().cloned().collect();
-        member_ids
-            .iter()
-            .for_each(|member_id| self.hear_from(turn, member_id, session_timeout_ms));
+        for member_id in &member_ids {
+            self.hear_from(turn, member_id, session_timeout_ms);
+        }
     }
 
     /// Restarts the session of a member that gave a sign of life.
@@ -125,7 +125,8 @@ impl ShareGroup {
         });
     }
 
-    /// The member whose session is over, unless the deadline of `entry` has moved or is gone.
+    /// Returns the member whose session has expired; `None` if the deadline of `entry` has moved or
+    /// is gone.
     pub(crate) fn overdue(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) -> Option<Arc<str>> {
         let Guards::Session(member_id) = &entry.key.guards else {
             return None;
@@ -134,14 +135,16 @@ impl ShareGroup {
         if !turn.timers.is_due(session, entry, turn.now.monotonic_ms) {
             return None;
         }
-        // The session goes with the member. If the log does not take that, there is another try.
+
+        // The timer is dropped with the member. It stays armed so that the removal is tried again
+        // if the log refuses it.
         turn.schedule(session, FENCE_RETRY_MS, &self.id, || {
             entry.key.guards.clone()
         });
         Some(Arc::clone(member_id))
     }
 
-    /// Checks everything that always holds.
+    /// Checks the group's invariants.
     pub(crate) fn check_invariants(&self) {
         let state = &self.state;
         assert!(

@@ -24,7 +24,7 @@ pub(super) const LEAVING_EPOCH: i32 = -1;
 /// A partition that the group has never seen begins where `share.auto.offset.reset` says.
 const BY_SETTING: i64 = -1;
 
-/// What came of a heartbeat.
+/// The outcome of a heartbeat.
 #[derive(Debug)]
 pub(crate) struct ShareBeat {
     pub(crate) response: ShareGroupHeartbeatResponse<'static>,
@@ -42,6 +42,7 @@ pub(crate) fn validate(request: &ShareGroupHeartbeatRequest<'_>) -> Result<(), S
         .subscribed_topic_names
         .as_ref()
         .is_some_and(|topics| !topics.is_empty());
+
     let refuse = |reason| Err(ShareRefusal::Invalid(reason));
     match request.member_epoch {
         _ if is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty."),
@@ -66,6 +67,7 @@ impl Draft<'_> {
     ) -> Result<ShareBeat, ShareRefusal> {
         let member_id: Arc<str> = request.member_id.as_ref().into();
         let before = self.admit(&member_id, request.member_epoch, intervals.max_size)?;
+
         let subscription = updated(&before.subscription, context, request);
         let has_resubscribed = subscription.topics != before.subscription.topics;
         if !self.state.members.contains_key(&member_id) || subscription != before.subscription {
@@ -75,12 +77,14 @@ impl Draft<'_> {
                 &subscription,
             ));
         }
+
         let is_asked_for = has_resubscribed || self.has_unassigned_partitions();
         if is_asked_for || needs_check {
             self.advance_epoch(cluster, is_asked_for);
         }
         self.assign_if_due(cluster, intervals.assignment_interval_ms, context.now);
         self.reconcile(cluster, &member_id, has_resubscribed);
+
         let start = if is_starting {
             self.start_new_partitions(cluster)
         } else {
@@ -95,7 +99,7 @@ impl Draft<'_> {
         })
     }
 
-    /// The member that a request speaks for, as it was before.
+    /// Returns the member that sent a request, as it was before the request.
     fn admit(
         &self,
         member_id: &str,
@@ -111,7 +115,8 @@ impl Draft<'_> {
                 _ => Err(ShareRefusal::UnknownMember(member_id.into())),
             };
         };
-        // One epoch behind is a member whose last answer was lost.
+
+        // A member is one epoch behind if its last response was lost.
         if [JOINING_EPOCH, member.epoch, member.previous_epoch].contains(&epoch) {
             Ok(Arc::clone(member))
         } else {
@@ -122,16 +127,18 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether partitions that somebody subscribes to could be assigned and are not, or are assigned and may
-    /// not be.
+    /// Whether the assigned partitions of a subscribed topic differ from those that can be
+    /// assigned.
     fn has_unassigned_partitions(&self) -> bool {
         if self.state.members.is_empty() || self.state.assignment_epoch < self.state.epoch {
             return false;
         }
+
         let mut assigned = Partitions::new();
         for (topic_id, partitions) in self.state.targets.values().flat_map(|target| target.iter()) {
             assigned.entry(*topic_id).or_default().extend(partitions);
         }
+
         let topics = self.state.subscribed_topics();
         let partitions = self.partitions();
         let mut subscribed = partitions
@@ -141,7 +148,7 @@ impl Draft<'_> {
         subscribed.any(|(topic_id, (_, initialized))| assigned.get(topic_id) != Some(initialized))
     }
 
-    /// A member takes over its target at once: nobody has to give anything up for it.
+    /// Gives a member its target at once, since no other member has to revoke anything first.
     fn reconcile(&mut self, cluster: &ClusterView, member_id: &Arc<str>, has_resubscribed: bool) {
         let Some(member) = self.state.members.get(member_id) else {
             return;
@@ -150,6 +157,7 @@ impl Draft<'_> {
         if member.epoch == epoch && !has_resubscribed {
             return;
         }
+
         let target = self.state.target(member_id);
         let is_subscribed = |topic_id: &Uuid| {
             let topic = cluster.topic_by_id(*topic_id);
@@ -160,20 +168,22 @@ impl Draft<'_> {
             .filter(|(topic_id, _)| is_subscribed(topic_id))
             .map(|(topic_id, partitions)| (*topic_id, partitions.clone()))
             .collect();
+
         let mut reconciled = Member {
             assigned: Arc::new(assigned),
             ..(**member).clone()
         };
         if member.epoch != epoch {
-            (reconciled.previous_epoch, reconciled.epoch) = (member.epoch, epoch);
+            reconciled.previous_epoch = member.epoch;
+            reconciled.epoch = epoch;
         }
         if reconciled != **member {
             self.write(record::current(self.group_id, member_id, &reconciled));
         }
     }
 
-    /// Has the states initialised of all partitions that are subscribed to and have none, even if that is
-    /// under way: it takes too long.
+    /// Starts initialising all subscribed partitions that have no state. This includes those whose
+    /// initialisation is in progress, since it is overdue.
     fn start_all(&mut self, cluster: &ClusterView) -> Option<ShareStateStart> {
         let known = self.partitions();
         self.start_partitions(cluster, |topic_id, partition| {
@@ -181,7 +191,7 @@ impl Draft<'_> {
         })
     }
 
-    /// The same for those of which it is not under way.
+    /// The same, but leaves out partitions whose initialisation is in progress.
     fn start_new_partitions(&mut self, cluster: &ClusterView) -> Option<ShareStateStart> {
         let known = self.partitions();
         self.start_partitions(cluster, |topic_id, partition| {
@@ -209,9 +219,11 @@ impl Draft<'_> {
                 starting.insert(topic.id, (Arc::clone(&topic.name), new));
             }
         }
+
         if starting.is_empty() {
             return None;
         }
+
         let known = self.partitions();
         let partitions = starting.iter().flat_map(|(topic_id, (_, partitions))| {
             // The group consumes the topic already: what was written to its new partitions meanwhile belongs
@@ -228,6 +240,7 @@ impl Draft<'_> {
             })
         });
         let partitions = partitions.collect();
+
         self.change_partitions(|partitions| partitions.start(&starting));
         Some(ShareStateStart {
             group_id: self.group_id.into(),
@@ -236,8 +249,8 @@ impl Draft<'_> {
         })
     }
 
-    /// The assignment is told when it has changed, and to a member that says what it subscribes to: it may
-    /// have lost an answer.
+    /// Builds the response. It carries the assignment if that has changed, or if the request names
+    /// its topics, as it does after a lost response.
     fn answer(
         &self,
         request: &ShareGroupHeartbeatRequest<'_>,
@@ -263,7 +276,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Takes a member out that leaves, or was not heard of.
+    /// Removes a member that leaves, or whose session has expired.
     pub(crate) fn remove_member(
         mut self,
         cluster: &mut ClusterView,
@@ -272,12 +285,13 @@ impl Draft<'_> {
         if !self.state.members.contains_key(member_id) {
             return Err(ShareRefusal::UnknownMember(member_id.into()));
         }
+
         self.write(record::current_tombstone(self.group_id, member_id));
         self.write(record::target_tombstone(self.group_id, member_id));
         self.write(record::subscription_tombstone(self.group_id, member_id));
         self.advance_epoch(cluster, true);
         if self.state.members.is_empty() {
-            // Whoever joins next need not wait for the assignment interval.
+            // The next member to join need not wait for the assignment interval.
             self.write(record::target_epoch(self.group_id, self.state.epoch, 0));
         }
         Ok(self.records)
@@ -290,7 +304,7 @@ fn has(topics: &Topics, topic_id: Uuid, partition: i32) -> bool {
         .is_some_and(|(_, partitions)| partitions.contains(&partition))
 }
 
-/// What the member said before, and what this request changes of it.
+/// Returns the old subscription with this request's changes.
 fn updated(
     old: &Subscription,
     context: &RequestContext<'_>,

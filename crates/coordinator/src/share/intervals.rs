@@ -1,10 +1,10 @@
-//! How long things take in a share group, from its settings and the broker's.
+//! The timeouts and intervals of a share group, from its own settings and the broker's.
 
 use crate::cluster::ClusterView;
 use crate::moment::Moment;
 use crate::settings::ShareGroupSettings;
 
-/// The settings that count for one group.
+/// The effective settings of one group.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Intervals {
     pub(crate) session_timeout_ms: i64,

@@ -1,14 +1,15 @@
 //! Share groups: any number of members consume the same partitions (KIP-932).
 //!
-//! A group has the epochs of a consumer group (see `consumer`), but its members need not agree on anything: a
-//! partition may be with many of them, so each takes over its target at once.
+//! A group has the epochs of a consumer group (see `consumer`), but its members never wait for each
+//! other. Several members may consume one partition, so each takes over its target at once.
 //!
 //! The share coordinator keeps the delivery state of each partition (see `share_state`). A partition is
 //! assigned only when it has a state there. [`StatePartitions`] tracks that: the caller initialises and
 //! deletes states on request (`ShareStateStart`, `ShareStateEnd`) and reports back.
 //!
-//! All of this is in the log: [`State`] is what the records of a group say, and changes by applying records
-//! alone. A decision is made on a [`Draft`], to which each record it writes is applied at once.
+//! All of this is in the log. [`StoredShareGroup`] holds what a group's records say, and changes
+//! only by applying records. A decision is made on a [`Draft`], to which each record that it writes
+//! is applied at once.
 
 mod describe;
 mod draft;

@@ -33,7 +33,8 @@ type Ended = (
 );
 
 impl Draft<'_> {
-    /// The states of these partitions are initialised, or could not be: then another heartbeat tries again.
+    /// Notes whether the states of these partitions were initialised. If not, a later heartbeat
+    /// tries again.
     pub(crate) fn partitions_started(mut self, partitions: &Partitions, is_done: bool) -> Records {
         self.change_partitions(|known| known.started(partitions, is_done));
         self.records
@@ -46,6 +47,7 @@ impl Draft<'_> {
         topics: &[AlterShareGroupOffsetsRequestTopic<'_>],
     ) -> Result<Altered, ShareRefusal> {
         self.refuse_members()?;
+
         let mut starting = Topics::new();
         let mut partitions = Vec::new();
         let mut answers = Vec::new();
@@ -53,6 +55,7 @@ impl Draft<'_> {
             let topic = cluster.topic(&wanted.topic_name);
             let count = topic.map_or(0, |topic| topic.partition_count() as i32);
             let mut indexes = BTreeSet::new();
+
             let answer = |index, error_code: ErrorCode| AlterShareGroupOffsetsResponsePartition {
                 partition_index: index,
                 error_code,
@@ -61,6 +64,7 @@ impl Draft<'_> {
                     .then(|| "there is no such topic or partition".into()),
             };
             let topic_id = topic.map_or(Uuid::ZERO, |topic| topic.id);
+
             let answered = wanted.partitions.iter().map(|partition| {
                 let index = partition.partition_index;
                 if !(0..count).contains(&index) {
@@ -76,6 +80,7 @@ impl Draft<'_> {
                 }
                 answer(index, ErrorCode::NONE)
             });
+
             answers.push(AlterShareGroupOffsetsResponseTopic {
                 topic_name: wanted.topic_name.to_string().into(),
                 topic_id,
@@ -85,6 +90,7 @@ impl Draft<'_> {
                 starting.insert(topic.id, (Arc::clone(&topic.name), indexes));
             }
         }
+
         if !starting.is_empty() {
             self.change_partitions(|partitions| partitions.start(&starting));
         }
@@ -109,6 +115,7 @@ impl Draft<'_> {
         names: &[&str],
     ) -> Result<Ended, ShareRefusal> {
         self.refuse_members()?;
+
         let known = self.partitions();
         let mut ending = BTreeMap::new();
         let mut answers = Vec::new();
@@ -116,12 +123,13 @@ impl Draft<'_> {
             let topic = cluster.topic(name);
             let partitions = topic.and_then(|topic| match known.initialized.get(&topic.id) {
                 Some((_, partitions)) => Some((topic, partitions.clone())),
-                // An earlier deletion did not come to its end.
+                // An earlier deletion did not finish.
                 None if known.deleting.contains_key(&topic.id) => {
                     Some((topic, (0..topic.partition_count() as i32).collect()))
                 }
                 None => None,
             });
+
             match partitions {
                 Some((topic, partitions)) => {
                     ending.insert(topic.id, (Arc::clone(&topic.name), partitions));
@@ -134,6 +142,7 @@ impl Draft<'_> {
                 }),
             }
         }
+
         let end = self.end(ending);
         Ok((answers, end, self.records))
     }
@@ -146,12 +155,14 @@ impl Draft<'_> {
         self.refuse_members()?;
         let known = self.partitions();
         let mut ending = known.initialized.clone();
+
         for (topic_id, (name, partitions)) in &known.initializing {
-            let topic = ending
+            let (_, indexes) = ending
                 .entry(*topic_id)
                 .or_insert_with(|| (Arc::clone(name), BTreeSet::new()));
-            topic.1.extend(partitions);
+            indexes.extend(partitions);
         }
+
         for topic in known
             .deleting
             .keys()
@@ -160,7 +171,8 @@ impl Draft<'_> {
             let all = (0..topic.partition_count() as i32).collect();
             ending.insert(topic.id, (Arc::clone(&topic.name), all));
         }
-        // What is left of topics that are gone is deleted with them.
+
+        // The states of deleted topics are deleted with the topics.
         ending.retain(|topic_id, _| cluster.topic_by_id(*topic_id).is_some());
         let end = self.end(ending);
         Ok((end, self.records))
@@ -176,6 +188,7 @@ impl Draft<'_> {
                 }
             });
         }
+
         let partitions = ending
             .into_iter()
             .map(|(topic_id, (_, partitions))| (topic_id, partitions));
@@ -196,12 +209,9 @@ impl Draft<'_> {
     /// The records that delete the group: its own last, so that a reader in between still sees a group.
     pub(crate) fn tombstones(&self) -> Records {
         let mut records = vec![record::target_epoch_tombstone(self.group_id)];
-        records.extend(
-            self.state
-                .partitions
-                .iter()
-                .map(|_| record::partitions_tombstone(self.group_id)),
-        );
+        if self.state.partitions.is_some() {
+            records.push(record::partitions_tombstone(self.group_id));
+        }
         records.push(record::epoch_tombstone(self.group_id));
         records
     }

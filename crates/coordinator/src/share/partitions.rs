@@ -10,7 +10,7 @@ use crate::assignor::Partitions;
 /// Topics with their names and some of their partitions.
 pub(super) type Topics = BTreeMap<Uuid, (Arc<str>, BTreeSet<i32>)>;
 
-/// How far the states of a group's partitions are.
+/// The partitions of a group, by the progress of their states.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct StatePartitions {
     /// Being initialised.
@@ -22,7 +22,7 @@ pub(super) struct StatePartitions {
 }
 
 impl StatePartitions {
-    /// These are being initialised now, whatever was before.
+    /// Marks these partitions as being initialised, whatever they were before.
     pub(super) fn start(&mut self, topics: &Topics) {
         for (topic_id, topic) in topics {
             self.deleting.remove(topic_id);
@@ -30,7 +30,7 @@ impl StatePartitions {
         }
     }
 
-    /// The states of these are there, or could not be made.
+    /// Ends the initialisation of these partitions. They can be assigned if `is_done`.
     pub(super) fn started(&mut self, partitions: &Partitions, is_done: bool) {
         for (topic_id, started) in partitions {
             let Some((name, initializing)) = self.initializing.get_mut(topic_id) else {
@@ -39,6 +39,7 @@ impl StatePartitions {
             let ended: BTreeSet<i32> = initializing.intersection(started).copied().collect();
             initializing.retain(|partition| !ended.contains(partition));
             let topic = (Arc::clone(name), ended);
+
             if initializing.is_empty() {
                 self.initializing.remove(topic_id);
             }
@@ -56,7 +57,7 @@ impl StatePartitions {
             .collect()
     }
 
-    /// Nothing of these topics is left, and nobody need delete their states.
+    /// Forgets these topics, whose states need no deletion any more.
     pub(super) fn forget(&mut self, topics: &[Uuid]) {
         self.initializing.retain(|id, _| !topics.contains(id));
         self.initialized.retain(|id, _| !topics.contains(id));
@@ -66,9 +67,9 @@ impl StatePartitions {
 
 fn add(topics: &mut Topics, topic_id: Uuid, (name, partitions): &(Arc<str>, BTreeSet<i32>)) {
     if !partitions.is_empty() {
-        let known = topics
+        let (_, known) = topics
             .entry(topic_id)
             .or_insert_with(|| (Arc::clone(name), BTreeSet::new()));
-        known.1.extend(partitions);
+        known.extend(partitions);
     }
 }

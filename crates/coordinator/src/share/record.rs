@@ -207,6 +207,7 @@ pub(super) fn partitions(group_id: &str, partitions: &StatePartitions) -> Record
         };
         topics.iter().map(info).collect()
     };
+
     let deleting = partitions
         .deleting
         .iter()
@@ -214,6 +215,7 @@ pub(super) fn partitions(group_id: &str, partitions: &StatePartitions) -> Record
             topic_id: *topic_id,
             topic_name: name.to_string().into(),
         });
+
     let value = ShareGroupStatePartitionMetadataValue {
         initializing_topics: topics(&partitions.initializing),
         initialized_topics: topics(&partitions.initialized),
@@ -245,6 +247,7 @@ pub(super) fn read_partitions(
         };
         topics.iter().map(topic).collect()
     };
+
     let deleting = value.deleting_topics.iter();
     StatePartitions {
         initializing: topics(&value.initializing_topics),

@@ -32,7 +32,7 @@ pub(super) struct Member {
 
 /// A share group without its deadlines. Cloning it costs a pointer for each member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct State {
+pub(crate) struct StoredShareGroup {
     pub(super) epoch: i32,
     pub(super) metadata_hash: i64,
     pub(super) members: BTreeMap<Arc<str>, Arc<Member>>,
@@ -46,7 +46,7 @@ pub(crate) struct State {
     pub(super) partitions: Option<Arc<StatePartitions>>,
 }
 
-impl Default for State {
+impl Default for StoredShareGroup {
     fn default() -> Self {
         Self {
             epoch: FIRST_EPOCH,
@@ -60,8 +60,9 @@ impl Default for State {
     }
 }
 
-impl State {
-    /// Applies a record of this group. The one that deletes the group is the shard's business.
+impl StoredShareGroup {
+    /// Applies a record of this group. The shard itself handles the tombstone that deletes the
+    /// group.
     pub(crate) fn apply(&mut self, key: &GroupKey<'_>, value: Option<&GroupValue<'_>>) {
         match (key, value) {
             (GroupKey::ShareGroupMetadata(_), Some(GroupValue::ShareGroupMetadata(value))) => {

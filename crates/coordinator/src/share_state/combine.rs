@@ -1,11 +1,12 @@
-//! Putting batches of record states together.
+//! Merges batches of record states.
 
 use std::collections::BinaryHeap;
 
 use super::state::ShareStateBatch;
 
-/// The states of all records from `start_offset` on (all, if it is −1), without overlaps. Where two batches
-/// speak of a record, the later one counts: it has more deliveries, or with as many the higher state.
+/// Returns the states of all records from `start_offset` on (all, if it is −1), without overlaps.
+/// If two batches cover a record, the one with more deliveries wins, and then the one with the
+/// higher state.
 pub(super) fn combine(
     known: &[ShareStateBatch],
     new: &[ShareStateBatch],
@@ -15,13 +16,14 @@ pub(super) fn combine(
     batches.retain(|batch| {
         batch.last_offset >= start_offset && batch.first_offset <= batch.last_offset
     });
-    batches
-        .iter_mut()
-        .for_each(|batch| batch.first_offset = batch.first_offset.max(start_offset));
+    for batch in &mut batches {
+        batch.first_offset = batch.first_offset.max(start_offset);
+    }
     batches.sort_by_key(|batch| batch.first_offset);
 
     let mut combined: Vec<ShareStateBatch> = Vec::with_capacity(batches.len());
-    // Those that reach `at`, the one that counts on top.
+    // A sweep over the offsets. `open` holds the batches that have begun at `at`, the winner on
+    // top.
     let mut open = BinaryHeap::new();
     let mut ahead = batches.into_iter().peekable();
     let mut at = i64::MIN;
@@ -38,6 +40,7 @@ pub(super) fn combine(
             };
             at = at.max(next.first_offset);
         }
+
         while let Some(batch) = ahead.next_if(|batch| batch.first_offset <= at) {
             open.push((
                 batch.delivery_count,
@@ -45,12 +48,15 @@ pub(super) fn combine(
                 batch.last_offset,
             ));
         }
+
         let Some(&(delivery_count, delivery_state, last_offset)) = open.peek() else {
             continue;
         };
         if last_offset < at {
             continue;
         }
+
+        // The piece ends where the next batch begins, since that batch may win from there on.
         let until = ahead
             .peek()
             .map_or(last_offset, |next| last_offset.min(next.first_offset - 1));
@@ -60,10 +66,12 @@ pub(super) fn combine(
             delivery_state,
             delivery_count,
         };
+
         match combined.last_mut() {
             Some(last) if last.is_continued_by(&piece) => last.last_offset = until,
             _ => combined.push(piece),
         }
+
         let Some(next) = until.checked_add(1) else {
             return combined;
         };

@@ -7,7 +7,7 @@ use klamm_protocol::messages::{ShareSnapshotValue, ShareUpdateValue};
 use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 
 use super::combine::combine;
-use super::state::{ShareStateBatch, ShareStateKey, State};
+use super::state::{SharePartitionState, ShareStateBatch, ShareStateKey};
 use super::step::{ShareStateAnswer, ShareStateWrite, refused};
 use super::{ShareStateShard, Waiting};
 use crate::answer::coordinator_error;
@@ -15,14 +15,15 @@ use crate::bounds::SCAN_RETRY_MS;
 use crate::moment::Moment;
 
 impl ShareStateShard {
-    /// The write of the last step is in the log, its first record at `base_offset`. What it says counts from
-    /// now on; the answer comes when it is committed.
+    /// Reports that the last step's write is in the log, its first record at `base_offset`. The
+    /// records take effect now. The answer is returned when they are committed.
     pub fn appended(&mut self, write: ShareStateWrite, base_offset: i64, now: Moment) {
         let ShareStateWrite { records, answer } = write;
         self.written_end = base_offset + records.len() as i64;
         for (offset, record) in (base_offset..).zip(&records) {
             self.replay(offset, &record.key, record.value.as_ref());
         }
+
         let first_needed = self.first_needed_offset();
         if first_needed
             > self
@@ -33,12 +34,14 @@ impl ShareStateShard {
             self.pending_redundancy
                 .push_back((self.written_end, first_needed));
         }
-        answer
-            .into_iter()
-            .for_each(|answer| self.wait_for_commit(answer, now));
+
+        if let Some(answer) = answer {
+            self.wait_for_commit(answer, now);
+        }
     }
 
-    /// The write of the last step could not be appended, for `error`. Whoever waits for it learns why.
+    /// Reports that the last step's write failed with `error`. Returns the answer of the request
+    /// that waited for it.
     #[must_use]
     pub fn append_failed(
         &mut self,
@@ -56,7 +59,8 @@ impl ShareStateShard {
             .collect()
     }
 
-    /// Everything below `end_offset` is committed: the partition's high watermark.
+    /// Reports the partition's high watermark. Returns the answers that waited for records below
+    /// `end_offset`.
     #[must_use]
     pub fn committed(&mut self, end_offset: i64) -> Vec<ShareStateAnswer> {
         self.committed_end = self.committed_end.max(end_offset.min(self.written_end));
@@ -66,6 +70,7 @@ impl ShareStateShard {
         {
             self.redundant_below = below;
         }
+
         let mut answers = Vec::new();
         while let Some(waiting) = self
             .waiting
@@ -102,6 +107,7 @@ impl ShareStateShard {
             }
             decoded => decoded?,
         };
+
         let value = value
             .map(|bytes| ShareValue::decode(key.key(), bytes))
             .transpose()?;
@@ -119,6 +125,7 @@ impl ShareStateShard {
             topic_id,
             partition,
         };
+
         match value {
             Some(ShareValue::ShareSnapshot(snapshot)) => {
                 self.replay_snapshot(key, snapshot, offset)
@@ -135,7 +142,7 @@ impl ShareStateShard {
     fn replay_snapshot(&mut self, key: ShareStateKey, value: &ShareSnapshotValue, offset: i64) {
         let known = self.states.get(&key);
         let updates = known.map_or(0, |known| known.updates);
-        let state = State {
+        let state = SharePartitionState {
             snapshot_epoch: value.snapshot_epoch,
             state_epoch: value
                 .state_epoch
@@ -160,6 +167,7 @@ impl ShareStateShard {
             },
             snapshot_offset: offset,
         };
+
         self.snapshot_offsets.insert(offset);
         if let Some(earlier) = self.states.insert(Arc::new(key), state) {
             self.snapshot_offsets.remove(&earlier.snapshot_offset);
@@ -172,25 +180,24 @@ impl ShareStateShard {
             .iter()
             .map(ShareStateBatch::from)
             .collect();
+
         let known = self.states.entry(Arc::new(key)).or_insert_with(|| {
-            // Its snapshot is gone from the log. Nobody deletes that much; what is left still counts.
+            // The snapshot is missing from the log, which no pruning should cause. The remaining
+            // updates still apply.
             self.snapshot_offsets.insert(offset);
-            State {
+            SharePartitionState {
                 snapshot_epoch: value.snapshot_epoch,
                 snapshot_offset: offset,
-                ..State::default()
+                ..SharePartitionState::default()
             }
         });
-        known.start_offset = if value.start_offset < 0 {
-            known.start_offset
-        } else {
-            value.start_offset
-        };
-        known.leader_epoch = if value.leader_epoch < 0 {
-            known.leader_epoch
-        } else {
-            value.leader_epoch
-        };
+
+        if value.start_offset >= 0 {
+            known.start_offset = value.start_offset;
+        }
+        if value.leader_epoch >= 0 {
+            known.leader_epoch = value.leader_epoch;
+        }
         known.leader_epoch_max = known.leader_epoch_max.max(value.leader_epoch);
         known.delivery_complete_count = value.delivery_complete_count;
         known.batches = combine(&known.batches, &new, known.start_offset);

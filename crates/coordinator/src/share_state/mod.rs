@@ -9,8 +9,8 @@
 //! [`next_deadline_ms`](ShareStateShard::next_deadline_ms).
 //!
 //! # What it promises
-//! - Every request is answered once, by this step or a later one, and what an answer tells is committed.
-//! - A leader of a partition, or a state, whose epoch is over changes nothing.
+//! - Every request is answered once, by this step or a later one, and only with committed state.
+//! - A request with an outdated leader epoch or state epoch changes nothing.
 //! - Everything below [`redundant_below`](ShareStateShard::redundant_below) may be deleted from the log: a
 //!   shard that replays the rest has the same state.
 
@@ -34,7 +34,7 @@ pub use step::{
 };
 
 use crate::moment::Moment;
-use state::State;
+use state::SharePartitionState;
 use step::refused;
 
 /// What an operator may set about the state of share groups.
@@ -64,7 +64,7 @@ impl Default for ShareStateSettings {
 pub struct ShareStateShard {
     settings: ShareStateSettings,
     phase: Phase,
-    states: BTreeMap<Arc<ShareStateKey>, State>,
+    states: BTreeMap<Arc<ShareStateKey>, SharePartitionState>,
     /// Where the latest snapshot of each state lies in the log.
     snapshot_offsets: BTreeSet<i64>,
     /// What is redundant once the log is committed up to an offset: that offset, and the new bound. A record
@@ -78,9 +78,9 @@ pub struct ShareStateShard {
     /// The offset after the last record that is committed.
     committed_end: i64,
     next_cold_snapshots_ms: i64,
-    /// Topics that are gone, as long as there may be states of them.
+    /// Deleted topics that may still have states.
     deleted_topics: BTreeSet<Uuid>,
-    /// Nothing is written unasked before this time, since the log did not take the last of it.
+    /// No timer writes before this time, since the log refused the last such write.
     paused_until_ms: i64,
 }
 
@@ -146,8 +146,8 @@ impl ShareStateShard {
         self.next_cold_snapshots_ms = now.monotonic_ms + self.settings.cold_snapshot_interval_ms;
     }
 
-    /// This broker is no longer the partition's leader: the state is dropped, and everybody who waits is sent
-    /// to look for the new coordinator.
+    /// Drops the state after this broker has lost the partition. Returns NOT_COORDINATOR for every
+    /// waiting request.
     #[must_use]
     pub fn unload(&mut self) -> Vec<ShareStateAnswer> {
         let emptied = std::mem::replace(self, Self::new(self.settings.clone()));
@@ -180,10 +180,10 @@ impl ShareStateShard {
         }
     }
 
-    /// Checks everything that always holds.
+    /// Checks the shard's invariants.
     ///
     /// # Panics
-    /// If something does not.
+    /// If one does not hold.
     pub fn check_invariants(&self) {
         assert!(
             self.committed_end <= self.written_end,
@@ -199,6 +199,7 @@ impl ShareStateShard {
                 .is_sorted_by_key(|waiting| waiting.end_offset),
             "waiting out of order"
         );
+
         let mut offsets: Vec<i64> = self
             .states
             .values()
@@ -209,6 +210,7 @@ impl ShareStateShard {
             self.snapshot_offsets.iter().eq(offsets.iter()),
             "a snapshot is missing or left over"
         );
+
         for (key, state) in &self.states {
             let batches = &state.batches;
             assert!(

@@ -7,11 +7,12 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{EncodeError, Writer};
 
-use super::state::{ShareStateBatch, ShareStateKey, State};
+use super::state::{SharePartitionState, ShareStateBatch, ShareStateKey};
 
 const VALUE_VERSION: i16 = 0;
 
-/// One record to append. A snapshot without a value takes back all that is known of its share partition.
+/// One record to append. A snapshot without a value is a tombstone, which deletes the share
+/// partition's state.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ShareStateRecord {
     /// The share partition.
@@ -22,7 +23,7 @@ pub struct ShareStateRecord {
 
 impl ShareStateRecord {
     /// The whole state.
-    pub(super) fn snapshot(key: &ShareStateKey, state: &State) -> Self {
+    pub(super) fn snapshot(key: &ShareStateKey, state: &SharePartitionState) -> Self {
         let batch = |batch: &ShareStateBatch| share_snapshot_value::StateBatch {
             first_offset: batch.first_offset,
             last_offset: batch.last_offset,
@@ -46,7 +47,7 @@ impl ShareStateRecord {
     }
 
     /// What has changed since the last snapshot.
-    pub(super) fn update(key: &ShareStateKey, state: &State) -> Self {
+    pub(super) fn update(key: &ShareStateKey, state: &SharePartitionState) -> Self {
         let batch = |batch: &ShareStateBatch| share_update_value::StateBatch {
             first_offset: batch.first_offset,
             last_offset: batch.last_offset,
@@ -60,6 +61,7 @@ impl ShareStateRecord {
             delivery_complete_count: state.delivery_complete_count,
             state_batches: state.batches.iter().map(batch).collect(),
         };
+
         let ShareStateKey {
             group_id,
             topic_id,
@@ -96,12 +98,12 @@ impl ShareStateRecord {
     /// Appends the record's key as it is stored.
     ///
     /// # Errors
-    /// If the group's name is longer than the format can say.
+    /// If the group's name is too long for the format.
     pub fn encode_key(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         self.key.encode(writer)
     }
 
-    /// Appends the record's value as it is stored, and says whether there is one.
+    /// Appends the record's value as it is stored. Returns whether it has one.
     ///
     /// # Errors
     /// Never in practice; the formats have room for every value.

@@ -4,7 +4,7 @@ use klamm_protocol::ErrorCode;
 
 use super::ShareStateShard;
 use super::record::ShareStateRecord;
-use super::state::{ShareStateChange, ShareStateKey, State};
+use super::state::{SharePartitionState, ShareStateChange, ShareStateKey};
 use super::step::{
     ShareStateAnswer, ShareStateReply, ShareStateResult, ShareStateStep, ShareStateWrite,
 };
@@ -14,8 +14,8 @@ use crate::answer::RequestContext;
 const UNINITIALIZED: i64 = -1;
 
 impl ShareStateShard {
-    /// InitializeShareGroupState: the group begins at `start_offset`, or anew; with −1 its settings say
-    /// where. `exists` is whether the cluster has such a partition.
+    /// InitializeShareGroupState: the group starts, or starts again, at `start_offset`. With −1 its
+    /// settings decide where. `exists` is whether the cluster has such a partition.
     pub fn initialize(
         &mut self,
         context: &RequestContext<'_>,
@@ -32,15 +32,16 @@ impl ShareStateShard {
         if let Err(error) = checked {
             return self.answer(context, Err(error));
         }
+
         let has_begun = start_offset != UNINITIALIZED;
-        let state = State {
+        let state = SharePartitionState {
             snapshot_epoch: known.map_or(0, |known| known.snapshot_epoch + 1),
             state_epoch,
             start_offset,
             delivery_complete_count: if has_begun { 0 } else { UNINITIALIZED as i32 },
             created_ms: context.now.wall_ms,
             written_ms: context.now.wall_ms,
-            ..State::default()
+            ..SharePartitionState::default()
         };
         self.store(
             context,
@@ -49,8 +50,8 @@ impl ShareStateShard {
         )
     }
 
-    /// ReadShareGroupState: the leader of the partition begins with this state. Leaders of earlier epochs
-    /// change it no more.
+    /// ReadShareGroupState: returns the state to the partition's leader, and fences the leaders of
+    /// earlier epochs.
     pub fn read(
         &mut self,
         context: &RequestContext<'_>,
@@ -63,6 +64,7 @@ impl ShareStateShard {
             Ok(_) => return self.answer(context, Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)),
             Err(error) => return self.answer(context, Err(error)),
         };
+
         let reply = ShareStateReply::State {
             state_epoch: state.state_epoch,
             start_offset: state.start_offset,
@@ -71,6 +73,8 @@ impl ShareStateShard {
         if state.leader_epoch_max == leader_epoch {
             return self.answer(context, Ok(reply));
         }
+
+        // A new leader epoch is stored first, so that it fences earlier leaders after a replay too.
         let change = ShareStateChange {
             state_epoch: state.state_epoch,
             leader_epoch,
@@ -78,7 +82,7 @@ impl ShareStateShard {
             delivery_complete_count: state.delivery_complete_count,
             batches: Vec::new(),
         };
-        let state = State {
+        let state = SharePartitionState {
             leader_epoch,
             ..state.clone()
         };
@@ -102,6 +106,7 @@ impl ShareStateShard {
             Ok(state) => existing(exists).map(|()| state),
             Err(error) => Err(error),
         };
+
         match state {
             Ok(state) => {
                 let record = self.record_of(key, state, change, context.now.wall_ms);
@@ -111,7 +116,8 @@ impl ShareStateShard {
         }
     }
 
-    /// DeleteShareGroupState: nothing is left of the share partition. It need not have been there.
+    /// DeleteShareGroupState: deletes the state of the share partition. A missing state is no
+    /// error.
     pub fn delete(
         &mut self,
         context: &RequestContext<'_>,
@@ -122,6 +128,7 @@ impl ShareStateShard {
             ..0 => Err(ErrorCode::INVALID_REQUEST),
             _ => existing(exists),
         });
+
         match checked {
             Err(error) => self.answer(context, Err(error)),
             Ok(()) if self.states.contains_key(key) => self.store(
@@ -133,7 +140,7 @@ impl ShareStateShard {
         }
     }
 
-    /// ReadShareGroupStateSummary: how far the group is.
+    /// ReadShareGroupStateSummary: returns the group's progress in the partition.
     pub fn read_summary(
         &mut self,
         context: &RequestContext<'_>,
@@ -144,6 +151,7 @@ impl ShareStateShard {
             ..0 => Err(ErrorCode::INVALID_REQUEST),
             _ => existing(exists),
         });
+
         let result = checked.map(|()| match self.states.get(key) {
             Some(state) => ShareStateReply::Summary {
                 state_epoch: state.state_epoch,
@@ -162,7 +170,11 @@ impl ShareStateShard {
     }
 
     /// The state of a share partition for the leader of an epoch.
-    fn of_leader(&self, key: &ShareStateKey, leader_epoch: i32) -> Result<&State, ErrorCode> {
+    fn of_leader(
+        &self,
+        key: &ShareStateKey,
+        leader_epoch: i32,
+    ) -> Result<&SharePartitionState, ErrorCode> {
         self.unavailable()?;
         if key.partition < 0 || leader_epoch < 0 {
             return Err(ErrorCode::INVALID_REQUEST);
@@ -176,23 +188,25 @@ impl ShareStateShard {
         }
     }
 
-    /// The record of a change: an update, or a snapshot when there were enough of those.
+    /// Returns the record of a change: an update, or a snapshot after `updates_per_snapshot`
+    /// updates.
     fn record_of(
         &self,
         key: &ShareStateKey,
-        state: &State,
+        state: &SharePartitionState,
         change: &ShareStateChange,
         now_ms: i64,
     ) -> ShareStateRecord {
         if state.updates < self.settings.updates_per_snapshot {
-            let unchanged = State {
+            let unchanged = SharePartitionState {
                 batches: Vec::new(),
                 ..state.clone()
             };
             return ShareStateRecord::update(key, &unchanged.changed(change));
         }
+
         let snapshot_epoch = state.snapshot_epoch + 1;
-        let state = State {
+        let state = SharePartitionState {
             snapshot_epoch,
             created_ms: now_ms,
             written_ms: now_ms,
@@ -221,7 +235,8 @@ impl ShareStateShard {
         }
     }
 
-    /// Answers once everything that was written is committed: the answer may tell of it.
+    /// Answers once everything that was written is committed, since the answer may depend on it.
+    /// Errors are answered at once.
     fn answer(&mut self, context: &RequestContext<'_>, result: ShareStateResult) -> ShareStateStep {
         let answer = ShareStateAnswer {
             request: context.request,

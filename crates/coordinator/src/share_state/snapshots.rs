@@ -8,14 +8,14 @@ use std::sync::Arc;
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::record::ShareStateRecord;
-use super::state::{ShareStateKey, State};
+use super::state::{SharePartitionState, ShareStateKey};
 use super::step::{ShareStateStep, ShareStateWrite, refused};
 use super::{Phase, ShareStateShard};
 use crate::bounds::{RECORD_OVERHEAD_BYTES, TIMER_WRITE_BYTES_MAX};
 use crate::moment::Moment;
 
 impl ShareStateShard {
-    /// When [`ShareStateShard::on_timer`] is to be called next, if ever.
+    /// Returns when [`ShareStateShard::on_timer`] must be called next, if ever.
     #[must_use]
     pub fn next_deadline_ms(&self) -> Option<i64> {
         if self.phase != Phase::Active {
@@ -36,6 +36,7 @@ impl ShareStateShard {
         if self.phase != Phase::Active {
             return ShareStateStep::default();
         }
+
         let overdue = self
             .waiting
             .pop_front_if(|waiting| waiting.deadline_ms <= now.monotonic_ms);
@@ -46,6 +47,7 @@ impl ShareStateShard {
                 write: None,
             };
         }
+
         if self.paused_until_ms > now.monotonic_ms {
             return ShareStateStep::default();
         }
@@ -56,6 +58,7 @@ impl ShareStateShard {
             }
             return unanswered(records);
         }
+
         if self.next_cold_snapshots_ms <= now.monotonic_ms {
             let records = self.cold_snapshots(now);
             if records.is_empty() {
@@ -67,7 +70,8 @@ impl ShareStateShard {
         ShareStateStep::default()
     }
 
-    /// Snapshots of share partitions whose latest one is old; none if that is so of all: then nothing grows.
+    /// Returns new snapshots of the share partitions whose latest one is old. Returns none if all
+    /// latest snapshots are such renewals, since the log then does not grow.
     fn cold_snapshots(&self, now: Moment) -> Vec<ShareStateRecord> {
         if self
             .states
@@ -76,14 +80,15 @@ impl ShareStateShard {
         {
             return Vec::new();
         }
+
         let written_before_ms = now.wall_ms - self.settings.cold_snapshot_interval_ms;
         let cold = self
             .states
             .iter()
             .filter(|(_, state)| state.written_ms <= written_before_ms);
 
-        let renewed = |(key, state): (&Arc<ShareStateKey>, &State)| {
-            let state = State {
+        let renewed = |(key, state): (&Arc<ShareStateKey>, &SharePartitionState)| {
+            let state = SharePartitionState {
                 snapshot_epoch: state.snapshot_epoch + 1,
                 written_ms: now.wall_ms,
                 ..state.clone()
@@ -93,7 +98,8 @@ impl ShareStateShard {
         for_one_write(cold).map(renewed).collect()
     }
 
-    /// Topics are gone, and so is what share groups did with them. The timer, which is due now, writes that.
+    /// Starts deleting the states of these deleted topics. The timer, which is due now, writes the
+    /// tombstones.
     pub fn topics_deleted(&mut self, topics: impl Iterator<Item = Uuid>) {
         if self.phase == Phase::Active {
             self.deleted_topics.extend(topics);
@@ -113,8 +119,8 @@ impl ShareStateShard {
 
 /// Takes as many states as one write has room for, and at least one.
 fn for_one_write<'s>(
-    states: impl Iterator<Item = (&'s Arc<ShareStateKey>, &'s State)>,
-) -> impl Iterator<Item = (&'s Arc<ShareStateKey>, &'s State)> {
+    states: impl Iterator<Item = (&'s Arc<ShareStateKey>, &'s SharePartitionState)>,
+) -> impl Iterator<Item = (&'s Arc<ShareStateKey>, &'s SharePartitionState)> {
     let mut bytes = 0;
     states.take_while(move |(key, state)| {
         let has_room = bytes < TIMER_WRITE_BYTES_MAX;

@@ -16,8 +16,8 @@ pub struct ShareStateKey {
 }
 
 impl ShareStateKey {
-    /// What tells the partition of `__share_group_state` that holds the state, with
-    /// [`partition_for`](crate::partition_for).
+    /// Returns the key that [`partition_for`](crate::partition_for) maps to the partition of
+    /// `__share_group_state` that holds the state.
     #[must_use]
     pub fn coordinator_key(&self) -> String {
         format!("{}:{}:{}", self.group_id, self.topic_id, self.partition)
@@ -30,6 +30,7 @@ impl ShareStateKey {
         let partition = parts.next()?;
         let topic_id = parts.next()?;
         let group_id = parts.next()?;
+
         let partition = partition.parse().ok()?;
         let topic_id = topic_id.parse().ok()?;
         (!group_id.trim().is_empty()).then(|| Self {
@@ -70,24 +71,24 @@ pub struct ShareStateChange {
 
 /// The state of a share partition as the log has it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct State {
+pub(super) struct SharePartitionState {
     pub(super) snapshot_epoch: i32,
     pub(super) state_epoch: i32,
     pub(super) leader_epoch: i32,
-    /// The highest epoch of a leader that was ever seen. Initialising the state anew does not forget it.
+    /// The highest leader epoch ever seen. It is kept when the state is initialised again.
     pub(super) leader_epoch_max: i32,
     pub(super) start_offset: i64,
     pub(super) delivery_complete_count: i32,
     pub(super) created_ms: i64,
     pub(super) written_ms: i64,
     pub(super) batches: Vec<ShareStateBatch>,
-    /// How many updates were written since a snapshot had to be.
+    /// The number of updates since the last snapshot that `updates_per_snapshot` forced.
     pub(super) updates: i32,
     /// Where the latest snapshot lies in the log.
     pub(super) snapshot_offset: i64,
 }
 
-impl State {
+impl SharePartitionState {
     /// The state after a change. The start offset never falls, and what is finished stays so.
     pub(super) fn changed(&self, change: &ShareStateChange) -> Self {
         let count = match change.start_offset.cmp(&self.start_offset) {
@@ -97,6 +98,7 @@ impl State {
                 .max(self.delivery_complete_count),
             std::cmp::Ordering::Less => self.delivery_complete_count,
         };
+
         let start_offset = change.start_offset.max(self.start_offset);
         Self {
             start_offset,

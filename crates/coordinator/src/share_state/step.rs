@@ -26,11 +26,11 @@ pub enum ShareStateReply {
     Stored,
     /// To `read`.
     State {
-        /// The state's epoch; who writes has to know it.
+        /// The state's epoch, which a later write must carry.
         state_epoch: i32,
-        /// Where to begin, −1 if that is for the group's settings to say.
+        /// The offset to start at; −1 leaves it to the group's settings.
         start_offset: i64,
-        /// Records in another state than unknown.
+        /// The records whose state is known.
         batches: Vec<ShareStateBatch>,
     },
     /// To `read_summary`.

@@ -6,12 +6,12 @@ use super::draft::Draft;
 use super::error::Refusal;
 use super::member::{HeldTasks, Member, MemberState, Tasks};
 use super::record;
-use super::state::State;
+use super::state::StoredStreamsGroup;
 use crate::assignor::TaskId;
 
 impl Draft<'_> {
-    /// Takes a member one step closer to its target, and writes where it is now. `owned` is what it says it
-    /// has, if it does.
+    /// Takes a member one step closer to its target, and writes its new assignment. `owned` has the
+    /// tasks that it reports, if any.
     pub(super) fn reconcile(
         &mut self,
         member_id: &str,
@@ -23,6 +23,7 @@ impl Draft<'_> {
         if member.has_reached(self.state.assignment_epoch) {
             return Ok(());
         }
+
         let step = Step {
             state: &self.state,
             member,
@@ -38,7 +39,7 @@ impl Draft<'_> {
 }
 
 struct Step<'s> {
-    state: &'s State,
+    state: &'s StoredStreamsGroup,
     member: &'s Member,
     target: &'s Tasks,
     owned: Option<&'s Tasks>,
@@ -54,7 +55,8 @@ impl Step<'_> {
             MemberState::Unknown if self.owned.is_some_and(|owned| *owned == Tasks::default()) => {
                 Ok(self.advance(self.state.assignment_epoch))
             }
-            // Nobody knows here what the member was told, so it has to begin with nothing.
+            // The member's stored state is unknown to this version, so it has to start with no
+            // tasks.
             MemberState::Unknown => Err(Refusal::FencedEpoch {
                 known: self.state.assignment_epoch,
                 given: member.epoch,
@@ -62,14 +64,15 @@ impl Step<'_> {
         }
     }
 
-    /// Whether the member has any of these tasks still. A member that does not say what it has may have them
-    /// all.
+    /// Whether the member still has any of these tasks. A member that does not report its tasks may
+    /// have them all.
     fn still_owns(&self, tasks: &HeldTasks) -> bool {
         self.owned.is_none_or(|owned| tasks.has_any(owned))
     }
 
-    /// First everything is given up that is not in the target; only then comes what is new, and the next
-    /// epoch. `epoch` is where the member stays if it has something to give up.
+    /// Revokes the tasks outside the target. Once there are none, it moves the member to the
+    /// assignment's epoch and adds the free tasks of the target. `epoch` is the member's epoch
+    /// while it revokes.
     fn advance(&self, epoch: i32) -> Member {
         let revoking = self.superfluous();
         let mut next = Member {
@@ -78,12 +81,14 @@ impl Step<'_> {
             revoking: HeldTasks::default(),
             ..self.member.clone()
         };
+
         if !revoking.is_empty() && self.still_owns(&revoking) {
             next.epoch = epoch;
             next.state = MemberState::UnrevokedTasks;
             next.revoking = revoking;
             return next;
         }
+
         next.epoch = self.state.assignment_epoch;
         let has_all = self.take_over(&mut next);
         next.state = if has_all {
@@ -104,8 +109,9 @@ impl Step<'_> {
                 &self.target.warmup,
             ]
             .iter()
-            .any(|it| it.contains(task))
+            .any(|tasks| tasks.contains(task))
         };
+
         let unwanted = |copies: &BTreeSet<TaskId>| {
             copies
                 .iter()
@@ -124,14 +130,16 @@ impl Step<'_> {
         }
     }
 
-    /// What the member keeps, and what it gets by a change of roles that nobody else has a part in. A copy
-    /// that is to be run stays a copy until the task is free.
+    /// Returns the tasks that the member keeps, including those whose role changes without
+    /// involving another member. A copy that is to become active stays a copy until the task is
+    /// free.
     fn kept(&self) -> HeldTasks {
         let had = &self.member.assigned;
         let target = self.target;
         let changes_role = |task: &TaskId| {
             (had.active.contains_key(task) || had.has_copy(task)) && self.is_free_in_process(task)
         };
+
         let copies = |held: &BTreeSet<TaskId>, wanted: &BTreeSet<TaskId>| {
             let kept = wanted
                 .iter()
@@ -139,6 +147,7 @@ impl Step<'_> {
             let promoted = held.intersection(&target.active);
             kept.chain(promoted).cloned().collect()
         };
+
         let active = had
             .active
             .iter()
@@ -150,7 +159,7 @@ impl Step<'_> {
         }
     }
 
-    /// Gives the member what is in its target and free. False if something is not.
+    /// Gives the member the free tasks of its target. Returns whether it now has the whole target.
     fn take_over(&self, next: &mut Member) -> bool {
         let mut has_all = true;
         let HeldTasks {
@@ -158,6 +167,7 @@ impl Step<'_> {
             standby,
             warmup,
         } = &mut next.assigned;
+
         for task in &self.target.active {
             if active.contains_key(task) {
                 continue;
@@ -171,6 +181,7 @@ impl Step<'_> {
             }
             has_all &= is_free;
         }
+
         for (copies, wanted) in [
             (standby, &self.target.standby),
             (warmup, &self.target.warmup),

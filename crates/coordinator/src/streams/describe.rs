@@ -54,6 +54,7 @@ impl StreamsGroup {
                 }
             };
         let endpoint = profile.user_endpoint.as_ref();
+
         DescribedMember {
             member_id: member.id.to_string().into(),
             member_epoch: member.epoch,
@@ -63,9 +64,9 @@ impl StreamsGroup {
             client_host: profile.client_host.clone(),
             topology_epoch: profile.topology_epoch,
             process_id: profile.process_id.clone(),
-            user_endpoint: endpoint.map(|it| Endpoint {
-                host: it.host.clone(),
-                port: it.port,
+            user_endpoint: endpoint.map(|endpoint| Endpoint {
+                host: endpoint.host.clone(),
+                port: endpoint.port,
             }),
             client_tags: profile.client_tags.iter().map(tag).collect(),
             task_offsets: task_offsets(&offsets.reached),
@@ -116,7 +117,7 @@ fn task_offsets(offsets: &BTreeMap<TaskId, i64>) -> Vec<TaskOffset<'static>> {
     offsets.iter().map(offset).collect()
 }
 
-/// A topology that can run is told with the partitions that its internal topics really have.
+/// A topology that can run is described with the actual partition counts of its internal topics.
 fn describe_topology(topology: &Topology, cluster: &ClusterView) -> DescribedTopology<'static> {
     let plan = topics::plan(topology, cluster)
         .ok()
@@ -124,9 +125,10 @@ fn describe_topology(topology: &Topology, cluster: &ClusterView) -> DescribedTop
     let mut subtopologies: Vec<DescribedSubtopology<'static>> = topology
         .subtopologies
         .iter()
-        .map(|it| describe_subtopology(it, plan.as_ref()))
+        .map(|subtopology| describe_subtopology(subtopology, plan.as_ref()))
         .collect();
     subtopologies.sort_by(|left, right| left.subtopology_id.cmp(&right.subtopology_id));
+
     DescribedTopology {
         epoch: topology.epoch,
         subtopologies: Some(subtopologies),
@@ -150,6 +152,7 @@ fn describe_subtopology(
         topics.sort_by(|left, right| left.name.cmp(&right.name));
         topics
     };
+
     DescribedSubtopology {
         subtopology_id: subtopology.subtopology_id.clone(),
         source_topics: sorted(&subtopology.source_topics),

@@ -1,4 +1,4 @@
-//! A decision about a group while it is made.
+//! The draft of a change to a streams group.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -6,18 +6,18 @@ use std::sync::Arc;
 use super::error::Refusal;
 use super::member::{AWAY_EPOCH, JOINING_EPOCH, Member, Tasks};
 use super::record;
-use super::state::State;
+use super::state::StoredStreamsGroup;
 use crate::record::CoordinatorRecord;
 
-/// A group with the records that a decision has come to so far. Each is applied as it is written, so that
-/// what follows sees it; the group itself stays as it is until they are in the log.
+/// A group with the records that a decision has written so far. Each record is applied to the draft
+/// at once, so later steps see it. The group itself changes only when the records are in the log.
 pub(crate) struct Draft<'g> {
     pub(super) group_id: &'g str,
-    pub(super) state: Cow<'g, State>,
+    pub(super) state: Cow<'g, StoredStreamsGroup>,
     pub(super) records: Vec<CoordinatorRecord<'static>>,
 }
 
-/// Who a request speaks for.
+/// The member that sent a request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Caller<'r> {
     pub(super) member_id: &'r str,
@@ -49,7 +49,7 @@ impl Draft<'_> {
         }
     }
 
-    /// The member that a heartbeat speaks for, as it was before.
+    /// Returns the member that sent a heartbeat, as it was before the heartbeat.
     pub(super) fn admit(
         &mut self,
         caller: Caller<'_>,
@@ -66,6 +66,7 @@ impl Draft<'_> {
                 None => Err(Refusal::UnknownMember(caller.member_id.into())),
             };
         };
+
         match self.state.static_member(instance_id).cloned() {
             None if is_joining => Ok(new()),
             None => Err(Refusal::UnknownInstance(instance_id.into())),
@@ -80,7 +81,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Gives everything that a member has to the one that comes in its place.
+    /// Replaces a member by `new_id`, which inherits its profile and tasks.
     pub(super) fn replace_member(&mut self, old: &Member, new_id: &str) -> Arc<Member> {
         let new = Member {
             id: new_id.into(),
@@ -89,9 +90,10 @@ impl Draft<'_> {
             ..old.clone()
         };
         let target = self.state.target(&old.id);
-        record::member_tombstones(self.group_id, &old.id)
-            .into_iter()
-            .for_each(|record| self.write(record));
+
+        for tombstone in record::member_tombstones(self.group_id, &old.id) {
+            self.write(tombstone);
+        }
         self.write(record::member(self.group_id, new_id, &new.profile));
         self.write(record::target(self.group_id, new_id, &target));
         self.write(record::current(self.group_id, &new));
@@ -99,8 +101,8 @@ impl Draft<'_> {
     }
 }
 
-/// A member may be one epoch behind if it has nothing but what it was assigned: the answer that told it of
-/// the new one was lost.
+/// Checks a member's epoch. A member may be one epoch behind if it has only assigned tasks, since
+/// the response with the new epoch may have been lost.
 fn check_epoch(member: &Member, given: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
     let has_lost_answer =
         given == member.previous_epoch && owned.is_some_and(|owned| member.assigned.has_all(owned));

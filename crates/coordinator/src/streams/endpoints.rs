@@ -13,7 +13,7 @@ use super::topics::TopicPlan;
 use crate::assignor::TaskId;
 use crate::cluster::ClusterView;
 
-/// The partitions of every member that can be asked.
+/// Returns the partitions of every member that has an endpoint.
 pub(super) fn list<'m>(
     members: impl Iterator<Item = &'m Arc<Member>>,
     plan: &TopicPlan,

@@ -16,7 +16,7 @@ pub(crate) enum Refusal {
     },
     #[error("{0}")]
     InvalidTopology(String),
-    /// Kafka fails at such a topology without a word, and clients know it from that.
+    /// Kafka refuses such a topology without a message, and clients recognise it by that.
     #[error("the topology contradicts itself")]
     BrokenTopology,
     #[error("there is no streams group of this id")]

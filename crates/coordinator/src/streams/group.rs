@@ -9,7 +9,7 @@ use super::draft::Draft;
 use super::error::Refusal;
 use super::member::{AWAY_EPOCH, MemberState};
 use super::offsets::TaskOffsets;
-use super::state::State;
+use super::state::StoredStreamsGroup;
 use super::terms::Terms;
 use super::topics::{self, TopicPlan};
 use super::topology::{self, Topology};
@@ -19,7 +19,7 @@ use crate::record::CoordinatorRecord;
 use crate::timer::{DueEntry, Guards, Timer};
 use crate::turn::Turn;
 
-/// Where a streams group is.
+/// The state of a streams group, as administrators see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupState {
     /// No members.
@@ -30,7 +30,7 @@ pub(crate) enum GroupState {
     Assigning,
     /// Members are on their way to the assignment.
     Reconciling,
-    /// Everybody has what was assigned.
+    /// Every member has reached its target assignment.
     Stable,
 }
 
@@ -47,7 +47,7 @@ impl GroupState {
     }
 }
 
-/// What a member has to do in time. The one that lets any of these pass is out of the group.
+/// The deadlines of a member. A member that misses any of them is removed.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Deadlines {
     pub(super) session: Option<Timer>,
@@ -58,16 +58,15 @@ pub(super) struct Deadlines {
 #[derive(Debug)]
 pub(crate) struct Notes {
     pub(super) member_id: Arc<str>,
-    /// Up to which change of the cluster the topics were planned.
+    /// The cluster's change count when the topics were planned.
     pub(super) changes: u64,
-    /// The group's epoch in which that was. It may be one that never came to be, because its record was not
-    /// written.
+    /// The group's epoch when the topics were planned. Its record may never have been written.
     pub(super) epoch: i32,
     pub(super) topology: Arc<Topology>,
     pub(super) plan: Arc<TopicPlan>,
     pub(super) offsets: Option<TaskOffsets>,
     pub(super) endpoint_epoch: i32,
-    /// Who asked for the application to shut down.
+    /// The member that asked for the application to shut down.
     pub(super) shutdown: Option<Arc<str>>,
 }
 
@@ -84,14 +83,14 @@ struct Planned {
 #[derive(Debug)]
 pub(crate) struct StreamsGroup {
     pub(super) id: Arc<str>,
-    pub(super) state: State,
+    pub(super) state: StoredStreamsGroup,
     /// Of every member, while the shard is active.
     pub(super) deadlines: BTreeMap<Arc<str>, Deadlines>,
     /// Runs while the first assignment waits for more members.
     initial_delay: Option<Timer>,
     planned: Option<Planned>,
     offsets: BTreeMap<Arc<str>, TaskOffsets>,
-    /// Rises when somebody who can be asked for state has other tasks than before.
+    /// Rises when the tasks of a member with an endpoint change.
     endpoint_epoch: i32,
     shutdown: Option<Arc<str>>,
 }
@@ -100,7 +99,7 @@ impl StreamsGroup {
     pub(crate) fn new(id: Arc<str>) -> Self {
         Self {
             id,
-            state: State::default(),
+            state: StoredStreamsGroup::default(),
             deadlines: BTreeMap::new(),
             initial_delay: None,
             planned: None,
@@ -131,18 +130,21 @@ impl StreamsGroup {
                 .all(|member| member.has_reached(epoch))
         };
         let validated_epoch = state.group.validated_topology_epoch;
-        match () {
-            () if state.members.is_empty() => GroupState::Empty,
-            () if state
-                .topology
-                .as_ref()
-                .is_none_or(|it| it.epoch != validated_epoch) =>
-            {
-                GroupState::NotReady
-            }
-            () if state.group.epoch > state.assignment_epoch => GroupState::Assigning,
-            () if has_reached(state.assignment_epoch) => GroupState::Stable,
-            () => GroupState::Reconciling,
+        let is_validated = state
+            .topology
+            .as_ref()
+            .is_some_and(|topology| topology.epoch == validated_epoch);
+
+        if state.members.is_empty() {
+            GroupState::Empty
+        } else if !is_validated {
+            GroupState::NotReady
+        } else if state.group.epoch > state.assignment_epoch {
+            GroupState::Assigning
+        } else if has_reached(state.assignment_epoch) {
+            GroupState::Stable
+        } else {
+            GroupState::Reconciling
         }
     }
 
@@ -184,8 +186,8 @@ impl StreamsGroup {
         self.offsets.get(member_id)
     }
 
-    /// The plan for the topology's topics, and their hash. Both are computed anew when the cluster's topics
-    /// may have changed.
+    /// Returns the plan for the topology's topics, and their hash. Both are computed again when the
+    /// cluster's topics may have changed.
     pub(super) fn plan_topics(
         &self,
         topology: &Topology,
@@ -199,6 +201,7 @@ impl StreamsGroup {
         {
             return Ok((Arc::clone(&planned.plan), self.state.group.metadata_hash));
         }
+
         let plan = topics::plan(topology, surroundings.cluster)?;
         let required: std::collections::BTreeSet<&str> =
             topology::required_topics(topology).collect();
@@ -230,6 +233,7 @@ impl StreamsGroup {
             topology,
             plan,
         });
+
         self.endpoint_epoch = notes.endpoint_epoch;
         self.shutdown = notes.shutdown;
         if let Some(offsets) = notes.offsets {
@@ -237,7 +241,8 @@ impl StreamsGroup {
         }
     }
 
-    /// A member wants everybody to stop. The first who asked is named until the group is empty.
+    /// Notes that a member wants the application to shut down. The first such member is reported
+    /// until the group is empty.
     pub(crate) fn shut_down(&mut self, member_id: &str) {
         self.shutdown.get_or_insert_with(|| member_id.into());
     }
@@ -249,7 +254,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Whether the time to wait for more members is over with `entry`.
+    /// Whether `entry` ends the initial rebalance delay.
     pub(crate) fn has_waited(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) -> bool {
         entry.key.guards == Guards::Join
             && turn
@@ -257,7 +262,7 @@ impl StreamsGroup {
                 .is_due(&mut self.initial_delay, entry, turn.now.monotonic_ms)
     }
 
-    /// The first assignment, when nobody more is waited for.
+    /// Returns the records of the first assignment, after the initial rebalance delay.
     pub(crate) fn first_assignment(
         &self,
         surroundings: &mut Surroundings<'_>,
@@ -268,6 +273,7 @@ impl StreamsGroup {
         let Ok((plan, _)) = self.plan_topics(&topology, surroundings) else {
             return Vec::new();
         };
+
         let terms = Terms::of(
             &self.id,
             &surroundings.settings.streams,
@@ -328,7 +334,8 @@ impl StreamsGroup {
         turn.schedule(&mut deadlines.session, session_timeout_ms, &self.id, guards);
     }
 
-    /// A member that has something to give up has its rebalance timeout for it, from the moment it is asked.
+    /// Starts the revocation deadline of a member that is asked to revoke tasks: its rebalance
+    /// timeout.
     fn watch_revocation(&mut self, turn: &mut Turn<'_>, member_id: &str) {
         let Some(member) = self.state.members.get(member_id) else {
             return;
@@ -342,11 +349,13 @@ impl StreamsGroup {
         }
     }
 
-    /// The member whose time is up, unless the deadline of `entry` has moved or is gone.
+    /// Returns the member that missed the deadline of `entry`; `None` if the deadline has moved or
+    /// is gone.
     pub(crate) fn overdue(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) -> Option<Arc<str>> {
         let (Guards::Session(member_id) | Guards::Revocation(member_id)) = &entry.key.guards else {
             return None;
         };
+
         let deadlines = self.deadlines.get_mut(member_id)?;
         let timer = match &entry.key.guards {
             Guards::Revocation(_) => &mut deadlines.revocation,
@@ -355,7 +364,9 @@ impl StreamsGroup {
         if !turn.timers.is_due(timer, entry, turn.now.monotonic_ms) {
             return None;
         }
-        // All deadlines go with the member. If the log does not take that, there is another try.
+
+        // The deadline is dropped with the member. It stays armed so that the removal is tried
+        // again if the log refuses it.
         turn.schedule(timer, FENCE_RETRY_MS, &self.id, || entry.key.guards.clone());
         Some(Arc::clone(member_id))
     }

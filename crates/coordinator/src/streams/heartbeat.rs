@@ -31,7 +31,7 @@ use crate::record::CoordinatorRecord;
 /// From this version on members know the status that tells of missing client tags.
 const TAG_STATUS_FROM: i16 = 1;
 
-/// What came of a heartbeat.
+/// The outcome of a heartbeat.
 pub(crate) struct Beat {
     pub(crate) response: StreamsGroupHeartbeatResponse<'static>,
     pub(crate) records: Vec<CoordinatorRecord<'static>>,
@@ -70,8 +70,8 @@ impl Beat {
 }
 
 impl StreamsGroup {
-    /// Handles a heartbeat of a member that is in the group or joins it. `records` make room for a group that
-    /// is new.
+    /// Handles a heartbeat of a member that is in the group or joins it. For a new group, `records`
+    /// delete the group that had its id.
     pub(crate) fn heartbeat(
         &self,
         records: Vec<CoordinatorRecord<'static>>,
@@ -94,6 +94,7 @@ impl StreamsGroup {
             instance_id: request.instance_id.as_deref(),
             epoch: request.member_epoch,
         };
+
         let version = draft.judge_version(request)?;
         if let Some(topology) = version.as_ref().and_then(Version::topology) {
             let plan = topics::plan(topology, surroundings.cluster)?;
@@ -101,13 +102,18 @@ impl StreamsGroup {
                 return Ok(Beat::waiting_for(&plan, request, &terms));
             }
         }
+
         let successor = draft.succeed_dead_member(request);
         let has_restarted = successor.is_some();
         if request.member_epoch == JOINING_EPOCH {
             draft.refuse_if_full(surroundings.settings.streams.max_size, caller)?;
         }
         let owned = owned_tasks(request);
-        let member = successor.map_or_else(|| draft.admit(caller, owned.as_ref()), Ok)?;
+        let member = match successor {
+            Some(successor) => successor,
+            None => draft.admit(caller, owned.as_ref())?,
+        };
+
         let has_changed = draft.introduce(&member, context, request)
             || version.is_some()
             || self.has_warmed_up(&member, &terms);
@@ -115,11 +121,12 @@ impl StreamsGroup {
             Some(version) => draft.adopt_version(&request.member_id, version)?,
             None => draft.adopt_topology(request.topology.as_ref())?,
         };
+
         let (plan, metadata_hash) = self.plan_topics(&topology, surroundings)?;
-        if plan.is_ready() {
-            owned
-                .iter()
-                .try_for_each(|owned| refuse_unknown_tasks(&plan, owned))?;
+        if plan.is_ready()
+            && let Some(owned) = &owned
+        {
+            refuse_unknown_tasks(&plan, owned)?;
         }
         draft.advance_epoch(&topology, &plan, metadata_hash, &terms, has_changed);
         let offsets = self.offsets_after(request)?;
@@ -139,6 +146,7 @@ impl StreamsGroup {
             .members
             .get(&*request.member_id)
             .unwrap_or(&member);
+
         let profile = &member.profile;
         let statuses = [
             stale_topology(profile, &topology),
@@ -155,6 +163,7 @@ impl StreamsGroup {
                 .min(draft.state.heartbeat_interval_ms_max());
         }
         response.status = Some(statuses.into_iter().map(Status::answer).collect());
+
         if notes.endpoint_epoch != request.endpoint_information_epoch {
             response.partitions_by_user_endpoint = Some(endpoints::list(
                 draft.state.members.values(),
@@ -162,7 +171,7 @@ impl StreamsGroup {
                 surroundings.cluster,
             ));
         }
-        // A group that is only now made keeps no notes, and says so.
+        // A group that is just being created keeps no notes, so it reports endpoint epoch 0.
         response.endpoint_information_epoch = if self.is_new() {
             0
         } else {
@@ -193,6 +202,7 @@ impl StreamsGroup {
             now.profile.user_endpoint != before.profile.user_endpoint
                 || has_endpoint && now.assigned != before.assigned
         });
+
         let member_id: Arc<str> = request.member_id.as_ref().into();
         let asks_for_shutdown = request.shutdown_application.then(|| Arc::clone(&member_id));
         Ok(Notes {
@@ -213,7 +223,8 @@ impl StreamsGroup {
 }
 
 impl Draft<'_> {
-    /// Writes what a member says about itself, if that is new. True if the assignment may depend on it.
+    /// Writes a member's profile, if it is new or has changed. Returns whether the assignment may
+    /// depend on the change.
     fn introduce(
         &mut self,
         member: &Member,
@@ -226,8 +237,10 @@ impl Draft<'_> {
         if !is_new && *old == new {
             return false;
         }
+
         self.write(record::member(self.group_id, &member.id, &new));
-        // A static member that returns is to find its tasks, whoever it says it is.
+        // A static member that returns keeps its tasks, unless a field that the assignment uses has
+        // changed.
         request.instance_id.is_none()
             || old.topology_epoch != new.topology_epoch
             || old.rack_id != new.rack_id
@@ -235,8 +248,8 @@ impl Draft<'_> {
             || old.process_id != new.process_id
     }
 
-    /// The group's topology. The first member brings it; whoever comes later must have the same, or an older
-    /// one.
+    /// Returns the group's topology. The first member brings it. Later members must have the same
+    /// one, or an older one.
     fn adopt_topology(
         &mut self,
         given: Option<&request::Topology<'_>>,
@@ -276,6 +289,7 @@ impl Draft<'_> {
             last_assignment_configs: Some(terms.assignment_configs()),
             ..old.clone()
         };
+
         if is_asked_for || new != *old {
             let next = StreamsGroupMetadataValue {
                 epoch: old.epoch + 1,
@@ -285,8 +299,9 @@ impl Draft<'_> {
         }
     }
 
-    /// Tasks are told when they have changed, and to a member that joins. Unlike in Kafka they are also told to
-    /// a member that lacks some: the answer that brought them may be lost, and nobody else would run them.
+    /// Builds the response. It carries the tasks if they have changed, or if the member joins.
+    /// Unlike in Kafka, a member that lacks some also gets them: the response that brought them may
+    /// be lost, and no other member would run them.
     fn answer(
         &self,
         request: &StreamsGroupHeartbeatRequest<'_>,
@@ -306,10 +321,12 @@ impl Draft<'_> {
                 && standby.is_subset(&owned.standby)
                 && warmup.is_subset(&owned.warmup))
         });
+
         let is_told = request.member_epoch == JOINING_EPOCH
             || lacks_some
             || assigned != Some(assigned_before);
         let told = assigned.filter(|_| is_told);
+
         StreamsGroupHeartbeatResponse {
             member_id: request.member_id.to_string().into(),
             member_epoch: member.map_or(0, |member| member.epoch),
@@ -347,7 +364,7 @@ fn missing_tags(
     profile: &StreamsGroupMemberMetadataValue<'_>,
     terms: &Terms,
 ) -> Option<Status> {
-    let has_tag = |tag: &String| profile.client_tags.iter().any(|it| it.key == *tag);
+    let has_tag = |tag: &String| profile.client_tags.iter().any(|given| given.key == *tag);
     let missing: Vec<&str> = terms
         .tags
         .iter()
@@ -380,6 +397,7 @@ fn refuse_unknown_tasks(plan: &TopicPlan, owned: &Tasks) -> Result<(), Refusal> 
         plan.source(subtopology)
             .is_some_and(|source| (0..source.tasks).contains(partition))
     };
+
     let mut all = owned
         .active
         .iter()
@@ -394,7 +412,7 @@ fn refuse_unknown_tasks(plan: &TopicPlan, owned: &Tasks) -> Result<(), Refusal> 
     }
 }
 
-/// What the member said before, and what this request changes of it.
+/// Returns the old profile with this request's changes.
 fn updated(
     old: &StreamsGroupMemberMetadataValue<'static>,
     context: &RequestContext<'_>,
@@ -402,10 +420,11 @@ fn updated(
 ) -> StreamsGroupMemberMetadataValue<'static> {
     let text = |text: &str| -> Cow<'static, str> { text.to_owned().into() };
     let endpoint = request.user_endpoint.as_ref();
-    let endpoint = endpoint.map(|it| Endpoint {
-        host: text(&it.host),
-        port: it.port,
+    let endpoint = endpoint.map(|endpoint| Endpoint {
+        host: text(&endpoint.host),
+        port: endpoint.port,
     });
+
     let tags = request.client_tags.as_ref().map(|tags| {
         let mut tags: Vec<_> = tags
             .iter()
@@ -418,6 +437,7 @@ fn updated(
         tags.dedup_by(|second, first| second.key == first.key);
         tags
     });
+
     let is_joining = request.member_epoch == JOINING_EPOCH;
     let old = old.clone();
     StreamsGroupMemberMetadataValue {

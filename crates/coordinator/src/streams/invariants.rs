@@ -22,6 +22,7 @@ impl StreamsGroup {
                 member.revoking.is_empty() || has_to_revoke,
                 "{id} gives up tasks unasked"
             );
+
             let active: BTreeSet<_> = member
                 .assigned
                 .active
@@ -31,6 +32,7 @@ impl StreamsGroup {
             for task in &active {
                 assert!(running.insert(*task), "task {task:?} runs twice");
             }
+
             let assigned = &member.assigned;
             let revoking = &member.revoking;
             let copies = [
@@ -45,6 +47,7 @@ impl StreamsGroup {
                 assert!(on_disk.insert(place), "process {place:?} has a task twice");
             }
         }
+
         let instances = self
             .state
             .members
@@ -78,6 +81,7 @@ impl StreamsGroup {
                 "{key:?} is not queued"
             );
         };
+
         assert!(
             self.deadlines.keys().eq(self.state.members.keys()),
             "deadlines of others than the members"

@@ -1,4 +1,4 @@
-//! How members leave: for good, for a while, or because they were not heard of.
+//! How members leave: permanently, temporarily, or because their session expired.
 
 use std::sync::Arc;
 
@@ -37,6 +37,7 @@ impl Draft<'_> {
                 .cloned()
                 .ok_or_else(|| Refusal::UnknownMember(member_id.into()));
         };
+
         match self.state.static_member(instance_id) {
             None => Err(Refusal::UnknownInstance(instance_id.into())),
             Some(holder) if *holder.id != *member_id => {
@@ -46,18 +47,17 @@ impl Draft<'_> {
         }
     }
 
-    /// A static member keeps its place until its session ends. Whoever comes in its place counts as having
-    /// had the tasks all along.
+    /// A static member keeps its tasks until its session ends. The tasks get epoch 0, so its
+    /// successor counts as having run them all along.
     fn let_go_for_a_while(mut self, member: &Member) -> Vec<CoordinatorRecord<'static>> {
         let mut away = Member {
             epoch: AWAY_EPOCH,
             revoking: HeldTasks::default(),
             ..member.clone()
         };
-        away.assigned
-            .active
-            .values_mut()
-            .for_each(|epoch| *epoch = 0);
+        for epoch in away.assigned.active.values_mut() {
+            *epoch = 0;
+        }
         self.write(record::current(self.group_id, &away));
         self.records
     }
@@ -67,9 +67,11 @@ impl Draft<'_> {
         if !self.state.members.contains_key(member_id) {
             return self.records;
         }
-        record::member_tombstones(self.group_id, member_id)
-            .into_iter()
-            .for_each(|record| self.write(record));
+
+        for tombstone in record::member_tombstones(self.group_id, member_id) {
+            self.write(tombstone);
+        }
+
         let epoch = self.state.group.epoch + 1;
         let group = StreamsGroupMetadataValue {
             epoch,
@@ -77,7 +79,7 @@ impl Draft<'_> {
         };
         self.write(record::group(self.group_id, group));
         if self.state.members.is_empty() {
-            // Whoever joins next need not wait for the assignment interval.
+            // The next member to join need not wait for the assignment interval.
             self.write(record::target_epoch(self.group_id, epoch, 0));
         }
         self.records

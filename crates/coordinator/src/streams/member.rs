@@ -7,7 +7,7 @@ use klamm_protocol::messages::StreamsGroupMemberMetadataValue;
 
 use crate::assignor::TaskId;
 
-/// The epoch of a member that is about to join, or to join anew.
+/// The epoch of a member that is about to join, or to join again.
 pub(crate) const JOINING_EPOCH: i32 = 0;
 /// The epoch with which a static member leaves for a while.
 pub(crate) const AWAY_EPOCH: i32 = -2;

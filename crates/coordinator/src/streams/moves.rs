@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::group::StreamsGroup;
 use super::member::{Member, Tasks};
-use super::state::State;
+use super::state::StoredStreamsGroup;
 use super::status::Status;
 use super::tags;
 use super::terms::Terms;
@@ -26,7 +26,7 @@ const HEARTBEAT_INTERVAL_MS_MAX: i32 = 2_000;
 
 /// The facts about a group that decide where its tasks may run.
 pub(super) struct Moves<'g> {
-    state: &'g State,
+    state: &'g StoredStreamsGroup,
     group: &'g StreamsGroup,
     terms: &'g Terms,
     /// The members that are not leaving, or all if all are.
@@ -35,7 +35,11 @@ pub(super) struct Moves<'g> {
 }
 
 impl<'g> Moves<'g> {
-    pub(super) fn new(state: &'g State, group: &'g StreamsGroup, terms: &'g Terms) -> Self {
+    pub(super) fn new(
+        state: &'g StoredStreamsGroup,
+        group: &'g StreamsGroup,
+        terms: &'g Terms,
+    ) -> Self {
         let all = || state.members.values().map(|member| &**member);
         let mut staying: Vec<_> = all().filter(|member| !state.is_leaving(member)).collect();
         if staying.is_empty() {
@@ -61,6 +65,7 @@ impl<'g> Moves<'g> {
             .iter()
             .map(|member| (*member, &balanced[&member.id]))
             .collect();
+
         let mut targets = Targets::of(self.state);
         for (chosen, assigned) in &balanced {
             for task in &assigned.active {
@@ -70,6 +75,7 @@ impl<'g> Moves<'g> {
                 self.place(task, chosen, is_stateful, &mut targets);
             }
         }
+
         for (chosen, assigned) in &balanced {
             for task in assigned
                 .standby
@@ -87,6 +93,7 @@ impl<'g> Moves<'g> {
         let mut members = self.state.members.values().map(|member| &**member);
         let owner = members
             .find(|member| member.assigned.active.contains_key(task) && member.can_run(&task.0));
+
         let takers = || {
             self.staying
                 .iter()
@@ -102,12 +109,13 @@ impl<'g> Moves<'g> {
                 targets.active_count(member),
             )
         };
+
         let next_owner = if self.may_take(chosen, task) {
             Some(chosen)
         } else {
             takers().min_by_key(rank)
         };
-        // Nobody runs a subtopology that only a version which is gone knows.
+        // A subtopology that no present member knows is not run.
         let Some(next_owner) = next_owner.or(owner) else {
             return;
         };
@@ -156,7 +164,7 @@ struct Targets {
 }
 
 impl Targets {
-    fn of(state: &State) -> Self {
+    fn of(state: &StoredStreamsGroup) -> Self {
         let by_member = state
             .members
             .keys()
@@ -175,13 +183,11 @@ impl Targets {
         task: &TaskId,
         role: fn(&mut Tasks) -> &mut BTreeSet<TaskId>,
     ) {
-        if self
-            .by_process
-            .entry(member.profile.process_id.to_string())
-            .or_default()
-            .insert(task.clone())
-        {
-            role(self.by_member.entry(Arc::clone(&member.id)).or_default()).insert(task.clone());
+        let process_id = member.profile.process_id.to_string();
+        let of_process = self.by_process.entry(process_id).or_default();
+        if of_process.insert(task.clone()) {
+            let tasks = self.by_member.entry(Arc::clone(&member.id)).or_default();
+            role(tasks).insert(task.clone());
         }
     }
 
@@ -219,7 +225,7 @@ impl StreamsGroup {
     }
 }
 
-impl State {
+impl StoredStreamsGroup {
     /// Returns what a member that asks for help is told beside Kafka's statuses.
     pub(super) fn deployment_statuses(
         &self,
@@ -233,6 +239,7 @@ impl State {
                 .active
                 .iter()
                 .any(|task| !member.assigned.active.contains_key(task));
+
         let has_handed_over = member.tag(tags::LEAVING).is_some()
             && (!self.all_ask_for_help() || Moves::new(self, group, terms).has_handed_over(member));
         let statuses = [

@@ -1,5 +1,5 @@
-//! Offsets of streams groups: which ones members may commit and fetch, and how far they say their copies of
-//! state are.
+//! Offsets of streams groups: which ones members may commit and fetch, and the changelog offsets
+//! that members report for their state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ pub(crate) struct TaskOffsets {
 pub(crate) enum CommitRight {
     /// Every partition.
     All,
-    /// The member has gone on to a later epoch than the commit is from: partitions of tasks that it has run
-    /// since then.
+    /// The commit is from an earlier epoch than the member's. It may contain only partitions of
+    /// tasks that the member has run since that epoch.
     RunSince {
         member: Arc<Member>,
         topology: Option<Arc<Topology>>,
@@ -49,6 +49,7 @@ impl CommitRight {
         else {
             return ErrorCode::NONE;
         };
+
         let reader = topology
             .as_ref()
             .and_then(|topology| topology::reader(topology, topic));
@@ -66,8 +67,8 @@ impl CommitRight {
 }
 
 impl StreamsGroup {
-    /// What may be committed in the name of this member and epoch. A commit without either comes from an
-    /// administrator, and needs an empty group.
+    /// Returns what this member may commit in this epoch. A commit without a member and an epoch
+    /// comes from an administrator, and needs an empty group.
     pub(crate) fn admit_commit(
         &self,
         member_id: &str,
@@ -77,6 +78,7 @@ impl StreamsGroup {
         if epoch < 0 && self.is_empty() {
             return Ok(CommitRight::All);
         }
+
         let member = self
             .state
             .members
@@ -85,6 +87,7 @@ impl StreamsGroup {
         if api_version < COMMIT_KNOWS_EPOCHS_FROM {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
+
         match epoch.cmp(&member.epoch) {
             std::cmp::Ordering::Equal => Ok(CommitRight::All),
             std::cmp::Ordering::Greater => Err(ErrorCode::STALE_MEMBER_EPOCH),
@@ -99,7 +102,8 @@ impl StreamsGroup {
         }
     }
 
-    /// Whether offsets may be fetched in the name of this member and epoch. Anybody may who names neither.
+    /// Checks that this member may fetch offsets in this epoch. A request without either is always
+    /// allowed.
     pub(crate) fn admit_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member_id.is_none() && epoch < 0 {
             return Ok(());
@@ -113,8 +117,8 @@ impl StreamsGroup {
         }
     }
 
-    /// What a member says of its copies of state, if it says anything new. A list that it leaves out has not
-    /// changed.
+    /// Returns the member's task offsets after this request; `None` if it reports none. A list that
+    /// the request leaves out has not changed.
     pub(super) fn offsets_after(
         &self,
         request: &StreamsGroupHeartbeatRequest<'_>,
@@ -122,6 +126,7 @@ impl StreamsGroup {
         if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
             return Ok(None);
         }
+
         let mut offsets = self
             .task_offsets(&request.member_id)
             .cloned()

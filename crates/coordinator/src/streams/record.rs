@@ -139,6 +139,7 @@ fn active_ids(tasks: &BTreeMap<TaskId, i32>) -> Vec<HeldTaskIds<'static>> {
                 assignment_epochs: Some(Vec::new()),
             });
         }
+
         if let Some(HeldTaskIds {
             partitions,
             assignment_epochs: Some(epochs),
@@ -243,6 +244,7 @@ pub(super) fn read_current(
                 .map(|ids| (&*ids.subtopology_id, &*ids.partitions)),
         )
     };
+
     member.epoch = epoch;
     member.previous_epoch = value.previous_member_epoch;
     member.state = MemberState::from_code(value.state);
@@ -258,7 +260,7 @@ pub(super) fn read_current(
     };
 }
 
-/// Older coordinators wrote no epochs for the tasks; the member's then counts for all.
+/// Older coordinators wrote no epochs for the tasks. The member's epoch is then used for all.
 fn read_active(ids: &[HeldTaskIds<'_>], member_epoch: i32) -> BTreeMap<TaskId, i32> {
     let mut tasks = BTreeMap::new();
     for ids in ids {

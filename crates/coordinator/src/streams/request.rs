@@ -17,22 +17,35 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(),
             .iter()
             .any(|subtopology| !subtopology.source_topic_regex.is_empty())
     };
-    match () {
-        () if request.topology.as_ref().is_some_and(has_regex) => {
-            refuse("Regular expressions for source topics are not supported")
-        }
-        () if is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty."),
-        () if is_blank(Some(&request.group_id)) => refuse("GroupId can't be empty."),
-        () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty."),
-        () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty."),
-        () if epoch < AWAY_EPOCH => refuse("MemberEpoch is invalid"),
-        () if epoch == AWAY_EPOCH && request.instance_id.is_none() => {
-            refuse("InstanceId can't be null")
-        }
-        () if epoch == JOINING_EPOCH => validate_join(request),
-        () if request.topology.is_some() => refuse("Topology can only be given when joining"),
-        () => Ok(()),
-    }?;
+
+    if request.topology.as_ref().is_some_and(has_regex) {
+        return refuse("Regular expressions for source topics are not supported");
+    }
+    if is_blank(Some(&request.member_id)) {
+        return refuse("MemberId can't be empty.");
+    }
+    if is_blank(Some(&request.group_id)) {
+        return refuse("GroupId can't be empty.");
+    }
+    if is_blank(request.instance_id.as_deref()) {
+        return refuse("InstanceId can't be empty.");
+    }
+    if is_blank(request.rack_id.as_deref()) {
+        return refuse("RackId can't be empty.");
+    }
+
+    if epoch < AWAY_EPOCH {
+        return refuse("MemberEpoch is invalid");
+    }
+    if epoch == AWAY_EPOCH && request.instance_id.is_none() {
+        return refuse("InstanceId can't be null");
+    }
+    if epoch == JOINING_EPOCH {
+        validate_join(request)?;
+    } else if request.topology.is_some() {
+        return refuse("Topology can only be given when joining");
+    }
+
     let given = [
         &request.active_tasks,
         &request.standby_tasks,
@@ -53,6 +66,7 @@ fn validate_join(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refus
             "RebalanceTimeoutMs must be provided in the first request",
         ));
     }
+
     let is_empty = |tasks: &Option<Vec<TaskIds<'_>>>| tasks.as_ref().is_some_and(Vec::is_empty);
     if ![
         &request.active_tasks,
@@ -66,19 +80,20 @@ fn validate_join(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refus
             "All lists of tasks must be given and empty when joining",
         ));
     }
+
     let Some(topology) = &request.topology else {
         return Err(Refusal::Invalid("Topology must be given when joining"));
     };
     let mut changelogs = topology
         .subtopologies
         .iter()
-        .flat_map(|it| &it.state_changelog_topics);
-    let counted = changelogs.find(|topic| topic.partitions != 0);
-    counted.map_or(Ok(()), |topic| {
+        .flat_map(|subtopology| &subtopology.state_changelog_topics);
+    if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
         let reason = format!(
             "changelog topic {} cannot ask for a number of partitions",
             topic.name
         );
-        Err(Refusal::InvalidTopology(reason))
-    })
+        return Err(Refusal::InvalidTopology(reason));
+    }
+    Ok(())
 }

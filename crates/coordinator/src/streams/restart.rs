@@ -14,8 +14,8 @@ use super::member::{JOINING_EPOCH, Member};
 use super::{record, tags};
 
 impl Draft<'_> {
-    /// Gives a joining member the place of a dead one of its process. Returns it as it is then; `None` if there
-    /// is no such place.
+    /// Lets a joining member replace a dead member of its process. Returns the successor; `None` if
+    /// there is no such member.
     pub(super) fn succeed_dead_member(
         &mut self,
         request: &StreamsGroupHeartbeatRequest<'_>,
@@ -25,6 +25,7 @@ impl Draft<'_> {
             && !self.state.members.contains_key(&*request.member_id);
         let start = tags::of_request(request, tags::START).filter(|_| is_first_join)?;
         let process_id = request.process_id.as_deref()?;
+
         let of_process = self
             .state
             .members
@@ -38,16 +39,15 @@ impl Draft<'_> {
             .position(|member| member.instance_id() == request.instance_id.as_deref())?;
         let successor = self.replace_member(&dead.remove(place), &request.member_id);
 
-        // The process may have fewer threads than before. Its last one clears the places that are left.
+        // The process may have fewer threads than before. Its last thread to join removes the
+        // remaining dead members.
         let threads = tags::of_request(request, tags::THREADS).and_then(|count| count.parse().ok());
         if alive.len() + 1 >= threads.unwrap_or(1) {
-            let tombstones = dead
-                .iter()
-                .flat_map(|member| record::member_tombstones(self.group_id, &member.id));
-            tombstones
-                .collect::<Vec<_>>()
-                .into_iter()
-                .for_each(|tombstone| self.write(tombstone));
+            for member in &dead {
+                for tombstone in record::member_tombstones(self.group_id, &member.id) {
+                    self.write(tombstone);
+                }
+            }
         }
         Some(successor)
     }

@@ -55,6 +55,7 @@ impl Draft<'_> {
         let (Some(known), Some(given)) = (&self.state.topology, given) else {
             return Ok(None);
         };
+
         let given = topology::from_request(given)?;
         if known.epoch != given.epoch || topology::is_same(known, &given) {
             return Ok(None);
@@ -64,6 +65,7 @@ impl Draft<'_> {
                 "the topology cannot change while the group has members of Java's library or of an earlier release",
             ));
         }
+
         match (contains(&given, known), contains(known, &given)) {
             (true, true) => Ok(Some(Version::Adjusted(Arc::new(given)))),
             (true, false) if may_swap_generated_names(known, &given) => Err(Refusal::Invalid(
@@ -104,6 +106,7 @@ impl Draft<'_> {
             self.write(record::topology(self.group_id, Topology::clone(topology)));
         }
         let topology = self.state.topology.clone().ok_or(Refusal::BrokenTopology)?;
+
         let becomes_stale = |id: &str| match version {
             Version::Adjusted(_) => false,
             Version::Newer(_) => id != member_id,

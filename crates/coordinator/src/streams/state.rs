@@ -15,7 +15,7 @@ const FIRST_EPOCH: i32 = 1;
 
 /// A streams group without what it keeps beside the log. Cloning it costs a pointer for each member.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct State {
+pub(crate) struct StoredStreamsGroup {
     /// The group's epoch, and what it was begun for.
     pub(crate) group: StreamsGroupMetadataValue<'static>,
     /// What the application computes. It is set once, by the first member.
@@ -31,7 +31,7 @@ pub(crate) struct State {
     pub(crate) targets: BTreeMap<Arc<str>, Arc<Tasks>>,
 }
 
-impl Default for State {
+impl Default for StoredStreamsGroup {
     fn default() -> Self {
         Self {
             group: StreamsGroupMetadataValue {
@@ -52,8 +52,9 @@ impl Default for State {
     }
 }
 
-impl State {
-    /// Applies a record of this group. The one that deletes the group is the shard's business.
+impl StoredStreamsGroup {
+    /// Applies a record of this group. The shard itself handles the tombstone that deletes the
+    /// group.
     pub(crate) fn apply(&mut self, key: &GroupKey<'_>, value: Option<&GroupValue<'_>>) {
         match (key, value) {
             (GroupKey::StreamsGroupMetadata(_), Some(GroupValue::StreamsGroupMetadata(value))) => {
@@ -144,7 +145,7 @@ impl State {
         others.filter(|other| other.profile.process_id == member.profile.process_id)
     }
 
-    /// Whether anybody but `member` runs the task.
+    /// Whether a member other than `member` runs the task.
     pub(crate) fn is_run_by_others(&self, member: &Member, task: &TaskId) -> bool {
         self.members
             .values()

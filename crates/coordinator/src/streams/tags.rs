@@ -6,7 +6,7 @@
 use klamm_protocol::messages::StreamsGroupHeartbeatRequest;
 
 use super::member::Member;
-use super::state::State;
+use super::state::StoredStreamsGroup;
 
 /// The ids of the subtopologies that the member can run, with commas. This tag asks for the help.
 const SUBTOPOLOGIES: &str = "klamm.subtopologies";
@@ -58,7 +58,7 @@ impl Member {
     }
 }
 
-impl State {
+impl StoredStreamsGroup {
     /// Returns whether all members understand warm-up tasks and changes of the topology.
     pub(super) fn all_ask_for_help(&self) -> bool {
         self.members.values().all(|member| member.asks_for_help())

@@ -14,8 +14,8 @@ use crate::assignor::{AssignedTasks, TaskGroup, TaskRunner};
 use crate::consumer::Surroundings;
 
 impl Draft<'_> {
-    /// Computes the target assignment of the present epoch, unless it is there. False if the last one is too
-    /// young.
+    /// Computes the target assignment of the present epoch, unless it exists. Returns false if the
+    /// assignment interval has not passed yet.
     pub(super) fn assign_if_due(
         &mut self,
         group: &StreamsGroup,
@@ -26,6 +26,7 @@ impl Draft<'_> {
         if self.state.assignment_epoch >= self.state.group.epoch {
             return true;
         }
+
         let assigned_ms = self.state.assigned_ms;
         let interval_ms = terms.assignment_interval_ms;
         let now_ms = surroundings.now.wall_ms;
@@ -52,6 +53,7 @@ impl Draft<'_> {
                 plan,
             )
         };
+
         for (member_id, target) in targets {
             if self
                 .state
@@ -62,6 +64,7 @@ impl Draft<'_> {
                 self.write(record::target(self.group_id, &member_id, &target));
             }
         }
+
         self.write(record::target_epoch(
             self.group_id,
             self.state.group.epoch,
@@ -88,6 +91,7 @@ impl StreamsGroup {
             },
             standby_replicas: terms.standby_replicas.max(0) as usize,
         };
+
         let target = |(member, assigned): (&TaskRunner, AssignedTasks)| {
             let target = Tasks {
                 active: assigned.active,

@@ -65,7 +65,7 @@ impl TopicPlan {
 
 /// Why there is no plan.
 enum Obstacle {
-    /// The topology can run once somebody changes topics.
+    /// The topology can run once an operator changes topics.
     Status(Status),
     Refusal(Refusal),
 }
@@ -101,12 +101,14 @@ impl<'t> Planner<'t> {
     fn plan(mut self) -> Result<TopicPlan, Obstacle> {
         self.refuse_missing_sources()?;
         self.decided = self.repartition_counts()?;
+
         for subtopology in &self.topology.subtopologies {
             for group in &subtopology.copartition_groups {
                 let topics = copartitioned(subtopology, group)?;
                 self.align(&topics)?;
             }
         }
+
         let mut planned = Vec::new();
         for subtopology in &self.topology.subtopologies {
             let tasks = sources(subtopology)
@@ -118,6 +120,7 @@ impl<'t> Planner<'t> {
                     subtopology.subtopology_id
                 ))
             })?;
+
             let changelogs = subtopology.state_changelog_topics.iter();
             self.decided
                 .extend(changelogs.map(|changelog| (&*changelog.name, tasks)));
@@ -129,6 +132,7 @@ impl<'t> Planner<'t> {
             }));
         }
         planned.sort_by(|left, right| left.id.cmp(&right.id));
+
         let missing = self.missing()?;
         let internal = self
             .internal_topics()
@@ -147,7 +151,7 @@ impl<'t> Planner<'t> {
             .topology
             .subtopologies
             .iter()
-            .flat_map(|it| &it.source_topics);
+            .flat_map(|subtopology| &subtopology.source_topics);
         let missing: BTreeSet<&str> = sources
             .map(|topic| &**topic)
             .filter(|topic| self.cluster.topic(topic).is_none())
@@ -168,19 +172,20 @@ impl<'t> Planner<'t> {
         existing.or_else(|| self.decided.get(topic).copied())
     }
 
-    /// The partitions of the topics that data is repartitioned through. Such a topic can depend on another,
-    /// so this goes on for as long as it finds anything.
+    /// Returns the partition counts of the repartition topics. One such topic can depend on
+    /// another, so the loop runs until no further count is found.
     fn repartition_counts(&self) -> Result<BTreeMap<&'t str, i32>, Obstacle> {
         let subtopologies = &self.topology.subtopologies;
         let repartitioned = || {
             subtopologies
                 .iter()
-                .flat_map(|it| &it.repartition_source_topics)
+                .flat_map(|subtopology| &subtopology.repartition_source_topics)
         };
         let fixed = repartitioned().filter(|topic| topic.partitions != 0);
         let mut counts: BTreeMap<&str, i32> = fixed
             .map(|topic| (&*topic.name, topic.partitions))
             .collect();
+
         loop {
             let mut is_complete = true;
             let before = counts.len();
@@ -195,6 +200,7 @@ impl<'t> Planner<'t> {
                     }
                 }
             }
+
             if is_complete {
                 break;
             }
@@ -204,6 +210,7 @@ impl<'t> Planner<'t> {
                 ));
             }
         }
+
         match repartitioned().find(|topic| !counts.contains_key(&*topic.name)) {
             Some(unwritten) => Err(invalid(format!(
                 "nothing writes to repartition topic {}",
@@ -232,16 +239,19 @@ impl<'t> Planner<'t> {
         if topics.is_empty() {
             return Ok(());
         }
+
         let all = self
             .topology
             .subtopologies
             .iter()
-            .flat_map(|it| &it.repartition_source_topics);
+            .flat_map(|subtopology| &subtopology.repartition_source_topics);
         let (fixed, flexible): (Vec<&TopicInfo<'_>>, Vec<&TopicInfo<'_>>) =
             all.partition(|topic| topic.partitions != 0);
-        let is_internal = |topic: &str| fixed.iter().chain(&flexible).any(|it| it.name == topic);
+        let is_internal =
+            |topic: &str| fixed.iter().chain(&flexible).any(|info| info.name == topic);
         let external = topics.iter().copied().filter(|topic| !is_internal(topic));
         let external: Vec<&str> = external.collect();
+
         let wanted = if !external.is_empty() {
             self.same_count(&external)?
         } else if !fixed.is_empty() {
@@ -253,8 +263,9 @@ impl<'t> Planner<'t> {
                 .max()
                 .unwrap_or_default()
         };
+
         for topic in topics.iter().copied().filter(|topic| is_internal(topic)) {
-            if fixed.iter().any(|it| it.name == topic) && self.count(topic) != Some(wanted) {
+            if fixed.iter().any(|info| info.name == topic) && self.count(topic) != Some(wanted) {
                 let reason = format!(
                     "Repartition topic {topic} must have {wanted} partitions like its sources."
                 );
@@ -281,10 +292,11 @@ impl<'t> Planner<'t> {
 
     fn internal_topics(&self) -> impl Iterator<Item = &'t TopicInfo<'static>> + use<'t> {
         let subtopologies = self.topology.subtopologies.iter();
-        subtopologies.flat_map(|it| {
-            it.repartition_source_topics
+        subtopologies.flat_map(|subtopology| {
+            subtopology
+                .repartition_source_topics
                 .iter()
-                .chain(&it.state_changelog_topics)
+                .chain(&subtopology.state_changelog_topics)
         })
     }
 
@@ -349,6 +361,7 @@ fn copartitioned<'t>(
             .get(place(index)?)
             .map(|topic| &*topic.name)
     });
+
     let topics: Option<BTreeSet<&str>> = external.chain(internal).collect();
     topics.ok_or(Obstacle::Refusal(Refusal::BrokenTopology))
 }

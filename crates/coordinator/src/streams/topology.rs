@@ -18,7 +18,7 @@ fn text(text: &str) -> Cow<'static, str> {
 }
 
 fn texts(texts: &[Cow<'_, str>]) -> Vec<Cow<'static, str>> {
-    texts.iter().map(|it| text(it)).collect()
+    texts.iter().map(|given| text(given)).collect()
 }
 
 /// A topology as its record keeps it.
@@ -26,12 +26,13 @@ pub(super) fn from_request(topology: &request::Topology<'_>) -> Result<Topology,
     let mut ids: Vec<&str> = topology
         .subtopologies
         .iter()
-        .map(|it| &*it.subtopology_id)
+        .map(|subtopology| &*subtopology.subtopology_id)
         .collect();
     ids.sort_unstable();
     if ids.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(Refusal::BrokenTopology);
     }
+
     let subtopologies = topology.subtopologies.iter().map(subtopology).collect();
     Ok(Topology {
         epoch: topology.epoch,
@@ -83,14 +84,13 @@ fn topic_info(topic: &request::TopicInfo<'_>) -> TopicInfo<'static> {
 
 /// Whether two topologies are the same. The order of their subtopologies has no meaning.
 pub(super) fn is_same(left: &Topology, right: &Topology) -> bool {
-    let is_in_right = |it: &Subtopology<'_>| right.subtopologies.contains(it);
+    let is_in_right = |subtopology: &Subtopology<'_>| right.subtopologies.contains(subtopology);
     left.epoch == right.epoch
         && left.subtopologies.len() == right.subtopologies.len()
         && left.subtopologies.iter().all(is_in_right)
 }
 
-/// The topics that a subtopology reads: those of others, and those that the application repartitions its data
-/// through.
+/// Returns the topics that a subtopology reads: its source topics and its repartition topics.
 pub(super) fn sources<'t>(subtopology: &'t Subtopology<'_>) -> impl Iterator<Item = &'t str> {
     let repartitioned = subtopology
         .repartition_source_topics

@@ -44,7 +44,7 @@ impl Changes {
 }
 
 impl TransactionShard {
-    /// When [`TransactionShard::on_timer`] is to be called next, if ever.
+    /// Returns when [`TransactionShard::on_timer`] must be called next, if ever.
     #[must_use]
     pub fn next_deadline_ms(&self) -> Option<i64> {
         if self.phase != Phase::Active {
@@ -62,6 +62,7 @@ impl TransactionShard {
         if self.phase != Phase::Active {
             return TransactionStep::default();
         }
+
         let overdue = self
             .waiting
             .iter_mut()
@@ -80,6 +81,7 @@ impl TransactionShard {
                 write: None,
             };
         }
+
         if self
             .agenda
             .first()
@@ -87,6 +89,7 @@ impl TransactionShard {
         {
             return self.go_on(now);
         }
+
         if self.next_timeout_check_ms <= now.monotonic_ms {
             let timed_out = self.time_out(now);
             if !timed_out.is_full() {
@@ -97,6 +100,7 @@ impl TransactionShard {
                 write: self.write(timed_out.changes, None),
             };
         }
+
         if self.next_expiry_ms <= now.monotonic_ms {
             let expired = self.expire(now);
             if !expired.is_full() {
@@ -111,7 +115,8 @@ impl TransactionShard {
         TransactionStep::default()
     }
 
-    /// Goes on with decided transactions: they are complete, or their markers are sent again.
+    /// Continues the decided transactions that are due: completes them, or sends their markers
+    /// again.
     fn go_on(&mut self, now: Moment) -> TransactionStep {
         let mut completed = Changes::default();
         while !completed.is_full()
@@ -123,6 +128,7 @@ impl TransactionShard {
             let Some((_, id)) = self.agenda.pop_first() else {
                 break;
             };
+
             let entry = self
                 .transactions
                 .get(&id)
@@ -134,6 +140,7 @@ impl TransactionShard {
                 self.unsent.push_back(id)
             }
         }
+
         let answers = self.hand_out_markers().into_iter().collect();
         TransactionStep {
             answers,
@@ -166,13 +173,13 @@ impl TransactionShard {
 
     /// Transactions that take too long are aborted, and their producers fenced.
     fn time_out(&mut self, now: Moment) -> Changes {
-        let timed_out: Vec<_> = self
-            .transactions
-            .iter_mut()
-            .filter_map(|(id, entry)| {
-                (entry.is_timed_out(now) && !entry.is_busy(now)).then(|| Arc::clone(id))
-            })
-            .collect();
+        let mut timed_out = Vec::new();
+        for (id, entry) in &mut self.transactions {
+            if entry.is_timed_out(now) && !entry.is_busy(now) {
+                timed_out.push(Arc::clone(id));
+            }
+        }
+
         let aborted = timed_out.into_iter().map(|id| {
             let fenced = self.fence(&self.transactions[&id].current, NO_PRODUCER_ID, now);
             (id, Some(fenced))

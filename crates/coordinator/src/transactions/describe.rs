@@ -8,9 +8,9 @@ use super::transaction::TransactionState;
 /// A transactional id with its last transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionDescription {
-    /// Where the transaction is.
+    /// The transaction's state.
     pub state: TransactionState,
-    /// How long it may take.
+    /// The transaction's timeout.
     pub timeout_ms: i32,
     /// When it began, in milliseconds since 1970; −1 if there was none.
     pub start_ms: i64,
@@ -27,7 +27,7 @@ pub struct TransactionDescription {
 pub struct ListedTransaction<'s> {
     /// The transactional id.
     pub transactional_id: &'s str,
-    /// Where its transaction is.
+    /// The state of its transaction.
     pub state: TransactionState,
     /// When it began, in milliseconds since 1970; −1 if there was none.
     pub start_ms: i64,
@@ -39,12 +39,13 @@ impl TransactionShard {
     /// Describes the transactional id.
     ///
     /// # Errors
-    /// If it is not known, or not known here.
+    /// If the id is unknown, or the shard is not active.
     pub fn describe(&self, transactional_id: &str) -> Result<TransactionDescription, ErrorCode> {
         let entry = self.entry(transactional_id).map_err(|error| match error {
             ErrorCode::INVALID_PRODUCER_ID_MAPPING => ErrorCode::TRANSACTIONAL_ID_NOT_FOUND,
             other => other,
         })?;
+
         let current = &entry.current;
         let partitions = current.partitions.iter();
         Ok(TransactionDescription {
@@ -59,10 +60,10 @@ impl TransactionShard {
         })
     }
 
-    /// All transactional ids, in order.
+    /// Returns all transactional ids, in order.
     ///
     /// # Errors
-    /// While the shard does not know them all.
+    /// If the shard is not active.
     pub fn list(&self) -> Result<impl Iterator<Item = ListedTransaction<'_>>, ErrorCode> {
         self.unavailable().map_or(Ok(()), Err)?;
         Ok(self

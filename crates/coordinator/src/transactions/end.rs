@@ -1,7 +1,8 @@
 //! EndTxn, and transactions that are ended because their producer is gone.
 //!
-//! From transaction version 2 on the end of each transaction raises the producer's epoch. Its old epoch then
-//! means that an answer was lost, and the present one that another transaction ends.
+//! From transaction version 2 on, the end of each transaction raises the producer's epoch. A
+//! request with the old epoch is then a retry after a lost response. One with the present epoch
+//! ends another transaction.
 
 use klamm_protocol::ErrorCode;
 
@@ -46,6 +47,7 @@ impl TransactionShard {
         } else {
             self.decide_old_end(context.now, producer, &ending)
         };
+
         // Below transaction version 2 the epoch does not change, and the response carries none.
         let told = |current: &Transaction| {
             if raises_epoch {
@@ -57,6 +59,7 @@ impl TransactionShard {
         let answer = |response| {
             TransactionStep::answer(context.request, TransactionResponse::Producer(response))
         };
+
         match decided {
             Ok(Decision::End(next)) => {
                 // The response is sent when the decision is committed, before the markers are
@@ -84,6 +87,7 @@ impl TransactionShard {
         if entry.is_busy(now) {
             return Err(self.busy_error(now));
         }
+
         let current = &entry.current;
         // A retry carries the epoch from before the end. If that end used up the epochs, it carries
         // the previous producer id.
@@ -95,6 +99,7 @@ impl TransactionShard {
         if current.producer_id != producer.producer_id && !follows_id {
             return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
         }
+
         let is_repeated = follows_epoch || follows_id;
         let is_open = matches!(
             current.state,
@@ -103,6 +108,7 @@ impl TransactionShard {
         if current.producer_epoch != producer.producer_epoch && (is_open || !is_repeated) {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
+
         // A time-out has used the epoch that is kept for fencing. The producer's own abort ends the
         // transaction once more, to give it another id.
         let needs_id = current.producer_epoch == i16::MAX && !current.state.is_commit();
@@ -151,6 +157,7 @@ impl TransactionShard {
         if entry.is_busy(now) {
             return Err(self.busy_error(now));
         }
+
         match entry.current.state {
             TransactionState::Ongoing => Ok(Decision::End(entry.current.prepared(ending))),
             TransactionState::CompleteCommit if ending.is_commit => Ok(Decision::Repeated),
@@ -181,6 +188,7 @@ impl TransactionShard {
             },
             now_ms: now.wall_ms,
         };
+
         if raises_epoch {
             current.prepared(&ending)
         } else {

@@ -6,13 +6,13 @@ use klamm_protocol::ErrorCode;
 
 use super::step::{InitTransactionalProducer, TransactionResponse, TransactionStep};
 use super::transaction::{NO_PRODUCER_ID, Transaction, TransactionState};
-use super::{Entry, TransactionShard};
+use super::{TransactionEntry, TransactionShard};
 use crate::answer::RequestContext;
 use crate::moment::Moment;
 
 impl TransactionShard {
-    /// Whether the next `init_producer_id` or `end_transaction` of this id may need a producer id that nobody
-    /// has.
+    /// Returns whether the next `init_producer_id` or `end_transaction` of this id may need an
+    /// unused producer id.
     #[must_use]
     pub fn wants_producer_id(&self, transactional_id: &str) -> bool {
         let entry = self.transactions.get(transactional_id);
@@ -35,6 +35,7 @@ impl TransactionShard {
                 );
             }
         };
+
         let id: Arc<str> = match self.transactions.get_key_value(request.transactional_id) {
             Some((id, _)) => Arc::clone(id),
             None => request.transactional_id.into(),
@@ -44,7 +45,7 @@ impl TransactionShard {
         if !self.transactions.contains_key(&id) {
             let current = Transaction::new(next.producer_id, context.now.wall_ms);
             self.transactions
-                .insert(Arc::clone(&id), Entry::new(current));
+                .insert(Arc::clone(&id), TransactionEntry::new(current));
         }
         self.change(&id, next, context.request, response)
     }
@@ -56,6 +57,7 @@ impl TransactionShard {
     ) -> Result<(Transaction, TransactionResponse), ErrorCode> {
         let timeout_ms = self.admit_timeout(request)?;
         self.unavailable().map_or(Ok(()), Err)?;
+
         let created;
         let current = match self.transactions.get(request.transactional_id) {
             Some(entry) if entry.is_busy(now) => return Err(self.busy_error(now)),
@@ -71,6 +73,7 @@ impl TransactionShard {
         {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
+
         if current.state == TransactionState::Ongoing {
             let next = self.fence(
                 current,
@@ -82,6 +85,7 @@ impl TransactionShard {
                 TransactionResponse::Producer(Err(ErrorCode::CONCURRENT_TRANSACTIONS)),
             ));
         }
+
         let expected = request.expected.map(|(_, epoch)| epoch);
         let is_last =
             |epoch| epoch == current.producer_epoch || epoch == current.last_producer_epoch;
@@ -92,11 +96,12 @@ impl TransactionShard {
             let next = current.initialized(timeout_ms, expected, now.wall_ms);
             next.map_err(|_| ErrorCode::PRODUCER_FENCED)?
         };
+
         let response = TransactionResponse::Producer(Ok((next.producer_id, next.producer_epoch)));
         Ok((next, response))
     }
 
-    /// The timeout of the producer's transactions, if it may have it.
+    /// Validates the request, and returns the timeout of the producer's transactions.
     fn admit_timeout(&self, request: &InitTransactionalProducer<'_>) -> Result<i32, ErrorCode> {
         let settings = &self.settings;
         if request.transactional_id.is_empty() {
@@ -108,6 +113,7 @@ impl TransactionShard {
         if request.keep_prepared {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
+
         if request.enable_two_phase_commit {
             return Ok(i32::MAX);
         }

@@ -8,13 +8,13 @@ use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 use super::record::TransactionRecord;
 use super::step::{TransactionAnswer, TransactionResponse, TransactionStep, TransactionWrite};
 use super::transaction::{NO_PRODUCER_EPOCH, Transaction, TransactionState};
-use super::{Busy, Entry, TransactionShard, Waiting};
+use super::{Busy, TransactionEntry, TransactionShard, Waiting};
 use crate::answer::{RequestContext, RequestId, coordinator_error};
 use crate::bounds::TRANSACTION_RETRY_MS;
 use crate::moment::Moment;
 
 impl TransactionShard {
-    /// The write of the last step is in the log, its first record at `base_offset`.
+    /// Reports that the last step's write is in the log, its first record at `base_offset`.
     pub fn appended(&mut self, write: TransactionWrite, base_offset: i64, now: Moment) {
         let TransactionWrite {
             records,
@@ -22,6 +22,7 @@ impl TransactionShard {
             answer,
         } = write;
         debug_assert_eq!(records.len(), changes.len(), "each change has one record");
+
         self.written_end = base_offset + records.len() as i64;
         let deadline_ms = now.monotonic_ms + self.settings.request_timeout_ms;
         self.waiting.push_back(Waiting {
@@ -32,7 +33,8 @@ impl TransactionShard {
         });
     }
 
-    /// The write of the last step could not be appended, for `error`: nothing has changed.
+    /// Reports that the last step's write failed with `error`, so nothing has changed. Returns the
+    /// answer of the request that waited for it.
     #[must_use]
     pub fn append_failed(
         &mut self,
@@ -47,6 +49,7 @@ impl TransactionShard {
                 *due_ms = retry_ms;
             }
         }
+
         for (id, _) in write.changes {
             let Some(entry) = self.transactions.get_mut(&id) else {
                 continue;
@@ -58,6 +61,7 @@ impl TransactionShard {
                 self.transactions.remove(&id);
             }
         }
+
         let fail = |TransactionAnswer { request, response }| TransactionAnswer {
             request,
             response: response.into_failure(coordinator_error(error)),
@@ -65,10 +69,12 @@ impl TransactionShard {
         write.answer.map(fail).into_iter().collect()
     }
 
-    /// Everything below `end_offset` is committed: the partition's high watermark.
+    /// Reports the partition's high watermark. Applies the changes below `end_offset`, and returns
+    /// their answers.
     #[must_use]
     pub fn committed(&mut self, end_offset: i64, now: Moment) -> Vec<TransactionAnswer> {
         self.committed_end = self.committed_end.max(end_offset.min(self.written_end));
+
         let mut answers = Vec::new();
         while self
             .waiting
@@ -76,10 +82,9 @@ impl TransactionShard {
             .is_some_and(|first| first.end_offset <= self.committed_end)
         {
             if let Some(waiting) = self.waiting.pop_front() {
-                waiting
-                    .changes
-                    .into_iter()
-                    .for_each(|(id, next)| self.apply(id, next, now));
+                for (id, next) in waiting.changes {
+                    self.apply(id, next, now);
+                }
                 answers.extend(waiting.answer);
             }
         }
@@ -92,18 +97,21 @@ impl TransactionShard {
             self.transactions.remove(&id);
             return;
         };
+
         // Markers are sent only now that the decision is committed. Otherwise the next coordinator
         // could decide differently.
         if next.state.is_prepared() {
             if next.partitions.is_empty() {
-                drop(self.agenda.insert((now.monotonic_ms, Arc::clone(&id))))
+                self.agenda.insert((now.monotonic_ms, Arc::clone(&id)));
             } else {
-                self.unsent.push_back(Arc::clone(&id))
+                self.unsent.push_back(Arc::clone(&id));
             }
         }
+
         if let Some(check_ms) = self.early_check_ms(&next, now) {
             self.next_timeout_check_ms = self.next_timeout_check_ms.min(check_ms);
         }
+
         let continued = self
             .transactions
             .get(&id)
@@ -111,9 +119,9 @@ impl TransactionShard {
         let seen_open_ms = continued.and_then(|entry| entry.seen_open_ms);
         self.transactions.insert(
             id,
-            Entry {
+            TransactionEntry {
                 seen_open_ms,
-                ..Entry::new(next)
+                ..TransactionEntry::new(next)
             },
         );
     }
@@ -134,8 +142,8 @@ impl TransactionShard {
         }
     }
 
-    /// The same for a change that a producer's request makes, in the transaction version that it speaks. The
-    /// records of version 0 have no place for newer ones.
+    /// The same for a change that a producer's request makes. It is refused if the request has a
+    /// newer transaction version than the cluster's version 0, whose records cannot store it.
     pub(super) fn change_for_client(
         &mut self,
         context: &RequestContext<'_>,
@@ -153,6 +161,7 @@ impl TransactionShard {
         if self.transaction_version > 0 || next.client_version == 0 {
             return self.change(&id, next, context.request, response);
         }
+
         let until_ms = context.now.monotonic_ms + i64::from(next.timeout_ms);
         self.transactions
             .entry(id)
@@ -172,6 +181,7 @@ impl TransactionShard {
         if changes.is_empty() {
             return None;
         }
+
         let mut records = Vec::with_capacity(changes.len());
         for (id, next) in &changes {
             if let Some(entry) = self.transactions.get_mut(id) {
@@ -190,8 +200,8 @@ impl TransactionShard {
         })
     }
 
-    /// Replays one record as it lies in the log. Records of unknown kinds and versions are left alone, as
-    /// Kafka does: they are what an upgrade that was taken back has left.
+    /// Replays one record as it lies in the log. Records of unknown kinds and versions are skipped,
+    /// as in Kafka. They are left over from an upgrade that was rolled back.
     ///
     /// # Errors
     /// If the key or the value of a known kind cannot be read.
@@ -202,10 +212,12 @@ impl TransactionShard {
                 DecodeErrorKind::UnknownRecord(_) | DecodeErrorKind::UnknownVersion { .. }
             )
         };
+
         let TransactionKey::TransactionLog(key) = match TransactionKey::decode(key) {
             Err(error) if is_unknown(&error) => return Ok(()),
             decoded => decoded?,
         };
+
         let Some(value) = value else {
             self.transactions.remove(key.transactional_id.as_ref());
             return Ok(());
@@ -215,7 +227,7 @@ impl TransactionShard {
             decoded => decoded?,
         };
         if let Some(current) = Transaction::from_value(&value) {
-            let entry = Entry::new(current);
+            let entry = TransactionEntry::new(current);
             self.transactions
                 .insert(key.transactional_id.as_ref().into(), entry);
         }

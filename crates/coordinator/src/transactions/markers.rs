@@ -10,8 +10,8 @@ use crate::answer::RequestContext;
 use crate::bounds::{MARKERS_TAKEN_MAX, TRANSACTION_RETRY_MS};
 
 impl TransactionShard {
-    /// Answers when there are markers to send. Only one sends them: an earlier call that still waits is
-    /// answered with NOT_COORDINATOR.
+    /// Answers once there are markers to send. There is only one sender, so an earlier call that
+    /// still waits is answered with NOT_COORDINATOR.
     pub fn take_markers(&mut self, context: &RequestContext<'_>) -> TransactionStep {
         if let Some(error) = self.unavailable() {
             return TransactionStep::answer(
@@ -19,6 +19,7 @@ impl TransactionShard {
                 TransactionResponse::Markers(Err(error)),
             );
         }
+
         let replaced = self
             .sender
             .replace(context.request)
@@ -41,8 +42,10 @@ impl TransactionShard {
             return None;
         }
         let request = self.sender.take()?;
+
         let count = self.unsent.len().min(MARKERS_TAKEN_MAX);
         let taken: Vec<_> = self.unsent.drain(..count).collect();
+
         let markers = taken.into_iter().filter_map(|id| {
             let current = &self
                 .transactions
@@ -66,8 +69,8 @@ impl TransactionShard {
         Some(TransactionAnswer { request, response })
     }
 
-    /// Markers were sent. Transactions that have all of theirs are complete; what others lack is sent again
-    /// later.
+    /// Reports which markers were written. A transaction with all its markers is completed. Missing
+    /// markers are sent again later.
     pub fn markers_written(
         &mut self,
         context: &RequestContext<'_>,
@@ -90,6 +93,7 @@ impl TransactionShard {
             {
                 continue;
             }
+
             // This progress is not stored. The next coordinator sends all markers again, which does
             // no harm.
             for (topic, index) in &outcome.written {
@@ -101,6 +105,7 @@ impl TransactionShard {
                     current.partitions.remove(topic);
                 }
             }
+
             if current.partitions.is_empty() {
                 completed.push((
                     outcome.transactional_id,
@@ -111,6 +116,7 @@ impl TransactionShard {
                 self.agenda.insert((retry_ms, outcome.transactional_id));
             }
         }
+
         let response = TransactionResponse::Done(ErrorCode::NONE);
         let answers = vec![TransactionAnswer {
             request: context.request,

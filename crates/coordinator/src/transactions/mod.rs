@@ -59,7 +59,7 @@ pub struct TransactionShard {
     /// The leader epoch of the partition. Markers carry it, so that partitions refuse those of an
     /// earlier coordinator.
     coordinator_epoch: i32,
-    transactions: BTreeMap<Arc<str>, Entry>,
+    transactions: BTreeMap<Arc<str>, TransactionEntry>,
     /// Appended and not committed yet, in the order of the log.
     waiting: VecDeque<Waiting>,
     /// The offset after the last record that is in the log.
@@ -87,12 +87,12 @@ enum Phase {
 
 /// One transactional id.
 #[derive(Debug)]
-struct Entry {
+struct TransactionEntry {
     /// As the last committed record says.
     current: Transaction,
     busy: Busy,
-    /// When a look first found the transaction open, on the monotonic clock. It times out by this clock too, since a
-    /// wall clock that is set back would hold readers up for as long.
+    /// When a check first found the transaction open, on the monotonic clock. It also times out by
+    /// this clock, since a wall clock that is set back would delay readers by as much.
     seen_open_ms: Option<i64>,
 }
 
@@ -119,7 +119,7 @@ struct Waiting {
     answer: Option<TransactionAnswer>,
 }
 
-impl Entry {
+impl TransactionEntry {
     fn new(current: Transaction) -> Self {
         Self {
             current,
@@ -142,7 +142,8 @@ impl Entry {
         self.current.state.is_prepared() && self.busy == Busy::No
     }
 
-    /// Whether another change has to end first. That of a decided transaction ends with its markers.
+    /// Whether another change has to finish first. A decided transaction is busy until its markers
+    /// are written.
     fn is_busy(&self, now: Moment) -> bool {
         match self.busy {
             Busy::No => self.current.state.is_prepared(),
@@ -204,6 +205,7 @@ impl TransactionShard {
         self.plan_timeout_check(now);
         self.next_expiry_ms =
             now.monotonic_ms + self.settings.transaction_remove_expired_interval_ms;
+
         let decided = self
             .transactions
             .iter()
@@ -222,6 +224,7 @@ impl TransactionShard {
             .waiting
             .into_iter()
             .filter_map(|waiting| waiting.answer);
+
         let refused = waiting.map(
             |TransactionAnswer { request, response }| TransactionAnswer {
                 request,
@@ -256,7 +259,7 @@ impl TransactionShard {
     }
 
     /// The entry of an id that a producer says it has.
-    fn entry(&self, transactional_id: &str) -> Result<&Entry, ErrorCode> {
+    fn entry(&self, transactional_id: &str) -> Result<&TransactionEntry, ErrorCode> {
         if transactional_id.is_empty() {
             return Err(ErrorCode::INVALID_REQUEST);
         }
@@ -266,10 +269,10 @@ impl TransactionShard {
             .ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
     }
 
-    /// Checks everything that always holds.
+    /// Checks the shard's invariants.
     ///
     /// # Panics
-    /// If something does not.
+    /// If one does not hold.
     pub fn check_invariants(&self) {
         assert!(
             self.committed_end <= self.written_end,
@@ -281,6 +284,7 @@ impl TransactionShard {
                 .is_sorted_by_key(|waiting| waiting.end_offset),
             "waiting out of order"
         );
+
         let changes = self.waiting.iter().flat_map(|waiting| &waiting.changes);
         let mut written: Vec<&Arc<str>> = changes.map(|(id, _)| id).collect();
         written.sort();

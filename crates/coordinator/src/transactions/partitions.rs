@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn, AddOffsetsToTxn, and the question whether partitions were added.
+//! AddPartitionsToTxn, AddOffsetsToTxn, and the verification that partitions were added.
 
 use klamm_protocol::ErrorCode;
 
@@ -22,6 +22,7 @@ impl TransactionShard {
         for (topic, index) in partitions {
             added.entry(topic.into()).or_default().insert(index);
         }
+
         let done =
             |error| TransactionStep::answer(context.request, TransactionResponse::Done(error));
         match self.decide_partitions(context.now, producer, &added, client_version) {
@@ -43,11 +44,13 @@ impl TransactionShard {
         client_version: i16,
     ) -> Result<Option<Transaction>, ErrorCode> {
         let entry = self.entry(producer.transactional_id)?;
-        // First of all: the producer may already know of the id that this change gives it.
+        // This check comes first, since the producer may already use the id that the pending change
+        // gives it.
         if entry.is_busy(now) {
             return Err(self.busy_error(now));
         }
         check_producer(&entry.current, producer)?;
+
         let known = &entry.current.partitions;
         let mut topics = added.iter();
         let has_all = topics.all(|(name, added)| {
@@ -65,10 +68,11 @@ impl TransactionShard {
         )))
     }
 
-    /// Whether the producer's transaction has these partitions: an error for each, in their order.
+    /// Checks that the producer's transaction has these partitions. Returns an error code for each,
+    /// in their order.
     ///
     /// # Errors
-    /// Where it is not the producer of its transactional id, or its transaction is about to end.
+    /// If the producer does not own its transactional id, or its transaction is about to end.
     pub fn verify_partitions<'p>(
         &self,
         producer: &TransactionalProducer<'_>,
@@ -79,6 +83,7 @@ impl TransactionShard {
         if current.state.is_prepared() {
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
         }
+
         let verify = |(topic, index): (&str, i32)| {
             if current
                 .partitions

@@ -37,15 +37,15 @@ impl TransactionRecord {
     /// Appends the record's key as it is stored.
     ///
     /// # Errors
-    /// If a name is longer than the format can say.
+    /// If a name is too long for the format.
     pub fn encode_key(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         self.key.encode(writer)
     }
 
-    /// Appends the record's value as it is stored, and says whether there is one.
+    /// Appends the record's value as it is stored. Returns whether it has one.
     ///
     /// # Errors
-    /// If a string is longer than the format can say.
+    /// If a string is too long for the format.
     pub fn encode_value(&self, writer: &mut Writer) -> Result<bool, EncodeError> {
         let Some(value) = &self.value else {
             return Ok(false);

@@ -32,8 +32,8 @@ pub struct InitTransactionalProducer<'a> {
     pub keep_prepared: bool,
     /// The producer id and epoch of a producer that goes on after an error.
     pub expected: Option<(i64, i16)>,
-    /// A producer id that nobody has, where [`wants_producer_id`](super::TransactionShard::wants_producer_id)
-    /// says so.
+    /// An unused producer id, if [`wants_producer_id`](super::TransactionShard::wants_producer_id)
+    /// asks for one.
     pub unused_producer_id: Option<i64>,
 }
 
@@ -54,12 +54,12 @@ pub enum TransactionResponse {
     Producer(Result<(i64, i16), ErrorCode>),
     /// To `add_partitions` and `markers_written`.
     Done(ErrorCode),
-    /// To `take_markers`: an error when somebody else sends them.
+    /// To `take_markers`: an error if another caller or coordinator sends them.
     Markers(Result<Vec<TransactionMarkers>, ErrorCode>),
 }
 
 impl TransactionResponse {
-    /// What is sent instead when the records behind this response could not be committed.
+    /// Returns the response to send instead if the records behind this one could not be committed.
     pub(super) fn into_failure(self, error: ErrorCode) -> Self {
         match self {
             Self::Producer(_) => Self::Producer(Err(error)),
@@ -78,13 +78,13 @@ pub struct TransactionMarkers {
     pub producer_id: i64,
     /// The epoch that the marker has.
     pub producer_epoch: i16,
-    /// Whether the records count.
+    /// Whether the transaction is committed.
     pub is_commit: bool,
     /// The epoch of this coordinator: markers of an earlier one are refused.
     pub coordinator_epoch: i32,
     /// The version of the transaction protocol that the producer speaks.
     pub transaction_version: i16,
-    /// Where a marker is missing.
+    /// The partitions that still lack their marker.
     pub partitions: Vec<(Box<str>, i32)>,
 }
 
@@ -99,7 +99,7 @@ pub struct WrittenMarkers {
     pub producer_epoch: i16,
     /// The epoch of the coordinator that handed them out.
     pub coordinator_epoch: i32,
-    /// Where no marker is needed any more. All others are tried again.
+    /// The partitions that need no marker any more. All others are tried again.
     pub written: Vec<(Box<str>, i32)>,
 }
 

@@ -1,7 +1,7 @@
-//! One transactional id: its producer, its transaction, and the ways in which they change.
+//! One transactional id: its producer, its transaction, and their transitions.
 //!
-//! Each way gives the next value and leaves the present one alone: it counts only when its record is
-//! committed.
+//! Each transition returns the next value and leaves the present one unchanged. The next value
+//! takes effect only when its record is committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ const EPOCH_BUMP_SINCE: i16 = 2;
 /// Partitions by topic.
 pub(super) type Partitions = BTreeMap<Box<str>, BTreeSet<i32>>;
 
-/// Where a transaction is.
+/// The state of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionState {
     /// The producer has an epoch and no transaction yet.
@@ -61,7 +61,7 @@ impl TransactionState {
         }
     }
 
-    /// The state that Kafka calls so.
+    /// Returns the state with this Kafka name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.name() == name)
@@ -96,7 +96,8 @@ pub(super) struct Transaction {
     /// The producer id for the next transaction, if this one uses up the epochs. Otherwise
     /// `NO_PRODUCER_ID`.
     pub(super) next_producer_id: i64,
-    /// What a two-phase commit keeps beside it (KIP-939). Not used yet, and not lost either.
+    /// The next producer epoch of a two-phase commit (KIP-939). It is not used yet, but is
+    /// preserved.
     next_producer_epoch: i16,
     pub(super) producer_epoch: i16,
     /// The previous epoch, if its producer raised it itself and may retry with it. It is not stored
@@ -161,7 +162,7 @@ impl Transaction {
         can_time_out.then(|| self.start_ms.saturating_add(i64::from(self.timeout_ms)))
     }
 
-    /// Whether a producer that has this id and epoch may be the one of this transactional id.
+    /// Whether a producer with this id and epoch may own this transactional id.
     pub(super) fn may_be_of(&self, (producer_id, producer_epoch): (i64, i16)) -> bool {
         self.producer_epoch == NO_PRODUCER_EPOCH
             || producer_id == self.producer_id
@@ -189,6 +190,7 @@ impl Transaction {
             }
             Some(_) => return Err(Fenced),
         };
+
         Ok(Self {
             producer_epoch,
             last_producer_epoch,
@@ -243,6 +245,7 @@ impl Transaction {
                 .or_default()
                 .extend(indexes);
         }
+
         if self.state != TransactionState::Ongoing {
             next.start_ms = now_ms;
         }
@@ -253,7 +256,8 @@ impl Transaction {
         next
     }
 
-    /// It is decided how the transaction ends. The markers get the epoch that the producer has from now on.
+    /// Returns the transaction with its outcome decided. The markers get the epoch that the
+    /// producer has from now on.
     pub(super) fn prepared(&self, ending: &Ending) -> Self {
         let mut next = self.clone();
         if ending.client_version >= EPOCH_BUMP_SINCE {
@@ -264,6 +268,7 @@ impl Transaction {
         if self.state != TransactionState::Ongoing {
             next.start_ms = ending.now_ms;
         }
+
         let is_commit = ending.is_commit;
         next.state = if is_commit {
             TransactionState::PrepareCommit
@@ -277,8 +282,8 @@ impl Transaction {
         next
     }
 
-    /// The producer is fenced in a way that old clients notice: its epoch is over before the markers are
-    /// written.
+    /// Fences the producer in the way that old clients notice: its epoch is raised before the
+    /// markers are written.
     pub(super) fn fenced(&self) -> Self {
         let producer_epoch = self.producer_epoch.saturating_add(1);
         Self {
@@ -297,11 +302,13 @@ impl Transaction {
         } else {
             TransactionState::CompleteAbort
         };
+
         next.previous_producer_id = self.producer_id;
         if self.next_producer_id != NO_PRODUCER_ID {
             next.producer_id = self.next_producer_id;
             next.producer_epoch = 0;
         }
+
         next.next_producer_id = NO_PRODUCER_ID;
         next.next_producer_epoch = NO_PRODUCER_EPOCH;
         next.partitions = Partitions::new();
@@ -318,6 +325,7 @@ impl Transaction {
                 topic: topic.to_string().into(),
                 partition_ids: indexes.iter().copied().collect(),
             });
+
         let has_partitions = self.state != TransactionState::Empty;
         TransactionLogValue {
             producer_id: self.producer_id,
@@ -343,6 +351,7 @@ impl Transaction {
                 .or_default()
                 .extend(&topic.partition_ids);
         }
+
         Some(Self {
             producer_id: value.producer_id,
             previous_producer_id: value.previous_producer_id,
