@@ -145,6 +145,7 @@ impl Files {
     ) -> Result<(), Error> {
         let (place, path) = self.find(url)?;
         content.rewind()?;
+
         self.waiter.wait(async {
             let mut upload = place
                 .objects()
@@ -154,12 +155,11 @@ impl Files {
             let sent = async {
                 loop {
                     let mut part = Vec::with_capacity(PART_BYTES);
-                    if content
+                    let bytes_read = content
                         .by_ref()
                         .take(PART_BYTES as u64)
-                        .read_to_end(&mut part)?
-                        == 0
-                    {
+                        .read_to_end(&mut part)?;
+                    if bytes_read == 0 {
                         return upload
                             .complete()
                             .await
@@ -172,9 +172,10 @@ impl Files {
                         .map_err(failed("write", url))?;
                 }
             };
+
             let sent: Result<(), Error> = sent.await;
             if sent.is_err() {
-                // The store's own rules remove the parts if it is away.
+                // If the store is down, its own lifecycle rules remove the parts.
                 let _ = upload.abort().await;
             }
             sent
@@ -193,7 +194,7 @@ impl Files {
                 .location
                 .as_ref()
                 .strip_prefix(path.as_ref())
-                .and_then(|it| it.strip_prefix('/'));
+                .and_then(|rest| rest.strip_prefix('/'));
             let name = name.filter(|name| !name.contains('/') && is_wanted(name));
             std::future::ready(Ok(name.map(|name| format!("{folder}/{name}"))))
         });
@@ -225,15 +226,17 @@ impl Files {
             _ => return Err(Error::new(format!("{url} is no URL and no absolute path"))),
         };
         let path = Path::parse(path).context(format!("{url} is no name of a file"))?;
+
         let matching = self
             .access
             .credentials
             .iter()
             .enumerate()
-            .filter(|(_, it)| url.starts_with(&it.prefix));
+            .filter(|(_, credential)| url.starts_with(&credential.prefix));
         let credential = matching
-            .max_by_key(|(_, it)| it.prefix.len())
+            .max_by_key(|(_, credential)| credential.prefix.len())
             .map(|(at, _)| at);
+
         let mut places = self.places.borrow_mut();
         if let Some((.., place)) = places
             .iter()
@@ -241,12 +244,11 @@ impl Files {
         {
             return Ok((place.clone(), path));
         }
+
         let mut properties = self.access.properties.clone();
-        properties.extend(
-            credential
-                .into_iter()
-                .flat_map(|at| self.access.credentials[at].config.clone()),
-        );
+        if let Some(at) = credential {
+            properties.extend(self.access.credentials[at].config.clone());
+        }
         let place = self.open(root, &properties)?;
         places.push((root.to_owned(), credential, place.clone()));
         Ok((place, path))
@@ -277,6 +279,7 @@ impl Files {
             }
             None => (root.to_owned(), Vec::new()),
         };
+
         Place::open(&url, &with_only(&self.remote, &options), &options)
             .map_err(|error| Error::new(format!("cannot open {root}: {}", error.reason())))
     }
@@ -289,11 +292,9 @@ pub(crate) fn with_only(remote: &RemoteConfig, options: &[(&str, &str)]) -> Remo
         .iter()
         .any(|(name, _)| name.ends_with("token") || name.ends_with("access_key"))
     {
-        (
-            remote.access_key_id,
-            remote.secret_access_key,
-            remote.credentials_file,
-        ) = (None, None, None);
+        remote.access_key_id = None;
+        remote.secret_access_key = None;
+        remote.credentials_file = None;
         remote.credentials_from_environment = false;
     }
     remote
@@ -302,7 +303,7 @@ pub(crate) fn with_only(remote: &RemoteConfig, options: &[(&str, &str)]) -> Remo
 fn s3_options(properties: &Properties) -> Result<Vec<(&'static str, &str)>, Error> {
     let encryption = match properties
         .get("s3.sse.type")
-        .map(|it| it.to_lowercase())
+        .map(|kind| kind.to_lowercase())
         .as_deref()
     {
         None | Some("none") => None,
@@ -315,12 +316,16 @@ fn s3_options(properties: &Properties) -> Result<Vec<(&'static str, &str)>, Erro
             )));
         }
     };
+
     let mut options = options(&S3_OPTIONS, properties, &[""]);
-    options.extend(encryption.map(|it| ("aws_server_side_encryption", it)));
+    if let Some(encryption) = encryption {
+        options.push(("aws_server_side_encryption", encryption));
+    }
     Ok(options)
 }
 
-/// The last suffix that a name is found with counts.
+/// Returns the options for a store's client. If a name is found with several suffixes, the last
+/// suffix wins.
 fn options<'p>(
     names: &[(&str, &'static str)],
     properties: &'p Properties,

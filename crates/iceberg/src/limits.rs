@@ -44,13 +44,13 @@ pub(crate) const INDEX_FILTER_BYTES_MAX: usize = 16 << 20;
 /// A deleted key is remembered this long, against older records in other partitions. It is Kafka's default for
 /// `delete.retention.ms`.
 pub(crate) const TOMBSTONE_AGE: Duration = Duration::from_secs(86_400);
-/// Files of deleted keys are merged up to so many rows.
+/// Files of deleted keys are merged up to this many rows.
 pub(crate) const TOMBSTONE_FILE_ROWS: u64 = 1 << 20;
-/// The last record that a table has is read again only if at most so many offsets lie behind it.
+/// The last record that a table has is read again only if at most this many offsets follow it.
 pub(crate) const WITNESS_DISTANCE_MAX: i64 = 10_000;
 /// A task that was not called for this long was paused. For as long again it does not trust the log's known end.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_secs(3);
-/// A commit that is dated so far ahead of this machine's clock gets a warning.
+/// A commit that is dated this far ahead of this machine's clock gets a warning.
 pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,19 +70,20 @@ pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const REPORTED_TABLES_MAX: usize = 500;
 pub(crate) const REPORTED_ERROR_BYTES: usize = 1000;
 
-/// So many files of a similar size in one partition are merged; the same holds for delete files and manifests.
+/// This many files of a similar size in one partition are merged; the same holds for delete files
+/// and manifests.
 pub(crate) const MERGE_FILES_MIN: usize = 8;
 /// A file with this share of deleted rows is written again.
 pub(crate) const DELETED_PERCENT_MAX: u64 = 30;
-/// One commit of the upkeep reads at most so many bytes and files.
+/// One commit of the upkeep reads at most this many bytes and files.
 pub(crate) const UPKEEP_BYTES: u64 = 512 << 20;
 pub(crate) const UPKEEP_FILES: usize = 4000;
 /// A task tries this often to create or change its table while others do the same.
 pub(crate) const SCHEMA_ATTEMPTS: usize = 10;
 /// One round of upkeep tries this often to commit an expiry.
 pub(crate) const EXPIRY_ATTEMPTS: usize = 20;
-/// A new table keeps its snapshots for so many commit intervals, and for a time within these bounds. Each commit
-/// writes all of them into a new metadata file.
+/// A new table keeps its snapshots for this many commit intervals, and for a time within these
+/// bounds. Each commit writes all of them into a new metadata file.
 pub(crate) const KEPT_INTERVALS: u32 = 60;
 pub(crate) const SNAPSHOT_AGE_MIN: Duration = Duration::from_secs(60);
 pub(crate) const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(3600);

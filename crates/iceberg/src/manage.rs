@@ -44,6 +44,7 @@ impl Tables {
             let Some(table) = target.open_unchecked()? else {
                 return Ok(None);
             };
+
             let topics = table
                 .metadata
                 .properties
@@ -83,6 +84,7 @@ impl Tables {
             let Some(table) = target.open_unchecked()? else {
                 return Ok(true);
             };
+
             // Other tables or branches may share the files of such a table.
             let purges = table.metadata.property("gc.enabled")?.unwrap_or(true);
             if target.catalog.remove(&target.name, purges)? == Dropped::WithoutFiles && purges {

@@ -31,6 +31,7 @@ pub fn examine_metadata(file: &[u8]) -> bool {
         }
         return true;
     }
+
     if let Ok(manifests) = manifest_list::decode(file) {
         for listed in &manifests {
             black_box((listed.live_files(), listed.live_rows()));

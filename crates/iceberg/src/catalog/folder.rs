@@ -28,8 +28,8 @@ pub(super) struct Version {
 
 impl Folder {
     pub(super) fn new(path: &Path) -> Result<Self, Error> {
-        let plain = |part| part != std::path::Component::ParentDir;
-        if path.is_absolute() && path.components().all(plain) {
+        let is_plain = |part| part != std::path::Component::ParentDir;
+        if path.is_absolute() && path.components().all(is_plain) {
             Ok(Self(path.components().collect()))
         } else {
             Err(Error::config(
@@ -54,6 +54,7 @@ impl Folder {
             }
             hint => hint?,
         };
+
         let number = hint
             .trim()
             .parse()
@@ -66,7 +67,7 @@ impl Folder {
         }))
     }
 
-    /// Stores what `change` makes of the current metadata, unless that is `None`.
+    /// Passes the current metadata to `change` and stores the result, unless that is `None`.
     fn store(
         &self,
         name: &TableName,
@@ -75,19 +76,21 @@ impl Folder {
         let folder = self.metadata_folder(name);
         let lock = File::create(folder.join("lock"))?;
         lock.lock()?;
+
         let current = self.current(name)?;
-        let number = current.as_ref().map_or(1, |it| it.number + 1);
+        let number = current.as_ref().map_or(1, |version| version.number + 1);
         let Some(metadata) = change(
             current
-                .map(|it| serde_json::from_str(&it.json))
+                .map(|version| serde_json::from_str(&version.json))
                 .transpose()?,
         ) else {
             return Ok(None);
         };
+
         let json = metadata.to_string();
         write_durably(&version_path(&folder, number), &json)?;
         write_durably(&folder.join(HINT), &number.to_string())?;
-        // A version that stays only takes room.
+        // A failure is harmless: an old version only takes disk space.
         let _ = fs::remove_file(version_path(
             &folder,
             number.saturating_sub(OLD_VERSIONS + 1),
@@ -95,15 +98,14 @@ impl Folder {
         Ok(Some(json))
     }
 
-    /// Makes the folder of a table's metadata so that it outlasts a power cut.
+    /// Creates the folder of a table's metadata so that it survives a power cut.
     fn make_folder(&self, name: &TableName) -> io::Result<PathBuf> {
         let folder = self.metadata_folder(name);
         fs::create_dir_all(&folder)?;
-        folder
-            .ancestors()
-            .skip(1)
-            .take(3)
-            .try_for_each(|it| File::open(it)?.sync_all())?;
+        // The table's folder, the namespace's and the warehouse each may have a new entry.
+        for parent in folder.ancestors().skip(1).take(3) {
+            File::open(parent)?.sync_all()?;
+        }
         Ok(folder)
     }
 
@@ -114,6 +116,7 @@ impl Folder {
         lock.lock()?;
         fs::remove_file(folder.join(HINT))?;
         File::open(&folder)?.sync_all()?;
+
         for entry in fs::read_dir(&folder)? {
             let path = entry?.path();
             if path.ends_with("lock") || path.to_string_lossy().ends_with(".metadata.json") {
@@ -124,16 +127,18 @@ impl Folder {
         Ok(())
     }
 
-    /// No two names ever have the same table, since dropping one would remove the files of the other. Readers see
-    /// the old table or the new one.
+    /// Does the renames of [`Catalog::replace`]. No two names ever refer to the same table, since
+    /// dropping one would remove the files of the other. Readers see the old table or the new one.
     fn swap(&self, name: &TableName, successor: &TableName, kept: &TableName) -> io::Result<()> {
         let missing = || io::Error::other(format!("there is no table {successor}"));
         let new: Value = serde_json::from_str(&self.current(successor)?.ok_or_else(missing)?.json)?;
         if self.current(kept)?.is_some() {
             return Err(io::Error::other(format!("there is a table {kept} already")));
         }
+
         self.make_folder(name)?;
         self.forget(successor)?;
+
         let mut old = None;
         self.store(name, |current| {
             old = current;
@@ -155,9 +160,9 @@ impl Catalog for Folder {
     fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error> {
         let current = self.current(name).retriable(self.failed())?;
         current
-            .map(|it| {
+            .map(|version| {
                 Ok(Loaded {
-                    metadata: Metadata::parse(&it.json)?,
+                    metadata: Metadata::parse(&version.json)?,
                     access: Access::default(),
                 })
             })
@@ -181,14 +186,15 @@ impl Catalog for Folder {
     ) -> Result<Option<Metadata>, Error> {
         let committed = self.store(name, |current| {
             let mut metadata =
-                current.filter(|it| requirements.iter().all(|one| holds(one, it)))?;
+                current.filter(|stored| requirements.iter().all(|one| holds(one, stored)))?;
             metadata["last-updated-ms"] =
                 json!(crate::now_ms().max(metadata["last-updated-ms"].as_i64()?));
-            updates
-                .iter()
-                .try_for_each(|update| apply(update, &mut metadata))?;
+            for update in updates {
+                apply(update, &mut metadata)?;
+            }
             Some(metadata)
         });
+
         committed
             .retriable(self.failed())?
             .map(|json| Metadata::parse(&json))
@@ -308,15 +314,15 @@ fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
             }
         }
         Update::RemoveSnapshotRef { ref_name } => {
-            drop(metadata["refs"].as_object_mut()?.remove(ref_name))
+            metadata["refs"].as_object_mut()?.remove(ref_name);
         }
         Update::RemoveSchemas { schema_ids } => {
             let stays = |schema: &Value| schema_ids.iter().all(|id| schema["schema-id"] != *id);
             metadata["schemas"].as_array_mut()?.retain(stays);
         }
         Update::RemoveSnapshots { snapshot_ids } => {
-            let stays = |it: &Value| {
-                it["snapshot-id"]
+            let stays = |snapshot: &Value| {
+                snapshot["snapshot-id"]
                     .as_i64()
                     .is_none_or(|id| !snapshot_ids.contains(&id))
             };
@@ -324,9 +330,9 @@ fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
             metadata["snapshot-log"].as_array_mut()?.retain(stays);
         }
         Update::SetProperties { updates } => {
-            updates
-                .iter()
-                .for_each(|(name, value)| metadata["properties"][name] = json!(value));
+            for (name, value) in updates {
+                metadata["properties"][name] = json!(value);
+            }
         }
     }
     Some(())

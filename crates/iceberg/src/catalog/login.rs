@@ -37,14 +37,15 @@ impl Login {
         remote: &RemoteConfig,
     ) -> Result<Self, Error> {
         let get = |name: &str| properties.get(name).map(String::as_str);
-        let signs = get("rest.sigv4-enabled").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let signs =
+            get("rest.sigv4-enabled").is_some_and(|enabled| enabled.eq_ignore_ascii_case("true"));
         match (signs, get("credential"), get("token")) {
             (false, None, None) => Ok(Self::None),
             (false, None, Some(token)) => bearer(token).map(Self::Token),
             (false, Some(credential), None) => {
                 let (id, secret) = credential
                     .split_once(':')
-                    .map_or((None, credential), |(id, it)| (Some(id), it));
+                    .map_or((None, credential), |(id, secret)| (Some(id), secret));
                 let pairs = [
                     ("grant_type", Some("client_credentials")),
                     ("client_id", id),
@@ -59,6 +60,7 @@ impl Login {
                 let form = form_urlencoded::Serializer::new(String::new())
                     .extend_pairs(pairs)
                     .finish();
+
                 let url = get("oauth2-server-uri")
                     .map_or(format!("{uri}/v1/oauth/tokens"), str::to_owned);
                 Ok(Self::OAuth {
@@ -90,15 +92,17 @@ impl Login {
             .iter()
             .filter_map(|(name, option)| Some((*option, get(&format!("{owner}.{name}"))?)))
             .collect();
+
         let region = get("rest.signing-region")
             .or(get("client.region"))
             .or(remote.region.as_deref());
         let region = region
             .ok_or_else(|| Error::config("iceberg.catalog.rest.signing-region must be set"))?;
+
         let credentials = klamm_remote::aws_credentials(&with_only(remote, &options), &options);
         Ok(Self::Signature {
-            credentials: credentials.map_err(|it| {
-                Error::config(format!("requests cannot be signed: {}", it.reason()))
+            credentials: credentials.map_err(|error| {
+                Error::config(format!("requests cannot be signed: {}", error.reason()))
             })?,
             service: get("rest.signing-name").unwrap_or("execute-api").to_owned(),
             region: region.to_owned(),
@@ -119,12 +123,9 @@ impl Login {
                     Some(held) => held,
                     None => fetch_token(client, url, form).await?,
                 };
-                token
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert(valid)
-                    .0
-                    .clone()
+                let mut cached = token.lock().unwrap_or_else(PoisonError::into_inner);
+                let (header, _) = cached.insert(valid);
+                header.clone()
             }
             Self::Signature {
                 credentials,
@@ -134,8 +135,9 @@ impl Login {
                 let credential = credentials
                     .get_credential()
                     .await
-                    .map_err(|it| klamm_remote::describe(&it));
+                    .map_err(|error| klamm_remote::describe(&error));
                 let credential = credential.retriable("could not get credentials of AWS")?;
+
                 let body = request
                     .body()
                     .and_then(reqwest::Body::as_bytes)
@@ -147,6 +149,7 @@ impl Login {
                     .as_str()
                     .parse()
                     .context("the catalog's URL cannot be signed")?;
+
                 std::mem::swap(signed.headers_mut(), request.headers_mut());
                 AwsAuthorizer::new(&credential, service, region)
                     .try_authorize(&mut signed, None)
@@ -155,17 +158,22 @@ impl Login {
                 return Ok(());
             }
         };
+
         request.headers_mut().insert(AUTHORIZATION, header);
         Ok(())
     }
 
     /// Forgets a token that was refused. Returns whether another can be fetched.
     pub(super) fn renew(&self) -> bool {
-        matches!(self, Self::OAuth { token, .. } if token.lock().unwrap_or_else(PoisonError::into_inner).take().is_some())
+        let Self::OAuth { token, .. } = self else {
+            return false;
+        };
+        let forgotten = token.lock().unwrap_or_else(PoisonError::into_inner).take();
+        forgotten.is_some()
     }
 }
 
-/// Returns the header, and when half of the token's life is over.
+/// Returns the header, and the time at which half of the token's lifetime is over.
 async fn fetch_token(
     client: &Client,
     url: &reqwest::Url,
@@ -176,6 +184,7 @@ async fn fetch_token(
         access_token: String,
         expires_in: Option<u32>,
     }
+
     let request = client
         .post(url.clone())
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
@@ -190,6 +199,7 @@ async fn fetch_token(
     if answer.status != 200 {
         return Err(answer.refusal("give a token for iceberg.catalog.credential"));
     }
+
     // The parser's error could quote the token.
     let token: Token = serde_json::from_slice(&answer.body)
         .map_err(|_| Error::new("the OAuth2 server sent no token"))?;

@@ -94,8 +94,11 @@ pub(crate) fn open(
 
 impl TableName {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        let is_name = |it: &str| {
-            !it.is_empty() && it.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
+        let is_name = |part: &str| {
+            !part.is_empty()
+                && part
+                    .chars()
+                    .all(|c| c.is_alphanumeric() || "_-".contains(c))
         };
         if !text.contains('.') || !text.split('.').all(is_name) {
             return Err(Error::config(

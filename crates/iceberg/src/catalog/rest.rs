@@ -61,6 +61,7 @@ impl Rest {
             .as_str()
             .trim_end_matches('/')
             .to_owned();
+
         let mut headers = HeaderMap::new();
         headers.insert(
             "x-iceberg-access-delegation",
@@ -79,6 +80,7 @@ impl Rest {
             })?;
             headers.insert(name, value);
         }
+
         // A redirect would carry the body of a login to another host.
         let mut builder =
             klamm_http::client_builder_for_own_trust().redirect(reqwest::redirect::Policy::none());
@@ -88,6 +90,7 @@ impl Rest {
             builder = builder
                 .tls_certs_merge(Certificate::from_pem_bundle(pem.as_bytes()).context(unreadable)?);
         }
+
         Ok(Self {
             client: builder
                 .timeout(REQUEST_TIMEOUT)
@@ -108,13 +111,15 @@ impl Rest {
             defaults: Properties,
             overrides: Properties,
         }
+
         if let Some(known) = self.configured.get() {
             return Ok(known);
         }
+
         let query = self
             .given
             .get("warehouse")
-            .map(|it| format!("?warehouse={}", escaped(it)))
+            .map(|warehouse| format!("?warehouse={}", escaped(warehouse)))
             .unwrap_or_default();
         let answer = self.send(Method::GET, &format!("{}/v1/config{query}", self.uri), None)?;
         let Config {
@@ -127,15 +132,20 @@ impl Rest {
 
     /// Returns the URL of a route.
     fn route(&self, path: &str) -> Result<String, Error> {
-        let prefix = self.configured()?.get("prefix").filter(|it| !it.is_empty());
+        let prefix = self
+            .configured()?
+            .get("prefix")
+            .filter(|prefix| !prefix.is_empty());
         Ok(format!(
             "{}/v1/{}{path}",
             self.uri,
-            prefix.map(|it| format!("{it}/")).unwrap_or_default()
+            prefix
+                .map(|prefix| format!("{prefix}/"))
+                .unwrap_or_default()
         ))
     }
 
-    /// Returns the URL of the namespaces, followed by these steps.
+    /// Returns the URL with the first `steps` segments of `namespaces/NAMESPACE/tables/TABLE`.
     fn url(&self, name: &TableName, steps: usize) -> Result<String, Error> {
         let separator = self
             .configured()?
@@ -144,7 +154,7 @@ impl Rest {
         let namespace = name
             .namespace
             .iter()
-            .map(|it| escaped(it))
+            .map(|level| escaped(level))
             .collect::<Vec<_>>()
             .join(separator);
         let all = ["namespaces", &namespace, "tables", &escaped(&name.name)];
@@ -162,6 +172,8 @@ impl Rest {
         }
     }
 
+    /// Sends a request. If its token is refused, it fetches a new one and sends the request once
+    /// more.
     fn send(&self, method: Method, url: &str, body: Option<&Value>) -> Result<Answer, Error> {
         let once = || async {
             let mut request = self
@@ -177,6 +189,7 @@ impl Rest {
             self.login.authorize(&self.client, &mut request).await?;
             exchange(&self.client, request).await
         };
+
         match self.waiter.wait(once())? {
             answer if matches!(answer.status, 401 | 419) && self.login.renew() => {
                 self.waiter.wait(once())
@@ -192,6 +205,7 @@ impl Catalog for Rest {
         if answer.is_missing() {
             return Ok(None);
         }
+
         let table: TableAnswer<'_> = answer.parsed(&format!("load {name}"))?;
         let mut properties = self.configured()?.clone();
         properties.extend(table.config.unwrap_or_default());
@@ -210,6 +224,7 @@ impl Catalog for Rest {
         body["name"] = json!(name.name);
         // The specification has a default for it, but Nessie demands it.
         body["stage-create"] = json!(false);
+
         // Some catalogs create a table in a namespace that they do not list afterwards.
         let namespace = self.send(Method::GET, &self.url(name, 2)?, None)?;
         if namespace.status == 404 {
@@ -219,6 +234,7 @@ impl Catalog for Rest {
                 self.send(Method::POST, &self.url(name, 1)?, Some(&namespace))?;
             }
         }
+
         let mut answer = self.send(Method::POST, &self.url(name, 3)?, Some(&body))?;
         // Glue demands a location. Other catalogs have rules of their own for it, so they are not given one.
         if answer.status == 400
@@ -229,6 +245,7 @@ impl Catalog for Rest {
             body["location"] = json!(format!("{}/{}", folder.trim_end_matches('/'), name.name));
             answer = self.send(Method::POST, &self.url(name, 3)?, Some(&body))?;
         }
+
         if matches!(answer.status, 200 | 409) {
             return Ok(());
         }
@@ -249,15 +266,10 @@ impl Catalog for Rest {
             answer if purges && matches!(answer.status, 400 | 403) => {
                 (request(false)?, Dropped::WithoutFiles)
             }
-            answer => (
-                answer,
-                if purges {
-                    Dropped::WithFiles
-                } else {
-                    Dropped::WithoutFiles
-                },
-            ),
+            answer if purges => (answer, Dropped::WithFiles),
+            answer => (answer, Dropped::WithoutFiles),
         };
+
         if answer.is_done() {
             Ok(dropped)
         } else {
@@ -277,6 +289,7 @@ impl Catalog for Rest {
         let renamed = self
             .rename(successor, name)
             .and_then(|exists| exists.then_some(()).ok_or_else(missing));
+
         if renamed.is_err() && has_moved {
             self.rename(kept, name).context(format!(
                 "the table {name} is now {kept}, and could not get its name back"
@@ -306,10 +319,11 @@ impl Answer {
         matches!(self.status, 200 | 204)
     }
 
-    /// A proxy whose catalog is away may answer 404 too, but not with Iceberg's error.
+    /// A proxy whose catalog is down may answer 404 too, but not with Iceberg's error.
     fn is_missing(&self) -> bool {
         self.status == 404
-            && serde_json::from_slice::<Value>(&self.body).is_ok_and(|it| it["error"].is_object())
+            && serde_json::from_slice::<Value>(&self.body)
+                .is_ok_and(|body| body["error"].is_object())
     }
 
     fn parsed<'a, T: Deserialize<'a>>(&'a self, action: &str) -> Result<T, Error> {
@@ -342,7 +356,7 @@ impl Answer {
         reason[..reason.floor_char_boundary(REPORTED_ERROR_BYTES)].to_owned()
     }
 
-    /// Catalogs have no code for a missing location, so their words have to tell.
+    /// Catalogs have no error code for a missing location, so the message decides.
     fn refusal_to_create(&self, name: &TableName) -> Error {
         let refusal = self.refusal(&format!("create {name}"));
         if self.status == 400 && self.reason().to_lowercase().contains("location") {
@@ -376,6 +390,7 @@ pub(super) async fn exchange(client: &Client, request: Request) -> Result<Answer
         .await
         .map_err(reqwest::Error::without_url)
         .retriable(&away)?;
+
     let mut body = Vec::new();
     while let Some(chunk) = response
         .chunk()
@@ -390,6 +405,7 @@ pub(super) async fn exchange(client: &Client, request: Request) -> Result<Answer
             )));
         }
     }
+
     Ok(Answer {
         origin,
         status: response.status().as_u16(),

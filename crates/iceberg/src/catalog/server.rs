@@ -52,12 +52,14 @@ pub fn serve_folder(
                 .unwrap_or_else(|error| refusal(500, "ServiceFailure", &error.to_string())),
                 _ => refusal(403, "Forbidden", "this catalog is read-only"),
             };
-            if head.method == Method::HEAD && answer.0 == 200 {
+            let (status, _) = answer;
+            if head.method == Method::HEAD && status == 200 {
                 (204, String::new())
             } else {
                 answer
             }
         });
+
         Box::pin(async move {
             let (status, body) = answering.await.unwrap_or((500, String::new()));
             let status = StatusCode::from_u16(status).unwrap_or_default();
@@ -71,13 +73,15 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
     let steps: Vec<String> = path
         .split('/')
         .skip(1)
-        .map(|it| percent_decode_str(it).decode_utf8_lossy().into())
+        .map(|step| percent_decode_str(step).decode_utf8_lossy().into())
         .collect();
     let steps: Vec<&str> = steps.iter().map(String::as_str).collect();
+
     // The folder is made on first use, because Apache Kafka refuses a data folder with others in it.
     std::fs::create_dir_all(&folder.0)?;
-    // Only names that a listing has become paths, so no request leaves the folder.
+    // Only names from a listing become paths, so no request leaves the folder.
     let namespaces = folders_in(&folder.0)?;
+
     let body = match steps[..] {
         ["v1", "config"] => {
             json!({ "defaults": { FOLDER_PROPERTY: folder.0 }, "overrides": {}, "endpoints": ENDPOINTS })
@@ -85,10 +89,10 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
         ["v1", "namespaces"] => {
             let has_parent = form_urlencoded::parse(query.as_bytes())
                 .any(|(name, value)| name == "parent" && !value.is_empty());
-            json!({ "namespaces": namespaces.iter().filter(|_| !has_parent).map(|it| [it]).collect::<Vec<_>>() })
+            json!({ "namespaces": namespaces.iter().filter(|_| !has_parent).map(|namespace| [namespace]).collect::<Vec<_>>() })
         }
         ["v1", "namespaces", namespace, ref rest @ ..]
-            if namespaces.iter().any(|it| it == namespace) =>
+            if namespaces.iter().any(|known| known == namespace) =>
         {
             return answer_within(folder, namespace, rest);
         }
@@ -113,6 +117,7 @@ fn answer_within(folder: &Folder, namespace: &str, steps: &[&str]) -> io::Result
             name: name.to_owned(),
         })
     };
+
     let body = match *steps {
         [] => json!({ "namespace": [namespace], "properties": {} }).to_string(),
         ["tables"] => {
@@ -125,7 +130,7 @@ fn answer_within(folder: &Folder, namespace: &str, steps: &[&str]) -> io::Result
             json!({ "identifiers": names }).to_string()
         }
         ["tables", name]
-            if tables.iter().any(|it| it == name)
+            if tables.iter().any(|table| table == name)
                 && let Some(version) = current(name)? =>
         {
             let location = json!(format!("file://{}", version.path.display()));
@@ -143,8 +148,8 @@ fn folders_in(folder: &Path) -> io::Result<Vec<String>> {
     let entries = std::fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
     let mut names: Vec<_> = entries
         .iter()
-        .filter(|it| it.path().is_dir())
-        .filter_map(|it| it.file_name().into_string().ok())
+        .filter(|entry| entry.path().is_dir())
+        .filter_map(|entry| entry.file_name().into_string().ok())
         .collect();
     names.sort();
     Ok(names)

@@ -66,7 +66,8 @@ pub(crate) fn layout(table: &Metadata, scratch: &Path) -> Result<Layout, Error> 
         Field::required(PATH_ID, "file_path", Primitive::String),
         Field::required(POSITION_ID, "pos", Primitive::Long),
     ];
-    // Readers find the data files of a delete file by the bounds of the paths, so these are whole.
+    // Readers find the data files of a delete file by the bounds of the paths, so those bounds are
+    // not truncated.
     Layout::new(
         table,
         &Schema {
@@ -91,6 +92,7 @@ pub(crate) fn write(
             writer.add_cells(&path, &[Cell::Bytes(&path), Cell::Long(position as i64)])?;
         }
     }
+
     let mut written = writer.finish()?;
     written.file.content = Content::PositionDeletes;
     Ok(written)

@@ -14,7 +14,7 @@ use crate::format::schema::Primitive;
 pub(super) enum Mode {
     None,
     Counts,
-    /// Bounds of at most so many characters or bytes.
+    /// Bounds of at most this many characters or bytes.
     Bounds(usize),
 }
 
@@ -27,7 +27,7 @@ impl FromStr for Mode {
                 .strip_suffix(')')?
                 .parse()
                 .ok()
-                .filter(|it| *it > 0)
+                .filter(|length| *length > 0)
         };
         match text {
             "none" => Ok(Self::None),
@@ -63,28 +63,33 @@ impl Metrics {
 
     pub(super) fn add(&mut self, column: &Column) {
         let is_decimal = matches!(self.of, Primitive::Decimal { .. });
-        let number = |it: i64| {
+        let number = |number: i64| {
             if is_decimal {
-                Cell::Decimal(it.into())
+                Cell::Decimal(number.into())
             } else {
-                Cell::Long(it)
+                Cell::Long(number)
             }
         };
+
         match &column.values {
             Values::Boolean(all) => self.add_ordered(all.iter().copied(), Cell::Boolean),
-            Values::Int32(all) => self.add_ordered(all.iter().map(|it| i64::from(*it)), number),
+            Values::Int32(all) => self.add_ordered(all.iter().map(|int| i64::from(*int)), number),
             Values::Int64(all) => self.add_ordered(all.iter().copied(), number),
-            Values::Float(all) => self.add_floats(all.iter().map(|it| f64::from(*it))),
+            Values::Float(all) => self.add_floats(all.iter().map(|float| f64::from(*float))),
             Values::Double(all) => self.add_floats(all.iter().copied()),
-            Values::Bytes(all) => self.add_ordered(all.iter().map(|it| it.data()), Cell::Bytes),
+            Values::Bytes(all) => {
+                self.add_ordered(all.iter().map(|bytes| bytes.data()), Cell::Bytes)
+            }
             Values::Fixed(all) if is_decimal => {
                 self.add_ordered(
                     all.iter()
-                        .map(|it| decimal_from_bytes(it.data()).unwrap_or(0)),
+                        .map(|bytes| decimal_from_bytes(bytes.data()).unwrap_or(0)),
                     Cell::Decimal,
                 );
             }
-            Values::Fixed(all) => self.add_ordered(all.iter().map(|it| it.data()), Cell::Bytes),
+            Values::Fixed(all) => {
+                self.add_ordered(all.iter().map(|bytes| bytes.data()), Cell::Bytes)
+            }
         }
     }
 
@@ -95,15 +100,15 @@ impl Metrics {
     ) {
         self.values += all.len() as i64;
         let Some(first) = all.next() else { return };
-        let (least, greatest) = all.fold((first, first), |(least, greatest), it| {
-            (least.min(it), greatest.max(it))
+        let (least, greatest) = all.fold((first, first), |(least, greatest), next| {
+            (least.min(next), greatest.max(next))
         });
         cell(least).write(&mut self.extremes);
         cell(greatest).write(&mut self.extremes);
     }
 
     fn add_floats(&mut self, all: impl ExactSizeIterator<Item = f64> + Clone) {
-        let numbers = all.clone().filter(|it| !it.is_nan());
+        let numbers = all.clone().filter(|number| !number.is_nan());
         self.values += all.len() as i64;
         self.nans += (all.len() - numbers.clone().count()) as i64;
         for extreme in numbers
@@ -124,14 +129,14 @@ impl Metrics {
             Some(rows - self.values),
             is_float.then_some(self.nans),
         ];
-        for (all, count) in details
-            .counts
-            .iter_mut()
-            .zip(counts)
-            .filter(|_| self.mode != Mode::None)
-        {
-            all.extend(count.map(|count| (self.id, count)));
+        if self.mode != Mode::None {
+            for (all, count) in details.counts.iter_mut().zip(counts) {
+                if let Some(count) = count {
+                    all.push((self.id, count));
+                }
+            }
         }
+
         let Mode::Bounds(length) = self.mode else {
             return;
         };
@@ -140,18 +145,21 @@ impl Metrics {
         } else {
             usize::MAX
         };
+
         let least = Cells(&self.extremes)
             .min_by(|a, b| a.order(*b))
-            .and_then(|it| self.of.bound(it));
+            .and_then(|cell| self.of.bound(cell));
         let greatest = Cells(&self.extremes)
             .max_by(|a, b| a.order(*b))
-            .and_then(|it| self.of.bound(it));
-        details.bounds[0].extend(least.map(|it| (self.id, prefix(self.of, &it, length).to_vec())));
-        details.bounds[1].extend(
-            greatest
-                .and_then(|it| upper_bound(self.of, &it, length))
-                .map(|it| (self.id, it)),
-        );
+            .and_then(|cell| self.of.bound(cell));
+
+        let [lower_bounds, upper_bounds] = &mut details.bounds;
+        if let Some(least) = least {
+            lower_bounds.push((self.id, prefix(self.of, &least, length).to_vec()));
+        }
+        if let Some(bound) = greatest.and_then(|greatest| upper_bound(self.of, &greatest, length)) {
+            upper_bounds.push((self.id, bound));
+        }
     }
 }
 
@@ -161,10 +169,12 @@ fn upper_bound(of: Primitive, value: &[u8], length: usize) -> Option<Vec<u8>> {
     if start.len() == value.len() {
         return Some(value.to_vec());
     }
+
     if of != Primitive::String {
         let at = start.iter().rposition(|byte| *byte < u8::MAX)?;
         return Some([&start[..at], &[start[at] + 1]].concat());
     }
+
     let text = std::str::from_utf8(start).ok()?;
     let (at, next) = text
         .char_indices()

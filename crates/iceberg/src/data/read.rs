@@ -34,11 +34,13 @@ pub(crate) fn scan(
     if !file.format.eq_ignore_ascii_case("parquet") {
         return Err(Error::new(format!("{}: it is no Parquet file", failed())));
     }
+
     let (tail, metadata) = footer(files, file)?;
     let schema = metadata.file_metadata().schema_descr();
     let mut nodes = Node::all(schema.root_schema().get_fields(), 0, 0, &mut 0).context(failed())?;
     nodes.retain(|node| ids.is_none_or(|ids| ids.contains(&node.id)));
     let leaves: Vec<usize> = nodes.iter().flat_map(|node| node.leaves.clone()).collect();
+
     let mut position = 0;
     for group in metadata.row_groups() {
         let ranges = leaves
@@ -47,6 +49,7 @@ pub(crate) fn scan(
         let ranges = ranges.collect::<Option<_>>();
         let ranges = ranges
             .ok_or_else(|| Error::new(format!("{}: a column lies outside of it", failed())))?;
+
         let mut cursors: Vec<Option<Cursor>> = schema.columns().iter().map(|_| None).collect();
         let mut left = usize::try_from(group.num_rows()).unwrap_or(0);
         for (at, piece) in leaves.iter().zip(tail.or_fetch(files, file, ranges)?) {
@@ -61,6 +64,7 @@ pub(crate) fn scan(
                 value: 0,
             });
         }
+
         let row_bytes = usize::try_from(group.total_byte_size()).unwrap_or(0) / left.max(1);
         let step = (GROUP_BYTES / 16 / row_bytes.max(1)).clamp(1, READ_ROWS);
         while left > 0 {
@@ -74,6 +78,7 @@ pub(crate) fn scan(
             left -= count;
         }
     }
+
     if position != file.rows {
         return Err(Error::new(format!(
             "{}: it has {position} rows, and its manifest says {}",
@@ -110,7 +115,9 @@ fn footer(files: &Files, file: &DataFile) -> Result<(Piece, ParquetMetaData), Er
             .into();
         Ok::<_, Error>(Piece { start, bytes })
     };
+
     let mut tail = fetch(TAIL_BYTES)?;
+    // A Parquet file ends with the length of its footer and a magic number, of four bytes each.
     let length = tail
         .bytes
         .last_chunk::<8>()
@@ -118,6 +125,7 @@ fn footer(files: &Files, file: &DataFile) -> Result<(Piece, ParquetMetaData), Er
     if length > tail.bytes.len() && length <= METADATA_BYTES_MAX {
         tail = fetch(length as u64)?;
     }
+
     let metadata = guarded(|| ParquetMetaDataReader::new().parse_and_finish(&tail.bytes));
     Ok((
         tail,
@@ -211,18 +219,24 @@ impl Node {
         if !info.has_id() || info.repetition() == Repetition::REPEATED {
             return Err(unsupported(field, "has no id, or is a list of an old form"));
         }
+
         let present = definition + i16::from(field.is_optional());
         let (kind, parts) = match (field.is_primitive(), info.converted_type()) {
             (true, converted) => {
                 let has_other_unit = matches!(
                     converted,
                     ConvertedType::TIME_MILLIS | ConvertedType::TIMESTAMP_MILLIS
-                ) || matches!(info.logical_type_ref(), Some(LogicalType::Time(it) | LogicalType::Timestamp(it)) if it.unit != TimeUnit::MICROS);
+                ) || matches!(
+                    info.logical_type_ref(),
+                    Some(LogicalType::Time(time) | LogicalType::Timestamp(time))
+                        if time.unit != TimeUnit::MICROS
+                );
                 if has_other_unit
                     || matches!(converted, ConvertedType::UINT_32 | ConvertedType::UINT_64)
                 {
                     return Err(unsupported(field, "has a type that Iceberg does not write"));
                 }
+
                 *next_leaf += 1;
                 let is_decimal = converted == ConvertedType::DECIMAL
                     || matches!(info.logical_type_ref(), Some(LogicalType::Decimal(_)));
@@ -242,6 +256,7 @@ impl Node {
                 fields => (Kind::Struct, Self::all(fields, present, lists, next_leaf)?),
             },
         };
+
         Ok(Self {
             id: info.id(),
             present,
@@ -262,11 +277,11 @@ impl Node {
             .copied()
             .unwrap_or(0);
         let skip = |cursors: &mut [Option<Cursor>]| {
-            cursors[self.leaves.clone()]
-                .iter_mut()
-                .flatten()
-                .for_each(|it| it.level += 1)
+            for cursor in cursors[self.leaves.clone()].iter_mut().flatten() {
+                cursor.level += 1;
+            }
         };
+
         match self.kind {
             _ if definition < self.present => {
                 skip(cursors);
@@ -296,9 +311,9 @@ impl Node {
         out: &mut Vec<u8>,
     ) -> Option<()> {
         loop {
-            self.parts
-                .iter()
-                .try_for_each(|part| part.write(cursors, out))?;
+            for part in &self.parts {
+                part.write(cursors, out)?;
+            }
             let first = cursors[self.leaves.start].as_ref()?;
             if first.column.repetitions.get(first.level) != Some(&level) {
                 return Some(());
@@ -308,10 +323,11 @@ impl Node {
 }
 
 fn write_fields(nodes: &[Node], cursors: &mut [Option<Cursor>], out: &mut Vec<u8>) -> Option<()> {
-    nodes.iter().try_for_each(|node| {
+    for node in nodes {
         row::begin_field(node.id, out);
-        node.write(cursors, out)
-    })
+        node.write(cursors, out)?;
+    }
+    Some(())
 }
 
 /// Returns the next rows, and where each ends.
@@ -326,6 +342,7 @@ fn assemble(
             return Err(damaged());
         }
     }
+
     let mut out = Vec::new();
     let ends = (0..count).map(|_| write_fields(nodes, cursors, &mut out).map(|()| out.len()));
     let ends = ends.collect::<Option<_>>().ok_or_else(damaged)?;
@@ -341,7 +358,8 @@ struct Cursor {
 }
 
 impl Cursor {
-    /// Replaces the column's entries with those of the next rows, and returns the count of these.
+    /// Replaces the column's entries with those of the next rows, and returns the number of rows
+    /// read.
     fn read(&mut self, rows: usize) -> Parsed<usize> {
         self.column.clear();
         let Column {
@@ -349,7 +367,9 @@ impl Cursor {
             definitions,
             repetitions,
         } = &mut self.column;
-        (self.level, self.value) = (0, 0);
+        self.level = 0;
+        self.value = 0;
+
         macro_rules! read_as {
             ($($values:ident $reader:ident),*) => {
                 match (values, &mut self.reader) {
@@ -367,7 +387,9 @@ impl Cursor {
 
     fn take(&mut self, is_decimal: bool) -> Option<Cell<'_>> {
         let at = self.value;
-        (self.level, self.value) = (self.level + 1, at + 1);
+        self.level += 1;
+        self.value = at + 1;
+
         let cell = match &self.column.values {
             Values::Boolean(values) => Cell::Boolean(*values.get(at)?),
             Values::Int32(values) => Cell::Long((*values.get(at)?).into()),
@@ -377,6 +399,7 @@ impl Cursor {
             Values::Bytes(values) => Cell::Bytes(values.get(at)?.data()),
             Values::Fixed(values) => Cell::Bytes(values.get(at)?.data()),
         };
+
         match cell {
             Cell::Long(number) if is_decimal => Some(Cell::Decimal(number.into())),
             Cell::Bytes(bytes) if is_decimal => decimal_from_bytes(bytes).map(Cell::Decimal),

@@ -46,6 +46,7 @@ impl Node {
         } else {
             lists
         };
+
         let mut parts = Vec::new();
         let mut end = first_leaf + usize::from(matches!(kind, Kind::Leaf(_)));
         for part in field.of.parts() {
@@ -53,6 +54,7 @@ impl Node {
             end = part.leaves.end;
             parts.push(part);
         }
+
         Self {
             id: field.id,
             leaves: first_leaf..end,
@@ -136,7 +138,8 @@ impl Shredder<'_> {
         }
     }
 
-    /// Most rows have their fields in the order of the schema, so the search begins behind the last one.
+    /// Most rows have their fields in the order of the schema, so each search begins after the last
+    /// match.
     fn add_fields(
         &mut self,
         parts: &[Node],
@@ -144,6 +147,7 @@ impl Shredder<'_> {
         definition: i16,
         repetition: i16,
     ) -> Result<()> {
+        // One bit for each part that the row has. Up to 256 parts need no allocation.
         let mut few = [0_u64; 4];
         let mut many = Vec::new();
         if parts.len() > 64 * few.len() {
@@ -154,6 +158,7 @@ impl Shredder<'_> {
         } else {
             &mut many[..]
         };
+
         let mut next = 0;
         let mut count = 0;
         for (id, cell) in fields {
@@ -165,8 +170,10 @@ impl Shredder<'_> {
             };
             self.add(&parts[at], cell, definition, repetition)?;
             seen[at / 64] |= 1 << (at % 64);
-            (next, count) = (at + 1, count + 1);
+            next = at + 1;
+            count += 1;
         }
+
         if count < parts.len() {
             for at in (0..parts.len()).filter(|at| seen[at / 64] & 1 << (at % 64) == 0) {
                 self.add(&parts[at], Cell::Null, definition, repetition)?;
@@ -238,6 +245,7 @@ fn stored_field(field: &Field) -> Result<Arc<Stored>> {
             return map(group, stored_field(&pair[0])?, stored_field(&pair[1])?).map(Arc::new);
         }
     };
+
     let (physical, logical) = stored_type(of);
     let mut leaf = Stored::primitive_type_builder(&field.name, physical).with_logical_type(logical);
     if physical == Physical::FIXED_LEN_BYTE_ARRAY {

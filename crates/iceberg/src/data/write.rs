@@ -44,10 +44,11 @@ impl Layout {
                 .property(&format!("write.metadata.metrics.column.{name}"))?
                 .unwrap_or(default))
         };
+
         let schema = table.schema();
         // A column of that name would make the files invalid. Only another writer can have made it.
         if schema.identifier_field_ids.is_empty()
-            || schema.fields.iter().any(|it| it.name == STAMP_NAME)
+            || schema.fields.iter().any(|field| field.name == STAMP_NAME)
         {
             return Self::new(table, schema, &mode, scratch);
         }
@@ -97,6 +98,7 @@ impl Layout {
                 )));
             }
         };
+
         let stored = stored_schema(&schema.fields).context(FAILED)?;
         let mut properties = WriterProperties::builder().set_compression(compression);
         // Java compares UUIDs with a sign, so by these statistics it would skip row groups that have the UUID.
@@ -109,10 +111,13 @@ impl Layout {
                     .set_column_statistics_enabled(leaf.path().clone(), EnabledStatistics::None);
             }
         }
-        let metrics = schema
-            .scalars()
-            .into_iter()
-            .map(|it| Ok((it.id, Metrics::new(it.id, it.of, mode(&it.name)?))));
+
+        let metrics = schema.scalars().into_iter().map(|scalar| {
+            Ok((
+                scalar.id,
+                Metrics::new(scalar.id, scalar.of, mode(&scalar.name)?),
+            ))
+        });
         Ok(Self {
             root: Node::root(&schema.fields),
             stored,
@@ -141,7 +146,7 @@ fn with_stamp(mut fields: Vec<Field>) -> Schema {
 pub(crate) struct FileWriter<'l> {
     layout: &'l Layout,
     file: SerializedFileWriter<SpooledTempFile>,
-    /// By leaf. The next row group uses their memory again.
+    /// By leaf. The next row group reuses their memory.
     columns: Vec<Column>,
     metrics: Vec<Option<Metrics>>,
     group_bytes: usize,
@@ -164,6 +169,7 @@ impl<'l> FileWriter<'l> {
             Arc::clone(&layout.properties),
         );
         let file = file.context(FAILED)?;
+
         let ids = file
             .schema_descr()
             .columns()
@@ -205,7 +211,7 @@ impl<'l> FileWriter<'l> {
         if self.columns.is_empty() {
             let leaves = self.file.schema_descr().columns().iter();
             self.columns = leaves
-                .map(|it| Column::new(it.physical_type()))
+                .map(|leaf| Column::new(leaf.physical_type()))
                 .collect::<Result<_, _>>()
                 .context(FAILED)?;
         }
@@ -230,11 +236,17 @@ impl<'l> FileWriter<'l> {
 
     fn end_group(&mut self) -> Result<(), Error> {
         for (column, metrics) in self.columns.iter().zip(&mut self.metrics) {
-            metrics.iter_mut().for_each(|metrics| metrics.add(column));
+            if let Some(metrics) = metrics {
+                metrics.add(column);
+            }
         }
-        (self.group_bytes, self.group_rows) = (0, 0);
+
+        self.group_bytes = 0;
+        self.group_rows = 0;
         write_group(&mut self.file, &mut self.columns.iter().map(Ok)).context(FAILED)?;
-        self.columns.iter_mut().for_each(Column::clear);
+        for column in &mut self.columns {
+            column.clear();
+        }
         Ok(())
     }
 
@@ -242,6 +254,7 @@ impl<'l> FileWriter<'l> {
         if self.group_rows > 0 {
             self.end_group()?;
         }
+
         let mut file = DataFile {
             format: "PARQUET".to_owned(),
             rows: self.rows,
@@ -253,14 +266,15 @@ impl<'l> FileWriter<'l> {
                 .iter()
                 .map(|group| group.column(at).compressed_size())
                 .sum();
-            metrics
-                .iter()
-                .for_each(|metrics| metrics.describe(self.rows as i64, bytes, &mut file.details));
+            if let Some(metrics) = metrics {
+                metrics.describe(self.rows as i64, bytes, &mut file.details);
+            }
         }
         file.details.split_offsets = groups
             .iter()
             .map(|group| group.column(0).byte_range().0 as i64)
             .collect();
+
         let mut content = self.file.into_inner().context(FAILED)?;
         file.bytes = std::io::Seek::stream_position(&mut content)?;
         Ok(Written { file, content })

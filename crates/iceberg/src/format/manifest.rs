@@ -62,7 +62,7 @@ pub(crate) struct Details {
     referenced_data_file: Option<String>,
 }
 
-/// The id and the name of each map, and the id of its key. That of its value is the next.
+/// The id and the name of each map, and the id of its key. The id of its value is one higher.
 const COUNTS: [(i32, &str, i32); 4] = [
     (108, "column_sizes", 117),
     (109, "value_counts", 119),
@@ -91,6 +91,7 @@ pub(crate) fn encode(
             .collect(),
         ..Manifest::default()
     };
+
     let notes = [
         ("schema", json!(schema).to_string()),
         ("schema-id", schema.schema_id.to_string()),
@@ -107,6 +108,7 @@ pub(crate) fn encode(
             .to_owned(),
         ),
     ];
+
     let mut file = FileWriter::new(&entry_schema(partitioner).to_string(), Codec::Null, &notes);
     for entry in entries {
         let out = file.next_record();
@@ -119,13 +121,16 @@ pub(crate) fn encode(
             out.put_optional(number, Encode::put_long);
         }
         encode_file(out, partitioner, &entry.file);
+
         manifest.files[entry.status as usize] += 1;
         manifest.rows[entry.status as usize] += entry.file.rows as i64;
-        if let Some(number) = entry.sequence_numbers[0].filter(|_| entry.status != Status::Deleted)
+        if let Some(number) = entry.sequence_numbers[0]
+            && entry.status != Status::Deleted
         {
             manifest.min_sequence_number = manifest.min_sequence_number.min(number);
         }
     }
+
     let file = file.finish();
     manifest.length = file.len() as i64;
     (file, manifest)
@@ -152,6 +157,7 @@ fn encode_file(out: &mut Vec<u8>, partitioner: &Partitioner, file: &DataFile) {
     out.put_long(file.content as i64);
     out.put_bytes(file.path.as_bytes());
     out.put_bytes(file.format.as_bytes());
+
     let mut cells = Cells(&file.partition);
     for (_, of) in partitioner.fields() {
         out.put_optional(
@@ -159,14 +165,14 @@ fn encode_file(out: &mut Vec<u8>, partitioner: &Partitioner, file: &DataFile) {
             |out, cell| encode_cell(out, of, cell),
         );
     }
+
     out.put_long(file.rows as i64);
     out.put_long(file.bytes as i64);
     let details = &file.details;
     for counts in &details.counts {
         put_some(out, counts, |out, (id, count)| {
-            [i64::from(*id), *count]
-                .into_iter()
-                .for_each(|it| out.put_long(it))
+            out.put_long(i64::from(*id));
+            out.put_long(*count);
         });
     }
     for bounds in &details.bounds {
@@ -175,6 +181,7 @@ fn encode_file(out: &mut Vec<u8>, partitioner: &Partitioner, file: &DataFile) {
             out.put_bytes(bound);
         });
     }
+
     out.put_optional(details.key_metadata.as_deref(), Encode::put_bytes);
     put_some(out, &details.split_offsets, |out, offset| {
         out.put_long(*offset)
@@ -203,7 +210,7 @@ fn encode_cell(out: &mut Vec<u8>, of: Primitive, cell: Cell<'_>) {
 }
 
 fn entry_schema(partitioner: &Partitioner) -> Json {
-    let partition = partitioner.fields().map(|(it, of)| {
+    let partition = partitioner.fields().map(|(field, of)| {
         // Avro allows few characters in names, and readers go by the ids.
         let plain = |c: char| {
             if c.is_ascii_alphanumeric() || c == '_' {
@@ -212,14 +219,15 @@ fn entry_schema(partitioner: &Partitioner) -> Json {
                 format!("_x{:X}", c as u32)
             }
         };
-        let start = if it.name.starts_with(|c: char| c.is_ascii_digit()) {
+        let start = if field.name.starts_with(|c: char| c.is_ascii_digit()) {
             "_"
         } else {
             ""
         };
-        let name = start.to_owned() + &it.name.chars().map(plain).collect::<String>();
-        optional(it.field_id, &name, avro_type(it.field_id, of))
+        let name = start.to_owned() + &field.name.chars().map(plain).collect::<String>();
+        optional(field.field_id, &name, avro_type(field.field_id, of))
     });
+
     let map = |(id, name, key): (i32, &str, i32), of: &str| {
         let pair = vec![required(key, "key", "int"), required(key + 1, "value", of)];
         let items = record(&format!("k{key}_v{}", key + 1), pair);
@@ -229,6 +237,7 @@ fn entry_schema(partitioner: &Partitioner) -> Json {
             json!({ "type": "array", "items": items, "logicalType": "map" }),
         )
     };
+
     let mut file = vec![
         required(134, "content", "int"),
         required(100, "file_path", "string"),
@@ -237,8 +246,8 @@ fn entry_schema(partitioner: &Partitioner) -> Json {
         required(103, "record_count", "long"),
         required(104, "file_size_in_bytes", "long"),
     ];
-    file.extend(COUNTS.map(|it| map(it, "long")));
-    file.extend(BOUNDS.map(|it| map(it, "bytes")));
+    file.extend(COUNTS.map(|ids| map(ids, "long")));
+    file.extend(BOUNDS.map(|ids| map(ids, "bytes")));
     file.extend([
         optional(131, "key_metadata", "bytes"),
         optional(132, "split_offsets", list(133, "long")),
@@ -246,6 +255,7 @@ fn entry_schema(partitioner: &Partitioner) -> Json {
         optional(140, "sort_order_id", "int"),
         optional(143, "referenced_data_file", "string"),
     ]);
+
     let entry = vec![
         required(0, "status", "int"),
         optional(1, "snapshot_id", "long"),
@@ -279,19 +289,20 @@ fn avro_type(id: i32, of: Primitive) -> Json {
 
 /// Returns the entries with what they inherit from their manifest.
 pub(crate) fn decode(file: &[u8], manifest: &Manifest) -> Result<Vec<Entry>, Error> {
-    let entries = avro::read(file, |it| {
+    let entries = avro::read(file, |record| {
         let status = *[Status::Existing, Status::Added, Status::Deleted]
-            .get(it.number::<usize>("status")?)?;
+            .get(record.number::<usize>("status")?)?;
         let inherited = (status == Status::Added || manifest.sequence_number == 0)
             .then_some(manifest.sequence_number);
         Some(Entry {
             status,
-            snapshot_id: it.number("snapshot_id").unwrap_or(manifest.snapshot_id),
+            snapshot_id: record.number("snapshot_id").unwrap_or(manifest.snapshot_id),
             sequence_numbers: ["sequence_number", "file_sequence_number"]
-                .map(|name| it.number(name).or(inherited)),
-            file: decode_file(Record::of(it.get("data_file"))?, manifest.spec_id)?,
+                .map(|name| record.number(name).or(inherited)),
+            file: decode_file(Record::of(record.get("data_file"))?, manifest.spec_id)?,
         })
     })?;
+
     // A file that is cut between two blocks is valid Avro, and the upkeep would remove the files that it lacks.
     if (entries.len() as i128) < manifest.files.into_iter().map(i128::from).sum() {
         return Err(Error::new(
@@ -301,42 +312,45 @@ pub(crate) fn decode(file: &[u8], manifest: &Manifest) -> Result<Vec<Entry>, Err
     Ok(entries)
 }
 
-fn decode_file(it: Record<'_>, spec_id: i32) -> Option<DataFile> {
+fn decode_file(record: Record<'_>, spec_id: i32) -> Option<DataFile> {
     let mut details = Details {
-        key_metadata: it.bytes("key_metadata"),
-        split_offsets: it.items("split_offsets", avro::number)?,
-        equality_ids: it.items("equality_ids", avro::number)?,
-        sort_order_id: it.number("sort_order_id"),
-        referenced_data_file: it.text("referenced_data_file").map(str::to_owned),
+        key_metadata: record.bytes("key_metadata"),
+        split_offsets: record.items("split_offsets", avro::number)?,
+        equality_ids: record.items("equality_ids", avro::number)?,
+        sort_order_id: record.number("sort_order_id"),
+        referenced_data_file: record.text("referenced_data_file").map(str::to_owned),
         ..Details::default()
     };
+
     for (counts, (_, name, _)) in details.counts.iter_mut().zip(COUNTS) {
-        *counts = it.items(name, |pair| {
-            Record::of(pair).and_then(|it| it.number("key").zip(it.number("value")))
+        *counts = record.items(name, |pair| {
+            Record::of(pair).and_then(|pair| pair.number("key").zip(pair.number("value")))
         })?;
     }
     for (bounds, (_, name, _)) in details.bounds.iter_mut().zip(BOUNDS) {
-        *bounds = it.items(name, |pair| {
-            Record::of(pair).and_then(|it| it.number("key").zip(it.bytes("value")))
+        *bounds = record.items(name, |pair| {
+            Record::of(pair).and_then(|pair| pair.number("key").zip(pair.bytes("value")))
         })?;
     }
+
     let mut partition = Partition::new();
-    for (_, value) in Record::of(it.get("partition"))?.0 {
+    for (_, value) in Record::of(record.get("partition"))?.0 {
         decode_cell(value)?.write(&mut partition);
     }
+
     let contents = [
         Content::Data,
         Content::PositionDeletes,
         Content::EqualityDeletes,
     ];
     Some(DataFile {
-        content: *contents.get(it.number("content").unwrap_or(0_usize))?,
-        path: it.text("file_path")?.to_owned(),
-        format: it.text("file_format")?.to_owned(),
+        content: *contents.get(record.number("content").unwrap_or(0_usize))?,
+        path: record.text("file_path")?.to_owned(),
+        format: record.text("file_format")?.to_owned(),
         spec_id,
         partition,
-        rows: it.number("record_count")?,
-        bytes: it.number("file_size_in_bytes")?,
+        rows: record.number("record_count")?,
+        bytes: record.number("file_size_in_bytes")?,
         details: Box::new(details),
     })
 }

@@ -55,6 +55,7 @@ pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
         ("sequence-number", snapshot.sequence_number.to_string()),
         ("format-version", "2".to_owned()),
     ];
+
     let mut file = FileWriter::new(&schema().to_string(), Codec::Null, &notes);
     for manifest in manifests {
         let out = file.next_record();
@@ -65,10 +66,11 @@ pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
         out.put_long(manifest.sequence_number);
         out.put_long(manifest.min_sequence_number);
         out.put_long(manifest.snapshot_id);
+
         for [existing, added, deleted] in [manifest.files, manifest.rows] {
-            [added, existing, deleted]
-                .into_iter()
-                .for_each(|count| out.put_long(count));
+            for count in [added, existing, deleted] {
+                out.put_long(count);
+            }
         }
         let ranges = Some(&manifest.partitions).filter(|_| !manifest.hides_ranges);
         out.put_optional(ranges, |out, ranges| out.put_items(ranges, encode_range));
@@ -112,10 +114,10 @@ fn schema() -> serde_json::Value {
 }
 
 pub(crate) fn decode(file: &[u8]) -> Result<Vec<Manifest>, Error> {
-    avro::read(file, |it| {
+    avro::read(file, |record| {
         // Older writers have `data_` in the names of the counts of files.
         let count = |status: &str, unit: &str| {
-            let named = |infix: &str| it.number(&format!("{status}_{infix}{unit}_count"));
+            let named = |infix: &str| record.number(&format!("{status}_{infix}{unit}_count"));
             named("").or_else(|| named("data_"))
         };
         let counts = |unit| {
@@ -125,29 +127,30 @@ pub(crate) fn decode(file: &[u8]) -> Result<Vec<Manifest>, Error> {
                 count("deleted", unit)?,
             ])
         };
+
         Some(Manifest {
-            path: it.text("manifest_path")?.to_owned(),
-            length: it.number("manifest_length")?,
-            spec_id: it.number("partition_spec_id")?,
-            has_deletes: it.number("content") == Some(1),
-            sequence_number: it.number("sequence_number").unwrap_or(0),
-            min_sequence_number: it.number("min_sequence_number").unwrap_or(0),
-            snapshot_id: it.number("added_snapshot_id")?,
+            path: record.text("manifest_path")?.to_owned(),
+            length: record.number("manifest_length")?,
+            spec_id: record.number("partition_spec_id")?,
+            has_deletes: record.number("content") == Some(1),
+            sequence_number: record.number("sequence_number").unwrap_or(0),
+            min_sequence_number: record.number("min_sequence_number").unwrap_or(0),
+            snapshot_id: record.number("added_snapshot_id")?,
             files: counts("files")?,
             rows: counts("rows")?,
-            partitions: it.items("partitions", |range| decode_range(Record::of(range)?))?,
+            partitions: record.items("partitions", |range| decode_range(Record::of(range)?))?,
             hides_ranges: false,
-            key_metadata: it.bytes("key_metadata"),
+            key_metadata: record.bytes("key_metadata"),
         })
     })
 }
 
-fn decode_range(it: Record<'_>) -> Option<Range> {
-    let lower = it.bytes("lower_bound");
-    let upper = it.bytes("upper_bound");
+fn decode_range(record: Record<'_>) -> Option<Range> {
+    let lower = record.bytes("lower_bound");
+    let upper = record.bytes("upper_bound");
     Some(Range {
-        has_null: it.truth("contains_null")?,
-        has_nan: it.truth("contains_nan"),
+        has_null: record.truth("contains_null")?,
+        has_nan: record.truth("contains_nan"),
         lower,
         upper,
     })

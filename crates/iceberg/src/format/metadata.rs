@@ -72,22 +72,24 @@ impl Metadata {
             #[serde(rename = "format-version")]
             number: i32,
         }
+
         let parsed = serde_json::from_str::<Self>(json);
         let version = match &parsed {
             Ok(metadata) => metadata.format_version,
             Err(_) => serde_json::from_str(json).map_or(2, |version: Version| version.number),
         };
+
         match parsed {
             _ if version != 2 => Err(Error::halt(format!(
                 "the table has version {version} of Iceberg's format, and only version 2 can be written"
             ))),
-            Ok(it)
-                if it
+            Ok(metadata)
+                if metadata
                     .schemas
                     .iter()
-                    .any(|schema| schema.schema_id == it.current_schema_id) =>
+                    .any(|schema| schema.schema_id == metadata.current_schema_id) =>
             {
-                Ok(it)
+                Ok(metadata)
             }
             Ok(_) => Err(Error::new("the table's metadata lacks its current schema")),
             Err(error) => Err(Error::new(format!(
@@ -99,14 +101,14 @@ impl Metadata {
     pub(crate) fn schema(&self) -> &Schema {
         self.schemas
             .iter()
-            .find(|it| it.schema_id == self.current_schema_id)
+            .find(|schema| schema.schema_id == self.current_schema_id)
             .expect("`parse` has checked it")
     }
 
     pub(crate) fn next_schema_id(&self) -> i32 {
         self.schemas
             .iter()
-            .map(|it| it.schema_id)
+            .map(|schema| schema.schema_id)
             .max()
             .unwrap_or(0)
             .saturating_add(1)
@@ -137,16 +139,16 @@ impl Metadata {
     pub(crate) fn current(&self) -> Option<&Snapshot> {
         self.snapshots
             .iter()
-            .rfind(|it| Some(it.snapshot_id) == self.current_snapshot_id)
+            .rfind(|snapshot| Some(snapshot.snapshot_id) == self.current_snapshot_id)
     }
 
     /// Returns a snapshot and those of its ancestors that have not expired, the newest first.
     pub(crate) fn ancestry(&self, id: Option<i64>) -> Vec<&Snapshot> {
-        // Each snapshot is taken once, so a damaged table cannot lead in a circle.
+        // Each snapshot is taken once, so a damaged table cannot cause an endless loop.
         let mut by_id: HashMap<_, _> = self
             .snapshots
             .iter()
-            .map(|it| (it.snapshot_id, it))
+            .map(|snapshot| (snapshot.snapshot_id, snapshot))
             .collect();
         let first = id.and_then(|id| by_id.remove(&id));
         std::iter::successors(first, |child| by_id.remove(&child.parent_snapshot_id?)).collect()
@@ -245,7 +247,7 @@ pub(crate) enum Update {
 pub(crate) struct NewTable {
     pub(crate) schema: Schema,
     pub(crate) partition_spec: Spec,
-    /// `None` leaves the place of the files to the catalog.
+    /// `None` leaves the location of the files to the catalog.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) location: Option<String>,
     pub(crate) properties: Properties,

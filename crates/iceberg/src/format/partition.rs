@@ -59,15 +59,16 @@ impl Partitioner {
             let found = schemas
                 .clone()
                 .flat_map(Schema::scalars)
-                .find(|it| it.id == field.source_id);
-            let found = found.filter(|it| field.transform.takes(it.of));
-            found.map(|it| (it.path, it.of)).ok_or_else(|| {
+                .find(|column| column.id == field.source_id);
+            let found = found.filter(|column| field.transform.takes(column.of));
+            found.map(|column| (column.path, column.of)).ok_or_else(|| {
                 Error::halt(format!(
                     "the partition field {} has no column that fits its transform",
                     field.name
                 ))
             })
         };
+
         Ok(Self {
             sources: spec.fields.iter().map(source).collect::<Result<_, _>>()?,
             spec: spec.clone(),
@@ -133,6 +134,7 @@ impl Transform {
             }
         };
         let civil = |time: i64| civil_from_ms(days(time) * DAY_MS);
+
         match (self, cell) {
             (Self::Identity, _) => cell,
             (Self::Bucket(count), Cell::Long(number)) => bucket(count, &number.to_le_bytes()),
@@ -148,8 +150,8 @@ impl Transform {
                     cut
                 })
             }
-            (Self::Truncate(width), Cell::Decimal(it)) => {
-                Cell::Decimal(it - it.rem_euclid(width.into()))
+            (Self::Truncate(width), Cell::Decimal(number)) => {
+                Cell::Decimal(number - number.rem_euclid(width.into()))
             }
             (Self::Truncate(width), Cell::Bytes(bytes)) => {
                 Cell::Bytes(prefix(of, bytes, width as usize))
@@ -180,6 +182,7 @@ fn murmur3(bytes: &[u8]) -> u32 {
             .rotate_left(15)
             .wrapping_mul(0x1b87_3593)
     };
+
     let (words, tail) = bytes.as_chunks::<4>();
     let mut hash = words.iter().fold(0_u32, |hash, word| {
         (hash ^ scramble(u32::from_le_bytes(*word)))
@@ -209,6 +212,7 @@ impl TryFrom<String> for Transform {
                 .ok()?;
             (number > 0).then_some(number as u32)
         };
+
         let plain = [
             Self::Identity,
             Self::Year,

@@ -1,7 +1,8 @@
-//! Rows in memory: fields by their ids, in any order, with values that say their own length.
+//! Rows in memory: fields by their ids, in any order, with values that carry their own length.
 //!
-//! A row does not depend on a version of its table's schema. A field that it lacks is null, a field that the
-//! schema lacks is passed over, and a widened column has the same cells as before. The bytes are never stored.
+//! A row does not depend on a version of its table's schema. A field that it lacks is null, a field
+//! that the schema lacks is skipped, and a widened column has the same cells as before. The bytes
+//! are never stored.
 
 use std::cmp::Ordering;
 
@@ -148,7 +149,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     Some(*head)
 }
 
-/// The field's cell has to follow.
+/// Writes a field's id. The field's cell has to follow.
 #[inline]
 pub(crate) fn begin_field(id: i32, out: &mut Vec<u8>) {
     out.extend_from_slice(&id.to_le_bytes());
@@ -179,7 +180,7 @@ pub(crate) fn decimal_from_bytes(bytes: &[u8]) -> Option<i128> {
     Some(i128::from_be_bytes(all))
 }
 
-/// Returns the fewest bytes that hold a number in that form.
+/// Returns the fewest bytes that hold a number in two's complement, the highest byte first.
 pub(crate) fn decimal_to_bytes(number: i128) -> Vec<u8> {
     let spare_bits = if number < 0 {
         number.leading_ones()

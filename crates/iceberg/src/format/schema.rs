@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::row::{Cell, decimal_to_bytes};
 use crate::limits::PRECISION_MAX;
 
-/// The column that the files of upserts have beside those of the schema (`table/stamp.rs`). Readers pass over it as
-/// over a dropped one. Its id is above all that a catalog assigns, and below those that Iceberg reserves.
+/// The column that the files of upserts have beside those of the schema (`table/stamp.rs`). Readers
+/// skip it like a dropped column. Its id is above all that a catalog assigns, and below those that
+/// Iceberg reserves.
 pub(crate) const STAMP_ID: i32 = 2_147_480_000;
 pub(crate) const STAMP_NAME: &str = "_klamm_stamp";
 
@@ -163,6 +164,7 @@ impl Schema {
                 }
             }
         }
+
         let mut all = Vec::new();
         add(&self.fields, "", &[], &mut all);
         all
@@ -184,7 +186,7 @@ impl Primitive {
             .then_some(Self::Decimal { precision, scale })
     }
 
-    /// Returns the bytes of a fixed-length decimal with so many digits.
+    /// Returns the size in bytes of a fixed-length decimal with this many digits.
     pub(crate) fn decimal_bytes(precision: u32) -> usize {
         decimal_to_bytes(10_i128.pow(precision) - 1).len()
     }
@@ -226,6 +228,7 @@ impl FromStr for Primitive {
                 .ok()?;
             (length > 0).then_some(Self::Fixed(length as u32))
         };
+
         let named = NAMES
             .iter()
             .find(|(_, name)| *name == text)
@@ -347,10 +350,10 @@ impl From<Type> for StoredType {
         match of {
             Type::Primitive(of) => Self::Primitive(of),
             Type::Struct(fields) => Self::Struct { fields },
-            Type::List(it) => Self::List {
-                element_id: it.id,
-                element: it.of,
-                element_required: it.required,
+            Type::List(element) => Self::List {
+                element_id: element.id,
+                element: element.of,
+                element_required: element.required,
             },
             Type::Map(pair) => {
                 let [key, value] = *pair;

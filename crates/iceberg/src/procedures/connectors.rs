@@ -16,9 +16,10 @@ pub(super) const STOP_WAIT: Duration = Duration::from_secs(120);
 /// The body of a worker's answer, or null if it has none.
 pub type Answer<'a> = LocalBoxFuture<'a, Result<Value, Box<dyn std::error::Error + Send + Sync>>>;
 
-/// The REST API of a Connect worker. This crate stands below Connect's runtime, so the caller brings the client.
+/// The REST API of a Connect worker. This crate does not depend on Connect's runtime, so the caller
+/// supplies the client.
 pub trait ConnectApi {
-    /// Sends a request to the path of these segments, and again while a rebalance is in its way.
+    /// Sends a request to the path of these segments, and retries it during a rebalance.
     fn request<'a>(
         &'a self,
         method: &'a str,

@@ -17,7 +17,7 @@ use super::{Error, Sink, Sinks};
 use crate::manage::Tables;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-/// A rebuild gives up if the new table gains nothing for so long, and for two commit intervals.
+/// A rebuild gives up if the new table gains nothing for this long plus two commit intervals.
 const STALL_MAX: Duration = Duration::from_secs(600);
 
 /// The settings that say which table is meant.
@@ -32,13 +32,14 @@ const FIXED_SETTINGS: [&str; 4] = [
 pub struct RebuildOptions {
     /// The settings of the table's connector after the rebuild.
     pub settings: Settings,
-    /// Partitions with the first offset that the new table gets of them. It gets all of the others.
+    /// Partitions with the first offset that the new table gets of them. The other partitions are
+    /// read from their start.
     pub from: Vec<(i32, i64)>,
     /// Goes on although the topic's first records have been deleted.
     pub allows_missing: bool,
 }
 
-/// How far a rebuild is.
+/// The progress of a rebuild.
 #[derive(Debug)]
 pub enum Progress<'a> {
     /// The new table's connector has been created.

@@ -9,12 +9,13 @@ use crate::sink::table_name;
 
 /// The default of the setting `table`.
 pub const DEFAULT_TABLE: &str = "default.${topic}";
-/// The connector that fills a table's successor has this before the name of the table's own.
+/// The name of the connector that fills a table's successor is this prefix and the name of the
+/// table's own connector.
 const REBUILD_PREFIX: &str = "rebuild-";
 
 /// A topic's table with the settings of its connector.
 pub struct Sink {
-    /// What the connector and its tasks report.
+    /// The status that the connector and its tasks report.
     pub status: Table,
     /// The connector's settings.
     pub settings: Settings,

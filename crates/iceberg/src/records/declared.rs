@@ -21,7 +21,11 @@ fn fields(text: &str, depth: usize) -> Result<Vec<Field>, String> {
                 rest.split_once('`')
             });
         let (name, of) = split.ok_or_else(|| format!("'{item}' is not a name and a type"))?;
-        if name.is_empty() || fields.iter().any(|it| it.name.eq_ignore_ascii_case(name)) {
+        if name.is_empty()
+            || fields
+                .iter()
+                .any(|field| field.name.eq_ignore_ascii_case(name))
+        {
             return Err(format!("the name '{name}' is empty or comes twice"));
         }
         fields.push(Field::optional(
@@ -33,7 +37,7 @@ fn fields(text: &str, depth: usize) -> Result<Vec<Field>, String> {
 }
 
 fn parse_type(text: &str, depth: usize) -> Result<Type, String> {
-    let Some((kind, inner)) = text.strip_suffix('>').and_then(|it| it.split_once('<')) else {
+    let Some((kind, inner)) = text.strip_suffix('>').and_then(|rest| rest.split_once('<')) else {
         return text.to_lowercase().parse().map(Type::Primitive);
     };
     match (kind.trim().to_lowercase().as_str(), &items(inner)[..]) {
@@ -69,10 +73,11 @@ fn items(text: &str) -> Vec<&str> {
 /// Parses a list such as `region, day(placed), bucket(16, id)`. A number may also stand after its column.
 pub(crate) fn partitioning(text: &str) -> Result<Vec<(String, Transform)>, Error> {
     let parse = |item: &str| {
-        let Some((name, arguments)) = item.strip_suffix(')').and_then(|it| it.split_once('('))
+        let Some((name, arguments)) = item.strip_suffix(')').and_then(|rest| rest.split_once('('))
         else {
             return (!item.contains(['(', ')'])).then(|| (item.to_owned(), Transform::Identity));
         };
+
         let name = name.trim().to_lowercase();
         let (column, transform) = match items(arguments)[..] {
             [column] => (column, name.trim_end_matches('s').to_owned()),
@@ -83,6 +88,7 @@ pub(crate) fn partitioning(text: &str) -> Result<Vec<(String, Transform)>, Error
         };
         Some((column.to_owned(), Transform::try_from(transform).ok()?))
     };
+
     let advice =
         "write COLUMN, year(COLUMN), month, day, hour, bucket(N, COLUMN) or truncate(N, COLUMN)";
     let all = items(text).into_iter();
@@ -99,7 +105,7 @@ pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Res
         .zip(partitioning)
         .map(|(field_id, (column, transform))| {
             let advice = "change it, or declare the column in `columns`";
-            let source = scalars.iter().find(|it| it.name == *column);
+            let source = scalars.iter().find(|scalar| scalar.name == *column);
             let source = source.ok_or_else(|| {
                 Error::halt(format!(
                     "partition.by names {column}, which the records lack; {advice}"
@@ -111,6 +117,7 @@ pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Res
                     source.of
                 )));
             }
+
             let mut name = column.clone();
             if *transform != Transform::Identity {
                 name = format!(
@@ -121,13 +128,14 @@ pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Res
                 while schema
                     .all_fields()
                     .iter()
-                    .map(|it| &it.name)
-                    .chain(scalars.iter().map(|it| &it.name))
-                    .any(|it| folded(it) == folded(&name))
+                    .map(|field| &field.name)
+                    .chain(scalars.iter().map(|scalar| &scalar.name))
+                    .any(|taken| folded(taken) == folded(&name))
                 {
                     name.push('_');
                 }
             }
+
             Ok(SpecField {
                 source_id: source.id,
                 field_id,
@@ -135,6 +143,7 @@ pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Res
                 transform: *transform,
             })
         });
+
     Ok(Spec {
         spec_id: 0,
         fields: fields.collect::<Result<_, _>>()?,

@@ -4,7 +4,7 @@ use klamm_formats::json::{Kind, Node};
 
 use super::input::{Input, Scalar};
 use super::misfit::Misfit;
-use super::names::{Place, field_name};
+use super::names::{ColumnMatch, field_name};
 use super::scalar;
 use super::shape::Shape;
 use crate::format::row::{self, Cell, Fields};
@@ -19,8 +19,10 @@ pub(super) struct StructWriter<'w> {
     start: usize,
     /// Most records have their fields in the order of the columns, so the search for a name begins here.
     next: usize,
-    /// The first 128 fields that were written, and the index behind the last of all.
-    written: (u128, usize),
+    /// One bit for each of the first 128 fields that was written.
+    written_bits: u128,
+    /// The index after the last field that was written.
+    written_end: usize,
     allows_unchanged: bool,
     has_unchanged: bool,
     /// The members of a JSON object with the values that fit no column. `None` if such a value is an error.
@@ -41,7 +43,8 @@ impl<'w> StructWriter<'w> {
             start: out.len(),
             out,
             next: 0,
-            written: (0, 0),
+            written_bits: 0,
+            written_end: 0,
             allows_unchanged: false,
             has_unchanged: false,
             rescued: None,
@@ -95,12 +98,13 @@ impl<'w> StructWriter<'w> {
             .fields
             .get(at)
             .filter(|field| field_name(field) == name)?;
-        if at < self.written.1 || Some(field.id) == self.shape.rescue_id {
+        if at < self.written_end || Some(field.id) == self.shape.rescue_id {
             return None;
         }
         let Type::Primitive(of) = field.of else {
             return None;
         };
+
         let cell = match (of, value.kind()) {
             (Primitive::String, Kind::String) if !self.is_unchanged(Input::Json(value)) => {
                 Cell::Bytes(value.text().as_bytes())
@@ -114,6 +118,7 @@ impl<'w> StructWriter<'w> {
             }
             _ => return None,
         };
+
         row::begin_field(field.id, self.out);
         cell.write(self.out);
         self.note_written(at);
@@ -127,16 +132,16 @@ impl<'w> StructWriter<'w> {
 
     #[inline]
     fn note_written(&mut self, at: usize) {
-        (self.next, self.written) = (
-            at + 1,
-            (self.written.0 | bit_of(at), self.written.1.max(at + 1)),
-        );
+        self.next = at + 1;
+        self.written_bits |= bit_of(at);
+        self.written_end = self.written_end.max(at + 1);
     }
 
     pub(super) fn put(&mut self, name: &str, input: Input<'_>) -> Result<(), Misfit> {
         if input.is_null() {
             return Ok(());
         }
+
         let before = self.out.len();
         match (self.put_in_column(name, input), &mut self.rescued) {
             (Ok(None), _) => {}
@@ -161,18 +166,20 @@ impl<'w> StructWriter<'w> {
             .names
             .find(self.parent, self.fields, name, self.next)
         {
-            Place::Column(at) => at,
-            Place::Dropped => return Ok(None),
-            Place::Unknown => {
+            ColumnMatch::Column(at) => at,
+            ColumnMatch::Dropped => return Ok(None),
+            ColumnMatch::Unknown => {
                 return Err(Misfit::new("the table has no such column").in_field(name));
             }
         };
+
         let field = &self.fields[at];
         let before = self.out.len();
         let mut rescued = None;
         if Some(field.id) == self.shape.rescue_id {
             return Err(Misfit::new("its column is the rescue column").in_field(name));
         }
+
         row::begin_field(field.id, self.out);
         let in_field = |misfit: Misfit| misfit.in_field(name);
         if self.is_unchanged(input) {
@@ -183,10 +190,13 @@ impl<'w> StructWriter<'w> {
         } else {
             write(self.shape, field, input, self.out).map_err(in_field)?;
         }
+
+        // Only a field that may have been written before costs a search. One beyond the first 128
+        // has no bit to say so.
         let bit = bit_of(at);
-        if at < self.written.1 && (bit == 0 || self.written.0 & bit != 0) {
+        if at < self.written_end && (bit == 0 || self.written_bits & bit != 0) {
             let [earlier, again] = [self.start..before, before..self.out.len()]
-                .map(|it| Fields(&self.out[it]).get(field.id));
+                .map(|range| Fields(&self.out[range]).get(field.id));
             match earlier {
                 Cell::Null => {}
                 _ if earlier == again || again == Cell::Unchanged => self.out.truncate(before),
@@ -197,6 +207,7 @@ impl<'w> StructWriter<'w> {
                 }
             }
         }
+
         self.note_written(at);
         Ok(rescued)
     }
@@ -241,18 +252,18 @@ impl<'w> StructWriter<'w> {
         written.count() == ids.len() && { written }.all(|(id, _)| ids.contains(&id))
     }
 
-    /// Returns whether a field is unchanged.
+    /// Fails if a required field is missing. Returns whether a field is unchanged.
     pub(super) fn finish(self) -> Result<bool, Misfit> {
         let is_missing = |(at, field): &(usize, &Field)| {
             let is_written = self
-                .written
-                .0
+                .written_bits
                 .checked_shr(*at as u32)
                 .is_some_and(|bits| bits & 1 == 1);
             field.required
                 && !is_written
                 && Fields(&self.out[self.start..]).get(field.id) == Cell::Null
         };
+
         match self.fields.iter().enumerate().find(is_missing) {
             Some((_, field)) => {
                 Err(Misfit::new("it is null, and its column is required").in_field(&field.name))
@@ -321,6 +332,7 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
                     .and_then(|()| write_part(shape, &pair[1], value, out))
             };
             input.members(put).ok_or_else(unfit)??;
+
             // JSON may repeat a name, and readers refuse a whole file for such a map.
             let mut keys: Vec<_> = row::Cells(&out[start..])
                 .step_by(2)
@@ -342,12 +354,12 @@ fn write_part(
     input: Input<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), Misfit> {
-    match input.is_null() {
-        true if part.required => Err(Misfit::new(format!("a required {} is null", part.name))),
-        true => {
-            Cell::Null.write(out);
-            Ok(())
-        }
-        false => write(shape, part, input, out),
+    if !input.is_null() {
+        return write(shape, part, input, out);
     }
+    if part.required {
+        return Err(Misfit::new(format!("a required {} is null", part.name)));
+    }
+    Cell::Null.write(out);
+    Ok(())
 }

@@ -44,12 +44,14 @@ fn looks_like_event(value: Input<'_>, record: &SinkRecord) -> bool {
     let Some(Scalar::Text(operation)) = value.field("op").map(Input::scalar) else {
         return false;
     };
+
     let [before, after, source] = ["before", "after", "source"].map(|name| value.field(name));
     // The event of a truncation has no key, and may lack the rows.
     let is_truncation = operation == "t" && record.key.value.is_null();
     if source.is_some() && (is_truncation || (before.is_some() && after.is_some())) {
         return true;
     }
+
     // JSON may leave out its nulls and the source. Such an event has no other members, unlike a row with an `op`.
     let is_known = |name: Input<'_>, _| match name.scalar() {
         Scalar::Text(name) if MEMBERS.contains(&name) => Ok(()),

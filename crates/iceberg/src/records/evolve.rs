@@ -4,7 +4,7 @@
 
 use klamm_connect_api::Error;
 
-use super::names::{Names, Place, ROOT};
+use super::names::{ColumnMatch, Names, ROOT};
 use super::shape::Shape;
 use crate::format::schema::{Field, Primitive, Type};
 use crate::limits::{FIELDS_MAX, PRECISION_MAX};
@@ -34,7 +34,8 @@ impl Wanted {
             last_id,
             ..
         } = &mut changed;
-        let declared = |name: &str| self.declared.iter().find(|it| it.name == name);
+
+        let declared = |name: &str| self.declared.iter().find(|column| column.name == name);
         let rescue = shape.declared.rescue.as_deref();
         let found = self
             .found
@@ -51,14 +52,16 @@ impl Wanted {
             schema.fields = in_order.collect();
         }
         extend(names, ROOT, &mut schema.fields, &self.declared, true);
-        let further =
-            found.filter(|it| declared(&it.name).is_none_or(|it| !it.of.parts().is_empty()));
+
+        let further = found.filter(|field| {
+            declared(&field.name).is_none_or(|column| !column.of.parts().is_empty())
+        });
         let mut further: Vec<Field> = further.cloned().collect();
-        further.extend(
-            rescue
-                .filter(|_| self.needs_rescue)
-                .map(|name| Field::optional(name, Primitive::String)),
-        );
+        if let Some(name) = rescue
+            && self.needs_rescue
+        {
+            further.push(Field::optional(name, Primitive::String));
+        }
         extend(
             names,
             ROOT,
@@ -66,6 +69,7 @@ impl Wanted {
             &further,
             self.is_from_schema,
         );
+
         if self.is_from_schema {
             relax(
                 names,
@@ -75,17 +79,19 @@ impl Wanted {
                 &schema.identifier_field_ids,
             );
         }
+
         names.make_acceptable(&mut schema.fields);
         settle(names, ROOT, &mut schema.fields, last_id);
         if is_new {
             schema.identifier_field_ids = schema
                 .fields
                 .iter()
-                .filter(|it| it.required)
-                .map(|it| it.id)
+                .filter(|field| field.required)
+                .map(|field| field.id)
                 .collect();
         }
         changed.find_declared();
+
         match changed.schema.all_fields().len() {
             0 => Err(Error::data(
                 "the record has no field with a value, so no table can be made for it",
@@ -104,13 +110,15 @@ impl Wanted {
     }
 }
 
+/// Adds the wanted fields that have no column yet, as optional ones. With `widens` it also widens
+/// existing columns.
 fn extend(names: &mut Names, parent: i32, fields: &mut Vec<Field>, wanted: &[Field], widens: bool) {
     for field in wanted {
         join_aliases(names, parent, fields, field, wanted);
         match names.find(parent, fields, &field.name, 0) {
-            Place::Column(at) => extend_type(names, &mut fields[at], &field.of, widens),
-            Place::Dropped => {}
-            Place::Unknown => fields.push(Field {
+            ColumnMatch::Column(at) => extend_type(names, &mut fields[at], &field.of, widens),
+            ColumnMatch::Dropped => {}
+            ColumnMatch::Unknown => fields.push(Field {
                 required: false,
                 ..field.clone()
             }),
@@ -118,7 +126,8 @@ fn extend(names: &mut Names, parent: i32, fields: &mut Vec<Field>, wanted: &[Fie
     }
 }
 
-/// Gives all names of a field that the records' schema has renamed to the column of one of them, even if that is dropped.
+/// Maps all names of a field that the records' schema has renamed to the column of one of those
+/// names, even if that column is dropped.
 fn join_aliases(
     names: &mut Names,
     parent: i32,
@@ -134,13 +143,19 @@ fn join_aliases(
     let id = all
         .clone()
         .find_map(|name| match names.find(parent, columns, name, 0) {
-            Place::Column(at) => Some(columns[at].id),
-            Place::Dropped => names.other(parent, name),
-            Place::Unknown => None,
+            ColumnMatch::Column(at) => Some(columns[at].id),
+            ColumnMatch::Dropped => names.other(parent, name),
+            ColumnMatch::Unknown => None,
         });
+
     // A new column gets its aliases with its id.
-    if let Some(id) = id.filter(|id| *id != 0 && !field.aliases.is_empty()) {
-        all.for_each(|name| names.add(parent, columns, name, id));
+    if let Some(id) = id
+        && id != 0
+        && !field.aliases.is_empty()
+    {
+        for name in all {
+            names.add(parent, columns, name, id);
+        }
     }
 }
 
@@ -178,11 +193,12 @@ pub(crate) fn is_promotion(from: Primitive, to: Primitive) -> bool {
     }
 }
 
+/// Makes the columns optional that the records' schema no longer has, except the identifier fields.
 fn relax(names: &Names, parent: i32, fields: &mut [Field], wanted: &[Field], identifiers: &[i32]) {
     for field in fields {
         match wanted
             .iter()
-            .find(|it| names.is_for(parent, field, &it.name))
+            .find(|wanted_field| names.is_for(parent, field, &wanted_field.name))
         {
             Some(wanted)
                 if std::mem::discriminant(&wanted.of) == std::mem::discriminant(&field.of) =>
@@ -203,16 +219,18 @@ fn relax(names: &Names, parent: i32, fields: &mut [Field], wanted: &[Field], ide
 
 /// Gives new fields their ids and aliases, and a type to those whose type is not known.
 fn settle(names: &mut Names, parent: i32, fields: &mut [Field], last_id: &mut i32) {
-    for field in fields.iter_mut().filter(|it| it.id == 0) {
+    for field in fields.iter_mut().filter(|field| field.id == 0) {
         *last_id += 1;
         field.id = *last_id;
     }
+
     // Older records, with the earlier name, may still come from another partition.
     for at in 0..fields.len() {
         for alias in std::mem::take(&mut fields[at].aliases) {
             names.add(parent, fields, &alias, fields[at].id);
         }
     }
+
     for field in fields {
         let text = || Type::from(Primitive::String);
         match &mut field.of {
@@ -231,7 +249,7 @@ fn is_unknown(of: &Type) -> bool {
 /// Adds the fields of further values to those of earlier ones, before any of them is a column.
 pub(crate) fn unite(fields: &mut Vec<Field>, further: Vec<Field>) {
     for other in further {
-        match fields.iter_mut().find(|it| it.name == other.name) {
+        match fields.iter_mut().find(|field| field.name == other.name) {
             Some(field) => unite_types(&mut field.of, other.of),
             None => fields.push(other),
         }

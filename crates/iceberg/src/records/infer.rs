@@ -34,16 +34,16 @@ pub(super) fn columns(input: Input<'_>, name: &str, trust: Trust) -> Result<Vec<
             ..
         })
     );
-    Ok(
-        match if is_map {
-            of_value(input, 0, trust)?
-        } else {
-            at_depth(input, 0, trust)?
-        } {
-            Some(Type::Struct(fields)) => fields,
-            other => Vec::from_iter(other.map(|of| Field::optional(name, of))),
-        },
-    )
+    let of = if is_map {
+        of_value(input, 0, trust)?
+    } else {
+        at_depth(input, 0, trust)?
+    };
+
+    Ok(match of {
+        Some(Type::Struct(fields)) => fields,
+        other => Vec::from_iter(other.map(|of| Field::optional(name, of))),
+    })
 }
 
 /// `None` for a null without a schema.
@@ -80,6 +80,7 @@ fn of_schema(schema: &data::Schema, depth: usize) -> Result<Type, Error> {
         })
         .into());
     }
+
     let inner = |schema: Option<&data::Schema>| {
         of_schema(
             schema.filter(|_| depth < DEPTH_MAX).ok_or_else(too_large)?,
@@ -89,7 +90,8 @@ fn of_schema(schema: &data::Schema, depth: usize) -> Result<Type, Error> {
     let fixed = schema
         .parameters()
         .get("connect.fixed.size")
-        .and_then(|it| format!("fixed[{it}]").parse().ok());
+        .and_then(|size| format!("fixed[{size}]").parse().ok());
+
     Ok(match (schema.kind(), Kind::of_schema(schema)) {
         (data::Type::Array, _) => Type::list(inner(schema.value_schema())?),
         (data::Type::Map, _) => {
@@ -132,7 +134,7 @@ fn primitive(kind: Kind) -> Primitive {
         Kind::Text | Kind::Numeric | Kind::Json => Primitive::String,
         Kind::Bytes => Primitive::Binary,
         Kind::Decimal { precision, scale } => Primitive::decimal(
-            precision.map_or(PRECISION_MAX, |it| it as u32),
+            precision.map_or(PRECISION_MAX, |digits| digits as u32),
             scale as u32,
         )
         .unwrap_or(Primitive::String),
@@ -156,13 +158,17 @@ fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>
         );
         Ok(())
     };
+
     if let Some(added) = input.items(|item| add("element", item)) {
         return added.map(|()| {
             Some(Type::list(
-                fields.pop().map_or(Type::Struct(Vec::new()), |it| it.of),
+                fields
+                    .pop()
+                    .map_or(Type::Struct(Vec::new()), |element| element.of),
             ))
         });
     }
+
     let member = |name: Input<'_>, value| match name.scalar() {
         Scalar::Text(name) => add(name, value),
         _ => Err(Error::data("a map whose keys are no texts needs a schema")),
@@ -170,6 +176,7 @@ fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>
     if let Some(added) = input.members(member) {
         return added.map(|()| Some(Type::Struct(fields)));
     }
+
     Ok(match (input, input.scalar()) {
         (Input::Typed(typed), _) => Kind::of_value(typed.value).map(primitive),
         (_, Scalar::Boolean(_)) => Some(Primitive::Boolean),
@@ -183,11 +190,13 @@ fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>
 fn of_digits(digits: &str) -> Primitive {
     let is_whole = !digits.contains(['.', 'e', 'E']);
     let scale = || u32::try_from(Digits::parse(digits)?.scale().max(0)).ok();
-    match () {
-        () if digits.parse::<i64>().is_ok() => Primitive::Long,
-        () if !is_whole && scalar::double(Scalar::Digits(digits)).is_some() => Primitive::Double,
-        () => scale()
+    if digits.parse::<i64>().is_ok() {
+        Primitive::Long
+    } else if !is_whole && scalar::double(Scalar::Digits(digits)).is_some() {
+        Primitive::Double
+    } else {
+        scale()
             .and_then(|scale| Primitive::decimal(PRECISION_MAX, scale))
-            .unwrap_or(Primitive::Double),
+            .unwrap_or(Primitive::Double)
     }
 }

@@ -1,4 +1,4 @@
-//! One view of what a row is made from: Connect's values, parsed JSON, and a record's own facts.
+//! One view of the sources of a row: Connect's values, parsed JSON, and a record's own facts.
 
 use klamm_columns::change::{Typed, UNAVAILABLE};
 use klamm_columns::logical::is_placeholder;
@@ -152,7 +152,7 @@ impl<'r> Input<'r> {
 
     pub(super) fn field(self, name: &str) -> Option<Self> {
         self.members(|key, value| {
-            if matches!(key.scalar(), Scalar::Text(it) if it == name) {
+            if matches!(key.scalar(), Scalar::Text(text) if text == name) {
                 Err(value)
             } else {
                 Ok(())
@@ -202,6 +202,7 @@ impl<'r> Input<'r> {
             value.write_json(&mut parts);
             Ok::<(), ()>(())
         };
+
         let is_array = self.items(|item| add(None, item)).is_some();
         self.members(|name, value| add(Some(name), value));
         out.extend(if is_array {
@@ -218,6 +219,7 @@ impl<'r> Input<'r> {
             Self::Json(node) => node,
             _ => return false,
         };
+
         // The lengths spare most values the copy that the comparison needs.
         let text = |node: Node<'r>| match Self::Json(node).scalar() {
             Scalar::Text(text) if (UNAVAILABLE.len()..=40).contains(&text.len()) => {

@@ -36,7 +36,7 @@ impl Misfit {
         }
     }
 
-    /// The same for the struct around the value, in which that is the field `name`.
+    /// Returns this misfit as that of the enclosing struct, in which the value is the field `name`.
     pub(super) fn in_field(mut self, name: &str) -> Self {
         let shown = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
         self.path.push(shown.to_owned());

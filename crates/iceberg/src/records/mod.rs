@@ -30,7 +30,7 @@ use crate::limits::DEPTH_MAX;
 /// The column of a value that has no fields.
 const VALUE_COLUMN: &str = "value";
 
-/// The parts of a record that can be columns besides its value, with the names of these.
+/// The parts of a record that can be columns besides its value, each with the name of its column.
 pub(crate) const EXTRAS: [(&str, Extra, &str); 6] = [
     ("topic", Extra::Topic, "_kafka_topic"),
     ("partition", Extra::Partition, "_kafka_partition"),
@@ -86,6 +86,7 @@ impl Shaping {
         } else {
             Input::NULL
         };
+
         let mut value = input("value", &record.value, self.is_json[1], value)?;
         let is_event = self.is_upsert
             && !value.is_null()
@@ -95,6 +96,7 @@ impl Shaping {
         if is_event {
             value = envelope::row(value, record)?;
         }
+
         if self.is_upsert && key.is_null() {
             return Err(Error::data(
                 "the record has no key, which mode=upsert needs",
@@ -164,14 +166,20 @@ impl<'r> Change<'r> {
         let mut columns = Vec::new();
         if self.shaping.is_upsert {
             columns = infer::columns(self.key, &self.shaping.key_column, Trust::Schema)?;
-            columns.iter_mut().for_each(|column| column.required = true);
-            let is_plain = |it: &Field| matches!(it.of, Type::Primitive(of) if !matches!(of, Primitive::Float | Primitive::Double));
+            for column in &mut columns {
+                column.required = true;
+            }
+            let is_plain = |column: &Field| match column.of {
+                Type::Primitive(of) => !matches!(of, Primitive::Float | Primitive::Double),
+                _ => false,
+            };
             if columns.is_empty() || !columns.iter().all(is_plain) {
                 return Err(Error::data(
                     "a key's fields must not be null, nested or floating-point numbers",
                 ));
             }
         }
+
         let trust = if self.is_document() {
             Trust::Scalars
         } else {
@@ -181,6 +189,7 @@ impl<'r> Change<'r> {
             &mut columns,
             infer::columns(self.value, VALUE_COLUMN, trust)?,
         );
+
         for (extra, name) in &self.shaping.extras {
             let of = match extra {
                 Extra::Topic => Some(Primitive::String.into()),
@@ -223,6 +232,7 @@ impl<'r> Change<'r> {
             }
             row.allow_unchanged();
         }
+
         // A key is never rescued, since it finds the row.
         if allows_rescue {
             row.allow_rescue();
@@ -232,6 +242,7 @@ impl<'r> Change<'r> {
             Some(_) => misfit.into(),
         };
         row.put_all(self.value, VALUE_COLUMN).map_err(advised)?;
+
         let record = self.record;
         for (extra, name) in &self.shaping.extras {
             let input = match extra {
@@ -246,6 +257,7 @@ impl<'r> Change<'r> {
             };
             row.put(name, input).map_err(advised)?;
         }
+
         if allows_rescue || shape.rescue_id.is_some() {
             row.put_rescued()?;
         }

@@ -32,7 +32,7 @@ const RESERVED: [&str; 8] = [
     STAMP_NAME,
 ];
 
-/// The names of a table that its current schema does not tell.
+/// The names of a table's columns that are not in its current schema.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Names {
     /// Earlier names and aliases by the id of their struct, each with its column's id. No column of that struct has
@@ -42,8 +42,9 @@ pub(crate) struct Names {
     partitions: Vec<String>,
 }
 
+/// The result of looking up a record's field among the columns of a struct.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Place {
+pub(crate) enum ColumnMatch {
     /// The index among the struct's columns.
     Column(usize),
     Dropped,
@@ -85,6 +86,7 @@ impl Names {
             .iter()
             .map(|column| column.id)
             .collect();
+
         let mut others: BTreeMap<i32, BTreeMap<String, i32>> = BTreeMap::new();
         let mut note = |parent: i32, name: &str, id: i32| {
             let level = others.entry(parent).or_default();
@@ -96,11 +98,13 @@ impl Names {
                 level.insert(name.to_owned(), id);
             }
         };
+
         for (parent, columns) in metadata.schemas.iter().flat_map(levels) {
-            columns
-                .iter()
-                .for_each(|column| note(parent, field_name(column), column.id));
+            for column in columns {
+                note(parent, field_name(column), column.id);
+            }
         }
+
         let stored = stored_mapping(metadata)?;
         let mut unread = vec![(ROOT, &stored)];
         while let Some((parent, entries)) = unread.pop() {
@@ -108,10 +112,13 @@ impl Names {
                 .iter()
                 .filter_map(|entry| Some((entry.field_id?, entry)))
             {
-                entry.names.iter().for_each(|name| note(parent, name, id));
+                for name in &entry.names {
+                    note(parent, name, id);
+                }
                 unread.push((id, &entry.fields));
             }
         }
+
         let mut names = Self {
             partitions: metadata.partition_names(),
             ..Self::default()
@@ -125,29 +132,36 @@ impl Names {
                     level.remove(&column.name);
                 }
             }
-            names
-                .others
-                .extend((!level.is_empty()).then_some((parent, level)));
+            if !level.is_empty() {
+                names.others.insert(parent, level);
+            }
         }
         Ok(names)
     }
 
     /// Finds a field among the columns of the struct `parent`. The search begins at `first`.
     #[inline]
-    pub(crate) fn find(&self, parent: i32, columns: &[Field], name: &str, first: usize) -> Place {
+    pub(crate) fn find(
+        &self,
+        parent: i32,
+        columns: &[Field],
+        name: &str,
+        first: usize,
+    ) -> ColumnMatch {
         if let Some(at) = (first..columns.len())
             .chain(0..first)
             .find(|at| field_name(&columns[*at]) == name)
         {
-            return Place::Column(at);
+            return ColumnMatch::Column(at);
         }
+
         let Some(id) = self.other(parent, name) else {
-            return Place::Unknown;
+            return ColumnMatch::Unknown;
         };
         columns
             .iter()
             .position(|column| column.id == id)
-            .map_or(Place::Dropped, Place::Column)
+            .map_or(ColumnMatch::Dropped, ColumnMatch::Column)
     }
 
     /// Whether the field of this name belongs to the column.
@@ -206,6 +220,7 @@ impl Names {
             fields: self.entries(column.id, column.of.parts()),
         };
         let mut entries: Vec<Mapped> = columns.iter().map(entry).collect();
+
         for (name, id) in self.others.get(&parent).into_iter().flatten() {
             if name.contains('.') || columns.iter().any(|column| column.name == *name) {
                 continue;
@@ -246,7 +261,7 @@ fn stored_mapping(metadata: &Metadata) -> Result<Vec<Mapped>, Error> {
     })
 }
 
-/// Returns the columns of the row and of each struct, with the id of that.
+/// Returns the columns of the row and of each struct, each list with the id of its parent.
 fn levels(schema: &Schema) -> Vec<(i32, &[Field])> {
     let structs = schema
         .all_fields()
@@ -273,7 +288,8 @@ fn note_paths(columns: &[Field], prefix: &str, taken: &mut BTreeSet<String>) {
 
 /// The parts of lists and maps have fixed names, so they are not `renamable`.
 fn rename_new(columns: &mut [Field], prefix: &str, renamable: bool, taken: &mut BTreeSet<String>) {
-    // Of `http.status` and the field `status` of a struct `http`, the first is the one to give way.
+    // If a column `http.status` collides with the field `status` of a struct `http`, the first is
+    // renamed.
     let (dotted, plain): (Vec<_>, Vec<_>) = columns
         .iter_mut()
         .partition(|column| column.name.contains('.'));
@@ -285,9 +301,10 @@ fn rename_new(columns: &mut [Field], prefix: &str, renamable: bool, taken: &mut 
             let has_paths_below = taken
                 .range(below.clone()..)
                 .next()
-                .is_some_and(|it| it.starts_with(&below));
+                .is_some_and(|first| first.starts_with(&below));
             !(name.is_empty() || taken.contains(&path) || (has_parts && has_paths_below))
         };
+
         if column.id == 0 && renamable && !is_free(&column.name) {
             let mut numbered = (2_u32..).map(|number| format!("{}_{number}", column.name));
             let name = numbered
@@ -296,6 +313,7 @@ fn rename_new(columns: &mut [Field], prefix: &str, renamable: bool, taken: &mut 
             column.doc = Some(format!("{FIELD_COMMENT}{}", column.name));
             column.name = name;
         }
+
         let path = format!("{prefix}{}", folded(&column.name));
         let is_struct = matches!(column.of, Type::Struct(_));
         rename_new(column.of.parts_mut(), &format!("{path}."), is_struct, taken);

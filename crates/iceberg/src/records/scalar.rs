@@ -39,7 +39,8 @@ pub(super) fn write_declared(of: Primitive, input: Input<'_>, out: &mut Vec<u8>)
 #[inline]
 pub(super) fn write(of: Primitive, input: Input<'_>, out: &mut Vec<u8>) -> Option<()> {
     if let Input::Typed(typed) = input
-        && (typed.schema.is_some_and(|it| it.name().is_some()) || typed.value.as_ms().is_some())
+        && (typed.schema.is_some_and(|schema| schema.name().is_some())
+            || typed.value.as_ms().is_some())
     {
         return write_logical(of, typed, out);
     }
@@ -58,15 +59,17 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
             digits
                 .parse::<f32>()
                 .ok()
-                .filter(|_| Digits::parse(digits).is_some_and(|it| it.fits_f32()))?
+                .filter(|_| Digits::parse(digits).is_some_and(|parsed| parsed.fits_f32()))?
                 .into(),
         ),
-        (P::Float, _) => {
-            Cell::Double(double(scalar).filter(|it| it.is_nan() || f64::from(*it as f32) == *it)?)
-        }
+        (P::Float, _) => Cell::Double(
+            double(scalar)
+                .filter(|number| number.is_nan() || f64::from(*number as f32) == *number)?,
+        ),
         (P::Boolean, Scalar::Boolean(truth)) => Cell::Boolean(truth),
         (P::Decimal { precision, scale }, _) => Cell::Decimal(
-            unscaled(scalar, scale).filter(|it| it.unsigned_abs() < 10_u128.pow(precision))?,
+            unscaled(scalar, scale)
+                .filter(|number| number.unsigned_abs() < 10_u128.pow(precision))?,
         ),
         (P::String, Scalar::Decimal(number)) if number.scale().unsigned_abs() <= 16_383 => {
             return write_plain(of, Scalar::Text(&number.to_plain_string()), false, out);
@@ -125,6 +128,7 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
         kind.micros(value)
             .filter(|_| finer_digits(value).is_empty())
     };
+
     let number = match (of, kind) {
         (Primitive::Date, Kind::Date) if let Value::Int32(days) = value => {
             (*days).max(-i32::MAX).into()
@@ -152,7 +156,10 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
             return write_plain(of, Scalar::Text(&typed.text()), false, out);
         }
         // A count of milliseconds has become one of microseconds, which is not the record's number.
-        _ if logical.as_ref().is_some_and(|it| it.form == Form::Millis) => {
+        _ if logical
+            .as_ref()
+            .is_some_and(|logical| logical.form == Form::Millis) =>
+        {
             return write_plain(of, Input::Typed(typed).scalar(), false, out);
         }
         _ => {
@@ -168,6 +175,7 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
             );
         }
     };
+
     Cell::Long(number).write(out);
     Some(())
 }
@@ -189,15 +197,14 @@ pub(super) fn double(scalar: Scalar<'_>) -> Option<f64> {
     match scalar {
         Scalar::Float(number) => Some(number),
         Scalar::Integer(number) => {
-            Some(number as f64).filter(|it| *it as i128 == i128::from(number))
+            Some(number as f64).filter(|float| *float as i128 == i128::from(number))
         }
         Scalar::Digits(digits) => {
-            let is_short =
-                digits.len() <= f64::DIGITS as usize && !digits.bytes().any(|it| it | 0x20 == b'e');
-            digits
-                .parse()
-                .ok()
-                .filter(|_| is_short || Digits::parse(digits).is_some_and(|it| it.fits_f64()))
+            let is_short = digits.len() <= f64::DIGITS as usize
+                && !digits.bytes().any(|byte| byte | 0x20 == b'e');
+            digits.parse().ok().filter(|_| {
+                is_short || Digits::parse(digits).is_some_and(|parsed| parsed.fits_f64())
+            })
         }
         _ => None,
     }
@@ -209,15 +216,16 @@ fn unscaled(scalar: Scalar<'_>, scale: u32) -> Option<i128> {
         Scalar::Decimal(number) => (number.unscaled().try_into().ok()?, number.scale().into()),
         Scalar::Digits(text) | Scalar::Text(text) if text.len() <= 4 * PRECISION_MAX as usize => {
             // The check keeps a huge exponent from becoming that many digits.
-            Digits::parse(text).filter(|it| it.scale().abs() <= PRECISION_MAX.into())?;
+            Digits::parse(text).filter(|parsed| parsed.scale().abs() <= PRECISION_MAX.into())?;
             let number = text
                 .parse::<Decimal>()
                 .ok()
-                .filter(|it| it.scale().unsigned_abs() <= 8 * PRECISION_MAX)?;
+                .filter(|decimal| decimal.scale().unsigned_abs() <= 8 * PRECISION_MAX)?;
             return number.with_scale(scale as i32)?.unscaled().try_into().ok();
         }
         _ => return None,
     };
+
     let factor = 10_i128.checked_pow(
         (i64::from(scale) - own_scale)
             .unsigned_abs()
@@ -242,6 +250,7 @@ fn iso_time(of: Primitive, text: &str) -> Option<i64> {
         time.duration_since(jiff::civil::date(1970, 1, 1).into())
             .as_nanos()
     };
+
     // The parser would read a leap second as the second before it.
     if text.contains(":60") {
         return None;

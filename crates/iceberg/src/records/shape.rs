@@ -1,4 +1,5 @@
-//! All that decides which row a record becomes in one table: its schema, its names, and the declared columns.
+//! Everything that decides which row a record becomes in one table: its schema, its names, and the
+//! declared columns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::sync::Arc;
 use klamm_connect_api::Error;
 
 use super::envelope;
-use super::names::{Names, Place, ROOT};
+use super::names::{ColumnMatch, Names, ROOT};
 use crate::format::metadata::Metadata;
 use crate::format::schema::{Field, Schema};
 
@@ -66,12 +67,13 @@ impl Shape {
         name: &str,
     ) -> Option<&'c Field> {
         match self.names.find(parent, columns, name, 0) {
-            Place::Column(at) => Some(&columns[at]),
-            Place::Dropped | Place::Unknown => None,
+            ColumnMatch::Column(at) => Some(&columns[at]),
+            ColumnMatch::Dropped | ColumnMatch::Unknown => None,
         }
     }
 
-    /// Has to follow each change of the schema.
+    /// Finds the ids of the declared columns and of the rescue column. Call it after each change of
+    /// the schema.
     pub(super) fn find_declared(&mut self) {
         let mut ids = BTreeSet::new();
         let mut unread = vec![(ROOT, &self.schema.fields[..], &self.declared.columns[..])];
@@ -80,15 +82,19 @@ impl Shape {
                 let Some(column) = self.column(parent, columns, &wanted.name) else {
                     continue;
                 };
-                ids.extend((column.of == wanted.of).then_some(column.id));
+                if column.of == wanted.of {
+                    ids.insert(column.id);
+                }
                 unread.push((column.id, column.of.parts(), wanted.of.parts()));
             }
         }
+
         let rescue = self
             .declared
             .rescue
             .as_ref()
             .and_then(|name| self.column(ROOT, &self.schema.fields, name));
-        (self.rescue_id, self.declared_ids) = (rescue.map(|column| column.id), ids);
+        self.rescue_id = rescue.map(|column| column.id);
+        self.declared_ids = ids;
     }
 }

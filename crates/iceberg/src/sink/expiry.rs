@@ -55,7 +55,10 @@ impl Expiry {
                 ..Reading::default()
             },
         };
-        let partitions = partitions.map(|it| (it, reading(it))).collect();
+
+        let partitions = partitions
+            .map(|partition| (partition, reading(partition)))
+            .collect();
         let now = Instant::now();
         Self {
             partitions,
@@ -72,11 +75,13 @@ impl Expiry {
         };
         let reading = self.partitions.entry(last.original_partition).or_default();
         // A partition that was idle has no tombstone before its first new record.
-        if let Some(first_ms) = first.timestamp_ms.filter(|_| first.offset == position) {
+        if let Some(first_ms) = first.timestamp_ms
+            && first.offset == position
+        {
             reading.caught_up_ms = reading.caught_up_ms.max(first_ms.min(crate::now_ms()));
         }
-        (reading.count, reading.last_ms) =
-            (reading.count + records.len() as i64, last.timestamp_ms);
+        reading.count += records.len() as i64;
+        reading.last_ms = last.timestamp_ms;
     }
 
     /// Takes a partition's move from its `last` position. `end` is its high watermark.
@@ -92,12 +97,15 @@ impl Expiry {
         if now - std::mem::replace(&mut self.stepped, now) > PAUSE_MIN {
             self.steady_since = now;
         }
+
         let reading = self.partitions.entry(partition).or_default();
         let count = std::mem::take(&mut reading.count);
+        // The position has passed more offsets than there were records.
         if let Some(from) = last.filter(|last| position - last > count) {
             let age = Duration::from_millis((now_ms - reading.caught_up_ms).max(0) as u64);
             reading.hole.get_or_insert(Hole { from, age });
         }
+
         let is_at_end =
             now - self.steady_since > PAUSE_MIN && end.is_some_and(|end| position >= end);
         let reached_ms = reading
@@ -133,22 +141,24 @@ impl Expiry {
                 .unwrap_or(Some(TOMBSTONE_AGE));
             self.retention = Some((retention, Instant::now()));
         }
+
         let retention = self.retention.and_then(|(retention, _)| retention);
         for (partition, reading) in &mut self.partitions {
             let hole = reading
                 .hole
                 .take()
-                .filter(|hole| retention.is_some_and(|it| hole.age > it));
+                .filter(|hole| retention.is_some_and(|kept| hole.age > kept));
             reading.missed_from = reading.missed_from.or(hole.map(|hole| hole.from));
             if let Some(witness) = witnesses.get_mut(partition) {
-                (witness.caught_up_ms, witness.missed_from) =
-                    (Some(reading.caught_up_ms), reading.missed_from);
+                witness.caught_up_ms = Some(reading.caught_up_ms);
+                witness.missed_from = reading.missed_from;
             }
         }
+
         if let Some((partition, offset)) = self
             .partitions
             .iter()
-            .find_map(|(it, of)| Some((it, of.missed_from?)))
+            .find_map(|(partition, reading)| Some((partition, reading.missed_from?)))
         {
             let table = &target.name;
             let topic = &target.topic;

@@ -1,6 +1,7 @@
 //! One topic of a task: its rows, its offsets, and the one job that writes to its table.
 //!
-//! After any doubt a feed forgets all that is not committed, loads the table, and reads on from the table's offsets.
+//! After any doubt a feed forgets everything that is not committed, loads the table, and continues
+//! from the table's offsets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -101,18 +102,24 @@ impl Feed {
     pub(super) fn assigned(&self) -> Vec<TopicPartition> {
         self.partitions
             .iter()
-            .map(|it| self.partition(*it))
+            .map(|partition| self.partition(*partition))
             .collect()
     }
 
+    /// Forgets everything that is not committed, and pauses the partitions until the table is
+    /// loaded again.
     pub(super) fn rewind(&mut self) {
-        (self.rows, self.span, self.is_job_stale) = (None, Span::default(), true);
-        (self.resume, self.expiry) = (Resume::default(), None);
+        self.rows = None;
+        self.span = Span::default();
+        self.is_job_stale = true;
+        self.resume = Resume::default();
+        self.expiry = None;
+
         self.load_due = Instant::now() + self.backoff;
         self.context.pause(&self.assigned());
     }
 
-    /// A failure that may pass delays the table. Any other fails the task.
+    /// A retriable failure delays the table. Any other fails the task.
     fn recover(&mut self, error: Error) -> Result<(), Error> {
         if !error.is_retriable() {
             return Err(error);
@@ -127,14 +134,18 @@ impl Feed {
 
     fn note_health(&mut self) {
         self.context.warnings().clear(&self.target.topic);
-        (self.error, self.backoff) = (None, Duration::ZERO);
+        self.error = None;
+        self.backoff = Duration::ZERO;
     }
 
+    /// Turns records into rows. A record that needs a change of the table is tried again after that
+    /// change.
     pub(super) async fn accept(&mut self, mut records: &[SinkRecord]) -> Result<(), Error> {
         if self.has_gone_back(records) {
             self.rewind();
         }
         self.note_records(records);
+
         while let (Some(rows), [record, rest @ ..]) = (&mut self.rows, records) {
             let start = self.settings.start_offsets.get(&record.original_partition);
             if self.resume.is_repeated(record)? || start.is_some_and(|start| record.offset < *start)
@@ -142,6 +153,7 @@ impl Feed {
                 records = rest;
                 continue;
             }
+
             match rows.add(records) {
                 Ok(Added::Row) => {}
                 Ok(Added::Rescued(reason)) => self.warn_of_rescue(&reason),
@@ -183,7 +195,7 @@ impl Feed {
         let positions = self
             .assigned()
             .into_iter()
-            .filter_map(|it| Some((it.partition, self.context.position(&it)?)));
+            .filter_map(|assigned| Some((assigned.partition, self.context.position(&assigned)?)));
         firsts
             .chain(positions)
             .any(|(partition, offset)| is_behind(partition, offset))
@@ -194,19 +206,21 @@ impl Feed {
         if self.rows.is_none() {
             return;
         }
+
         for records in records.chunk_by(|a, b| a.original_partition == b.original_partition) {
             let partition = records[0].original_partition;
             let next = self.span.to.get(&partition).copied().unwrap_or(0);
             let new = &records[records.partition_point(|record| record.offset < next)..];
             let timestamps = new.iter().filter_map(|record| record.timestamp_ms);
             self.waiting_since_ms[1] = timestamps.chain(self.waiting_since_ms[1]).min();
-            self.span.witnesses.extend(
-                new.last()
-                    .map(|record| (partition, resume::witness(record))),
-            );
-            self.expiry
-                .iter_mut()
-                .for_each(|expiry| expiry.on_records(next, new));
+            if let Some(record) = new.last() {
+                self.span
+                    .witnesses
+                    .insert(partition, resume::witness(record));
+            }
+            if let Some(expiry) = &mut self.expiry {
+                expiry.on_records(next, new);
+            }
         }
     }
 
@@ -229,24 +243,29 @@ impl Feed {
         if self.has_gone_back(&[]) {
             self.rewind();
         }
-        for partition in self.assigned().into_iter().filter(|_| self.rows.is_some()) {
+        if self.rows.is_none() {
+            return;
+        }
+
+        for partition in self.assigned() {
             let number = partition.partition;
             let end = self.context.high_watermark(&partition);
             if let Some(position) = self.context.position(&partition)
                 && self.resume.on_position(&self.context, partition, position)
             {
                 let last = self.span.to.insert(number, position);
-                self.expiry
-                    .iter_mut()
-                    .for_each(|expiry| expiry.on_position(number, last, position, end));
+                if let Some(expiry) = &mut self.expiry {
+                    expiry.on_position(number, last, position, end);
+                }
             }
         }
     }
 
-    /// Reads the partitions whose place is known, if the buffer has room, and pauses the others.
+    /// Resumes the partitions whose position is known, if the buffer has room, and pauses the
+    /// others.
     pub(super) fn steer(&self, has_room: bool) {
-        let is_read = |it: &TopicPartition| {
-            has_room && self.rows.is_some() && !self.resume.is_locating(it.partition)
+        let is_read = |partition: &TopicPartition| {
+            has_room && self.rows.is_some() && !self.resume.is_locating(partition.partition)
         };
         let (read, paused): (Vec<_>, Vec<_>) = self.assigned().into_iter().partition(is_read);
         self.context.resume(&read);
@@ -273,10 +292,13 @@ impl Feed {
         let Ok(ended) = tokio::time::timeout(patience, job.outcome()).await else {
             return Ok(());
         };
-        (self.job, self.job_memory) = (None, 0);
+
+        self.job = None;
+        self.job_memory = 0;
         let (writer, outcome) = ended?;
         self.figures = self.writer.insert(writer).figures();
         self.warn_of_clock();
+
         match outcome {
             Err(error) => return self.recover(error),
             Ok(_) if self.is_job_stale => {}
@@ -299,8 +321,9 @@ impl Feed {
             Ok(Done::Written(Progress::Staged)) => {}
             Ok(Done::Written(Progress::Outdated)) => self.rewind(),
             Ok(Done::Written(Progress::Committed(offsets))) => {
-                self.rejected
-                    .retain(|(it, offset)| offsets.get(it).is_some_and(|next| offset >= next));
+                self.rejected.retain(|(partition, offset)| {
+                    offsets.get(partition).is_some_and(|next| offset >= next)
+                });
                 self.span.from.extend(offsets);
                 self.waiting_since_ms[0] = None;
                 self.context.request_commit();
@@ -320,8 +343,10 @@ impl Feed {
             .commit_ms
             .is_none_or(|ms| ms - crate::now_ms() < CLOCK_SKEW_MAX.as_millis() as i64)
         {
-            return self.context.warnings().clear(&subject);
+            self.context.warnings().clear(&subject);
+            return;
         }
+
         let message = format!(
             "the last commit of the table {table} is dated in the future, so its snapshots do not expire until then. \
              Correct this machine's clock; or, if a clock was ahead earlier, run klamm table rebuild {topic}"
@@ -330,7 +355,8 @@ impl Feed {
     }
 
     fn warn_of_appends(&self, columns: Option<&Columns>) {
-        let has_key = columns.is_some_and(|it| !it.shape.schema.identifier_field_ids.is_empty());
+        let has_key =
+            columns.is_some_and(|columns| !columns.shape.schema.identifier_field_ids.is_empty());
         if has_key && !self.settings.shaping.is_upsert {
             let message = format!(
                 "the table {} has a key, and mode=append neither replaces nor deletes its rows; set mode=upsert",
@@ -342,6 +368,7 @@ impl Feed {
         }
     }
 
+    /// Continues reading at the offsets of the table that was just loaded.
     fn go_on(&mut self, columns: Option<Arc<Columns>>, mark: Mark, epoch_ends: &Offsets) {
         self.warn_of_appends(columns.as_deref());
         self.resume = Resume::begin(&self.context, self.assigned(), &mark, epoch_ends);
@@ -350,6 +377,7 @@ impl Feed {
             .shaping
             .is_upsert
             .then(|| Expiry::new(&mark, self.partitions.iter().copied()));
+
         let topic = &self.target.topic;
         let mut offsets = mark.offsets;
         let mut witnesses = mark.witnesses;
@@ -361,6 +389,7 @@ impl Feed {
             to: offsets,
             witnesses,
         };
+
         self.rows = Some(Rows::new(Arc::clone(&self.settings), topic, columns));
         self.waiting_since_ms = [None; 2];
         self.load_due = Instant::now() + CHECK_INTERVAL;
@@ -374,27 +403,31 @@ impl Feed {
                 .judge(&self.context, &self.target, &mut self.span.witnesses)
                 .await;
         }
+
         let has_table = self
             .rows
             .as_ref()
             .is_some_and(|rows| rows.columns.is_some());
-        match () {
-            () if self.is_busy() || self.partitions.is_empty() => {}
-            () if has_table && self.span.from != self.span.to => {
-                if Instant::now() >= self.commit_due {
-                    self.write();
-                }
-            }
-            () if Instant::now() < self.load_due => {}
-            () if self.rows.is_none() => {
-                return self.load().await.or_else(|error| self.recover(error));
-            }
-            () => {
-                self.load_due = Instant::now() + CHECK_INTERVAL;
-                self.waiting_since_ms = [None; 2];
-                self.start(|writer| writer.load().map(|_| Done::Checked));
-            }
+        if self.is_busy() || self.partitions.is_empty() {
+            return Ok(());
         }
+        if has_table && self.span.from != self.span.to {
+            if Instant::now() >= self.commit_due {
+                self.write();
+            }
+            return Ok(());
+        }
+
+        if Instant::now() < self.load_due {
+            return Ok(());
+        }
+        if self.rows.is_none() {
+            return self.load().await.or_else(|error| self.recover(error));
+        }
+
+        self.load_due = Instant::now() + CHECK_INTERVAL;
+        self.waiting_since_ms = [None; 2];
+        self.start(|writer| writer.load().map(|_| Done::Checked));
         Ok(())
     }
 
@@ -405,18 +438,24 @@ impl Feed {
         let topic_id = self.context.topic_id(&self.target.topic);
         let is_own_table = self.settings.has_table_for_each_topic();
         let settings = Arc::clone(&self.settings);
+
         self.start(move |writer| {
             let table = writer.load()?;
-            let mark = table.map(|it| it.mark()).transpose()?.unwrap_or_default();
+            let mark = table.map(|table| table.mark()).transpose()?.unwrap_or_default();
             mark.check_topic(topic_id.as_deref(), &target)?;
-            if consumed.iter().any(|(it, offset)| *offset > 0 && !mark.offsets.contains_key(&it.partition)) {
+            let lacks_consumed = consumed.iter().any(|(assigned, offset)| {
+                *offset > 0 && !mark.offsets.contains_key(&assigned.partition)
+            });
+            if lacks_consumed {
                 return Err(target.gone());
             }
+
             let mut topics = table
                 .iter()
-                .flat_map(|it| it.metadata.properties.keys())
-                .filter_map(|it| it.strip_prefix(mark::PREFIX));
-            match topics.find(|it| is_own_table && mark.snapshot.is_none() && *it != target.topic) {
+                .flat_map(|table| table.metadata.properties.keys())
+                .filter_map(|name| name.strip_prefix(mark::PREFIX));
+            let must_be_unused = is_own_table && mark.snapshot.is_none();
+            match topics.find(|topic| must_be_unused && *topic != target.topic) {
                 Some(other) => Err(Error::halt(format!(
                     "the table {} has the records of {other}; give {} another one with the setting table",
                     target.name, target.topic
@@ -440,6 +479,7 @@ impl Feed {
         else {
             return;
         };
+
         self.job_memory = rows.memory;
         let batch = rows.take();
         let span = self.span.clone();
@@ -449,6 +489,7 @@ impl Feed {
         }
         self.waiting_since_ms = [self.waiting_since_ms.into_iter().flatten().min(), None];
         self.load_due = Instant::now() + CHECK_INTERVAL;
+
         let context = self.context.clone();
         let waiter = self.target.waiter.clone();
         let reject = move |record: &SinkRecord| {
@@ -474,13 +515,14 @@ impl Feed {
 
     /// Returns the members of `klamm_operations::tables::Table` that a task knows.
     pub(super) fn facts(&self) -> Value {
-        let lag = |it: &i32| {
+        let lag = |partition: &i32| {
             Some(
-                (self.context.high_watermark(&self.partition(*it))?
-                    - self.span.from.get(it).unwrap_or(&0))
+                (self.context.high_watermark(&self.partition(*partition))?
+                    - self.span.from.get(partition).unwrap_or(&0))
                 .max(0),
             )
         };
+
         let Figures {
             rows,
             files,

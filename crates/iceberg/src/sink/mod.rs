@@ -1,5 +1,5 @@
-//! The connector `iceberg-sink`. Each task commits the records of its own partitions, and the table alone says where
-//! a partition goes on.
+//! The connector `iceberg-sink`. Each task commits the records of its own partitions, and the table
+//! alone says at which offset a partition continues.
 
 mod expiry;
 mod feed;
@@ -79,18 +79,21 @@ impl SinkConnector for Connector {
                 .or_default()
                 .push((partition.partition, *offset));
         }
+
         let set = |_: &Settings, target: &Target, offsets: Vec<(i32, Option<i64>)>| {
             let change = |mark: &mut Mark| {
                 mark.offsets
-                    .retain(|partition, _| offsets.iter().all(|(it, _)| it != partition));
+                    .retain(|partition, _| offsets.iter().all(|(changed, _)| changed != partition));
                 mark.offsets.extend(
                     offsets
                         .iter()
-                        .filter_map(|(it, offset)| Some((*it, (*offset)?))),
+                        .filter_map(|(partition, offset)| Some((*partition, (*offset)?))),
                 );
             };
             if !change_mark(target, &change)?
-                && offsets.iter().any(|(_, it)| it.is_some_and(|it| it > 0))
+                && offsets
+                    .iter()
+                    .any(|(_, offset)| offset.is_some_and(|offset| offset > 0))
             {
                 return Err(Error::new(format!(
                     "the offsets are kept in the table {}, which does not exist",
@@ -99,6 +102,7 @@ impl SinkConnector for Connector {
             }
             Ok(())
         };
+
         for_each_table(&Config::new(Self::config(), settings.clone())?, topics, set)
             .await
             .map(|_| true)
@@ -129,8 +133,13 @@ async fn for_each_table<T: Send + 'static, R: Send + 'static>(
     let settings = Settings::new(config)?;
     let (waiter, _owner) = Waiter::new();
     let catalog = settings.open_catalog(&waiter)?;
-    let each = move |(topic, it): (String, T)| {
-        work(&settings, &settings.target(&topic, &catalog, &waiter), it)
+
+    let each = move |(topic, input): (String, T)| {
+        work(
+            &settings,
+            &settings.target(&topic, &catalog, &waiter),
+            input,
+        )
     };
     Job::start(move || topics.into_iter().map(each).collect())
         .outcome()

@@ -52,6 +52,7 @@ impl Proposal<'_> {
                 })
                 .ok_or(error)
         })?;
+
         if changed == *self.shape {
             return Ok(None);
         }
@@ -87,6 +88,7 @@ impl Proposal<'_> {
     fn sampled(&self, own: Wanted) -> Wanted {
         let mut all = own.clone();
         self.for_later(|other| evolve::unite(&mut all.found, other.columns().unwrap_or_default()));
+
         let mut names: HashSet<String> = own.found.iter().map(|field| field.name.clone()).collect();
         names.extend(
             self.settings
@@ -111,6 +113,7 @@ impl Proposal<'_> {
                 }
             });
         }
+
         all.found.retain(|field| names.contains(&field.name));
         match self.tried(all) {
             Ok((all, changed)) if changed != *self.shape => all,

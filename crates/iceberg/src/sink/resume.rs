@@ -1,4 +1,5 @@
-//! Checks that a partition still has the records that the table has, before the task reads on behind them.
+//! Checks that a partition still has the records that the table has, before the task reads the ones
+//! after them.
 //!
 //! A log that has lost its end gives the lost offsets to new records, which the task would skip. So the task asks
 //! where the leader epoch of the table's last record ends, which works even if compaction has taken that
@@ -18,7 +19,7 @@ pub(super) struct Resume(BTreeMap<i32, Check>);
 
 struct Check {
     witness: Witness,
-    /// The offset at which the table goes on.
+    /// The offset at which the table continues.
     next: i64,
     /// Whether the partition is paused at its start. Retention may have taken the witness, and a seek to an offset
     /// that is gone would stop the task.
@@ -28,7 +29,7 @@ struct Check {
 }
 
 impl Resume {
-    /// Seeks to where the table goes on, or begins the check that ends there.
+    /// Seeks to the table's offsets, or begins the check that ends there.
     pub(super) fn begin(
         context: &SinkTaskContext,
         partitions: Vec<TopicPartition>,
@@ -85,6 +86,7 @@ impl Resume {
         let Some(check) = self.0.get_mut(&number) else {
             return true;
         };
+
         if check.is_locating {
             let has_witness = position <= check.witness.offset;
             check.is_locating = false;
@@ -101,16 +103,16 @@ impl Resume {
                     .warnings()
                     .set(&format!("cut of {}", partition.topic), &message);
             }
-            context.seek([(
-                partition,
-                if has_witness {
-                    check.witness.offset
-                } else {
-                    check.next
-                },
-            )]);
+
+            let offset = if has_witness {
+                check.witness.offset
+            } else {
+                check.next
+            };
+            context.seek([(partition, offset)]);
             return false;
         }
+
         if position < check.next {
             return false;
         }
@@ -129,6 +131,7 @@ impl Resume {
             .get(&record.original_partition)
             .filter(|check| record.offset < check.next);
         let Some(check) = check else { return Ok(false) };
+
         // A mark from before leader epochs were stored has none to compare.
         let leader_epoch = check.witness.leader_epoch.and(record.leader_epoch());
         let Witness {
@@ -145,6 +148,7 @@ impl Resume {
         {
             return Ok(true);
         }
+
         let partition = record.origin();
         let topic = &record.original_topic;
         let otherwise = if offset == check.witness.offset {
@@ -176,11 +180,10 @@ pub(super) async fn check_epochs(
     };
     let epochs: BTreeMap<_, _> = partitions.into_iter().filter_map(epoch).collect();
     let ends = context.epoch_ends(epochs.clone()).await?;
+
     for (partition, &end) in &ends {
-        if let Some(Witness { offset, .. }) = mark
-            .witnesses
-            .get(&partition.partition)
-            .filter(|last| last.offset >= end)
+        if let Some(&Witness { offset, .. }) = mark.witnesses.get(&partition.partition)
+            && offset >= end
         {
             return Err(Error::halt(format!(
                 "{partition} has lost the offsets {end} to {offset}, which the table has: its log was cut, and other \
@@ -189,19 +192,21 @@ pub(super) async fn check_epochs(
             )));
         }
     }
+
     // A leader knows the next epoch only once that has begun.
     let followed = context
         .epoch_ends(
             epochs
                 .into_iter()
-                .map(|(it, epoch)| (it, epoch + 1))
+                .map(|(partition, epoch)| (partition, epoch + 1))
                 .collect(),
         )
         .await?;
+
     Ok(ends
         .into_iter()
-        .filter(|(it, _)| followed.contains_key(it))
-        .map(|(it, end)| (it.partition, end))
+        .filter(|(partition, _)| followed.contains_key(partition))
+        .map(|(partition, end)| (partition.partition, end))
         .collect())
 }
 

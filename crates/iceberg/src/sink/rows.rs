@@ -84,6 +84,7 @@ impl Rows {
         else {
             return Ok(Added::Tombstone);
         };
+
         let needs = |shape: &Shape| {
             Proposal {
                 settings,
@@ -102,6 +103,7 @@ impl Rows {
                 ))
             };
         };
+
         let schemas = change.schemas();
         let is_same =
             |known: &[Option<data::Schema>; 2]| known.iter().map(Option::as_ref).eq(schemas);
@@ -120,6 +122,7 @@ impl Rows {
                 }
             }
         }
+
         // Without an error so far, a record that does not fit as it is fits with the rescue column.
         let (has_unchanged, added) = match written {
             Ok(has_unchanged) => (has_unchanged, Added::Row),
@@ -133,6 +136,7 @@ impl Rows {
                 )
             }
         };
+
         if settings.shaping.is_upsert {
             self.origin
                 .stamp(record.original_partition, record.timestamp_ms)
@@ -141,7 +145,8 @@ impl Rows {
         if !is_known {
             self.known_schemas
                 .drain(..self.known_schemas.len().saturating_sub(SCHEMAS_MAX));
-            self.known_schemas.push(schemas.map(|it| it.cloned()));
+            self.known_schemas
+                .push(schemas.map(|schema| schema.cloned()));
         }
         if has_unchanged {
             self.memory += record.value.value.memory_size();
@@ -149,6 +154,7 @@ impl Rows {
                 .unchanged
                 .insert(self.batch.rows.len(), record.clone());
         }
+
         let end = u32::try_from(self.batch.bytes.len())
             .map_err(|_| Error::new("a batch has more than 4 GiB; lower buffer.bytes"))?;
         self.batch.rows.push(Row {
@@ -160,7 +166,8 @@ impl Rows {
         Ok(added)
     }
 
-    /// Creates or changes the table, and returns its columns. Other tasks may do the same at the same time.
+    /// Creates or changes the table, and returns its columns. Other tasks may do the same at the
+    /// same time.
     pub(super) async fn prepare_table(
         &self,
         target: &Target,
@@ -169,6 +176,7 @@ impl Rows {
         let settings = Arc::clone(&self.settings);
         let target = target.clone();
         let known = self.columns.clone();
+
         let work = move || {
             let mut table = None;
             for _ in 0..SCHEMA_ATTEMPTS {
@@ -176,7 +184,7 @@ impl Rows {
                 if known.as_ref().is_some_and(|known| {
                     found
                         .as_ref()
-                        .is_none_or(|it| it.metadata.table_uuid != known.table_uuid)
+                        .is_none_or(|table| table.metadata.table_uuid != known.table_uuid)
                 }) {
                     return Err(target.gone());
                 }
@@ -184,6 +192,7 @@ impl Rows {
                     create(&settings, &target, &wanted)?;
                     continue;
                 };
+
                 // The record is tried again on a shape that is new to this task, since it may not fit that one.
                 let present = Columns::of(table, &settings.declared)?;
                 if known
@@ -192,6 +201,7 @@ impl Rows {
                 {
                     return Ok(present);
                 }
+
                 let Shape { schema, names, .. } = wanted.applied_to(&present.shape)?;
                 if table.set_schema(schema, &names)? {
                     let changed = Columns::of(table, &settings.declared)?;
@@ -201,6 +211,7 @@ impl Rows {
                     }
                 }
             }
+
             Err(Error::retriable(format!(
                 "the table {} could not be created or changed",
                 target.name
@@ -219,6 +230,7 @@ fn create(settings: &Settings, target: &Target, wanted: &Wanted) -> Result<(), E
             wanted.is_event.to_string(),
         );
     }
+
     let partition_spec = declared::spec(&settings.partitioning, &schema)?;
     let location = settings.location(&target.name);
     target.catalog.create(
@@ -230,6 +242,7 @@ fn create(settings: &Settings, target: &Target, wanted: &Wanted) -> Result<(), E
             properties,
         },
     )?;
+
     // The name mapping needs the columns' ids, which the catalog chooses. A writer that comes first has set it.
     let Some(mut table) = target.open_unchecked()? else {
         return Ok(());

@@ -172,12 +172,14 @@ impl Settings {
                 .get::<Option<String>>(name)
                 .map(Option::unwrap_or_default)
         };
-        let is = |name: &str, value: &str| config.get::<String>(name).map(|it| it == value);
-        let filled = |name: &str| text(name).map(|value| Some(value).filter(|it| !it.is_empty()));
+        let is = |name: &str, value: &str| config.get::<String>(name).map(|given| given == value);
+        let filled =
+            |name: &str| text(name).map(|value| Some(value).filter(|text| !text.is_empty()));
         let catalog = config
             .with_prefix("iceberg.catalog.")
             .into_iter()
             .filter(|(_, value)| !value.is_empty());
+
         let settings = Self {
             catalog: catalog.collect(),
             remote: klamm_remote::settings(config.settings().clone())
@@ -205,7 +207,7 @@ impl Settings {
             commit_interval: config.get("commit.interval.ms")?,
             buffer_bytes: config.get("buffer.bytes")?,
             upkeep_interval: Some(config.get("upkeep.interval.ms")?)
-                .filter(|it: &Duration| !it.is_zero()),
+                .filter(|interval: &Duration| !interval.is_zero()),
             orphan_age: config.get("upkeep.orphan.age.ms")?,
         };
         settings.check().map(|()| settings)
@@ -213,43 +215,50 @@ impl Settings {
 
     fn check(&self) -> Result<(), Error> {
         TableName::parse(&table_name(&self.table, "topic"))?;
+
+        if self
+            .given_properties
+            .get("format-version")
+            .is_some_and(|version| version != "2")
+        {
+            return Err(Error::config("table.property.format-version must be 2"));
+        }
+        if !self.shaping.is_upsert
+            && (self.shaping.has_events == Some(true) || self.nulls_unavailable)
+        {
+            return Err(Error::config(
+                "value.envelope=debezium and unavailable.values=null need mode=upsert",
+            ));
+        }
+        let is_rescue = |column: &str| self.declared.rescue.as_deref() == Some(column);
+        if self
+            .declared
+            .columns
+            .iter()
+            .any(|column| is_rescue(&column.name))
+        {
+            return Err(Error::config("rescue.column must not be among columns"));
+        }
+        if self.buffer_bytes > 2 << 30 {
+            return Err(Error::config("buffer.bytes must be at most 2 GiB"));
+        }
+
         let year = Duration::from_secs(365 * 86_400);
-        let problem = match () {
-            () if self
-                .given_properties
-                .get("format-version")
-                .is_some_and(|it| it != "2") =>
-            {
-                "table.property.format-version must be 2"
-            }
-            () if !self.shaping.is_upsert
-                && (self.shaping.has_events == Some(true) || self.nulls_unavailable) =>
-            {
-                "value.envelope=debezium and unavailable.values=null need mode=upsert"
-            }
-            () if self
-                .declared
-                .columns
-                .iter()
-                .any(|column| Some(&column.name) == self.declared.rescue.as_ref()) =>
-            {
-                "rescue.column must not be among columns"
-            }
-            () if self.buffer_bytes > 2 << 30 => "buffer.bytes must be at most 2 GiB",
-            () if self
-                .commit_interval
-                .max(self.orphan_age)
-                .max(self.upkeep_interval.unwrap_or_default())
-                > year =>
-            {
-                "commit.interval.ms, upkeep.interval.ms and upkeep.orphan.age.ms must be at most a year"
-            }
-            () if self.orphan_age < 2 * self.commit_interval => {
-                "upkeep.orphan.age.ms must be at least twice commit.interval.ms"
-            }
-            () => return Ok(()),
-        };
-        Err(Error::config(problem))
+        let longest = self
+            .commit_interval
+            .max(self.orphan_age)
+            .max(self.upkeep_interval.unwrap_or_default());
+        if longest > year {
+            return Err(Error::config(
+                "commit.interval.ms, upkeep.interval.ms and upkeep.orphan.age.ms must be at most a year",
+            ));
+        }
+        if self.orphan_age < 2 * self.commit_interval {
+            return Err(Error::config(
+                "upkeep.orphan.age.ms must be at least twice commit.interval.ms",
+            ));
+        }
+        Ok(())
     }
 
     pub(crate) fn open_catalog(&self, waiter: &Waiter) -> Result<Arc<dyn Catalog>, Error> {
@@ -301,7 +310,7 @@ impl Settings {
         ))
     }
 
-    /// Whether it is the sink that expires snapshots and removes files, and not the catalog.
+    /// Whether the sink expires snapshots and removes files, and not the catalog.
     pub(super) fn has_own_upkeep(&self) -> bool {
         !catalog::is_s3_tables(&self.catalog)
     }
@@ -327,27 +336,29 @@ fn extras(config: &Config) -> Result<Vec<(Extra, &'static str)>, Error> {
     let names: Vec<String> = config.get("kafka.columns")?;
     if let Some(unknown) = names
         .iter()
-        .find(|name| EXTRAS.iter().all(|known| known.0 != *name))
+        .find(|name| EXTRAS.iter().all(|(known, ..)| known != name))
     {
         return Err(Error::config(format!(
             "kafka.columns has {unknown}; choose from {}",
-            EXTRAS.map(|it| it.0).join(", ")
+            EXTRAS.map(|(name, ..)| name).join(", ")
         )));
     }
+
     // The default converter reads a header 007 as the number 7.
     let keeps_headers = config
         .settings()
         .get("header.converter")
-        .is_some_and(|it| it.ends_with("ByteArrayConverter"));
+        .is_some_and(|converter| converter.ends_with("ByteArrayConverter"));
     if names.iter().any(|name| name == "headers") && !keeps_headers {
         return Err(Error::config(
             "kafka.columns has headers, which needs header.converter=ByteArrayConverter",
         ));
     }
+
     Ok(EXTRAS
         .iter()
-        .filter(|known| names.iter().any(|name| name == known.0))
-        .map(|it| (it.1, it.2))
+        .filter(|(known, ..)| names.iter().any(|name| name == known))
+        .map(|&(_, extra, column)| (extra, column))
         .collect())
 }
 

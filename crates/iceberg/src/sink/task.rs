@@ -18,7 +18,7 @@ use crate::limits::{REPORT_INTERVAL, REPORTED_TABLES_MAX, ROOM_WAIT};
 use crate::upkeep::Upkeep;
 use crate::waiter::{Job, Owner, Waiter};
 
-/// A worker keeps up one table at a time, which bounds the memory of merges.
+/// A worker runs the upkeep of one table at a time, which bounds the memory of merges.
 static UPKEEP_TURN: Semaphore = Semaphore::const_new(1);
 
 pub(crate) struct Task {
@@ -69,6 +69,7 @@ impl SinkTask for Task {
                 .partitions
                 .insert(*partition);
         }
+
         self.rewind(partitions);
         // A feed without partitions has kept its index until now, since a rebalance may give them back.
         self.feeds.retain(|_, feed| !feed.partitions.is_empty());
@@ -77,9 +78,9 @@ impl SinkTask for Task {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         for TopicPartition { topic, partition } in partitions {
-            self.feeds
-                .get_mut(topic)
-                .map(|feed| feed.partitions.remove(partition));
+            if let Some(feed) = self.feeds.get_mut(topic) {
+                feed.partitions.remove(partition);
+            }
         }
         self.rewind(partitions);
         Ok(())
@@ -101,7 +102,7 @@ impl SinkTask for Task {
             feed.span
                 .from
                 .iter()
-                .map(|(it, offset)| (feed.partition(*it), *offset))
+                .map(|(partition, offset)| (feed.partition(*partition), *offset))
         });
         Ok(each.collect())
     }
@@ -109,11 +110,11 @@ impl SinkTask for Task {
 
 impl Task {
     fn rewind(&mut self, partitions: &[TopicPartition]) {
-        let changed = self
-            .feeds
-            .iter_mut()
-            .filter(|(topic, _)| partitions.iter().any(|it| it.topic == **topic));
-        changed.for_each(|(_, feed)| feed.rewind());
+        for (topic, feed) in &mut self.feeds {
+            if partitions.iter().any(|partition| partition.topic == *topic) {
+                feed.rewind();
+            }
+        }
     }
 
     async fn step(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
@@ -122,15 +123,22 @@ impl Task {
                 feed.accept(records).await?;
             }
         }
+
         // The positions are those before this call, so they are noted before any feed seeks.
-        self.feeds.values_mut().for_each(Feed::note_positions);
+        for feed in self.feeds.values_mut() {
+            feed.note_positions();
+        }
         for feed in self.feeds.values_mut() {
             feed.collect(Duration::ZERO).await?;
             feed.advance().await?;
         }
+
         let has_room = self.make_room().await?;
-        self.feeds.values().for_each(|feed| feed.steer(has_room));
+        for feed in self.feeds.values() {
+            feed.steer(has_room);
+        }
         self.keep_up().await?;
+
         if Instant::now() >= self.report_due {
             self.report_due = Instant::now() + REPORT_INTERVAL;
             let feeds = self
@@ -172,6 +180,7 @@ impl Task {
         Ok(true)
     }
 
+    /// Collects a round of upkeep that has ended, and starts the one that is most overdue.
     async fn keep_up(&mut self) -> Result<(), Error> {
         let Some(interval) = self.settings.upkeep_interval else {
             return Ok(());
@@ -193,9 +202,12 @@ impl Task {
             };
             self.upkeeps.insert(topic, (Instant::now() + pause, upkeep));
         }
+
         if self.running_upkeep.is_some() {
             return Ok(());
         }
+
+        // Only the task with a topic's partition 0 runs its upkeep.
         self.upkeeps.retain(|topic, _| {
             self.feeds
                 .get(topic)
@@ -218,6 +230,7 @@ impl Task {
             };
             self.upkeeps.entry(Arc::clone(topic)).or_insert_with(new);
         }
+
         let due = self
             .upkeeps
             .iter()

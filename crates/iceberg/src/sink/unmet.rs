@@ -6,15 +6,16 @@ use super::settings::Settings;
 use crate::format::partition::Transform;
 use crate::format::schema::{Field, Type};
 use crate::records::evolve::is_promotion;
-use crate::records::names::{Place, ROOT};
+use crate::records::names::{ColumnMatch, ROOT};
 use crate::records::shape::Shape;
 use crate::table::Table;
 
-/// Returns one sentence with all such settings and the way out. `None` if the table follows all.
+/// Returns one sentence with all such settings and the remedy. `None` if the table follows all.
 pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<String>, Error> {
     let metadata = &table.metadata;
     let topic = &table.target.topic;
     let shape = Shape::of(metadata, topic, &settings.declared)?;
+
     let mut unmet = Vec::new();
     let declared = Columns {
         shape: &shape,
@@ -27,6 +28,7 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
         "",
         &mut unmet,
     );
+
     if !settings.partitioning.is_empty() && !has_partitions(settings, table, &shape)? {
         unmet.push("it has other partitions than partition.by names".to_owned());
     }
@@ -39,14 +41,16 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
             unmet.push(format!("its property {name} is not {value}"));
         }
     }
-    Ok((!unmet.is_empty()).then(|| {
-        format!(
-            "the table {} exists, and does not follow the settings: {}. Leave them out, or apply them with klamm \
-             table rebuild {topic}",
-            table.target.name,
-            unmet.join("; ")
-        )
-    }))
+    if unmet.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "the table {} exists, and does not follow the settings: {}. Leave them out, or apply them with klamm \
+         table rebuild {topic}",
+        table.target.name,
+        unmet.join("; ")
+    )))
 }
 
 fn has_partitions(settings: &Settings, table: &Table, shape: &Shape) -> Result<bool, Error> {
@@ -58,6 +62,7 @@ fn has_partitions(settings: &Settings, table: &Table, shape: &Shape) -> Result<b
         .fields
         .iter()
         .filter(|field| field.transform != Transform::Void);
+
     let scalars = shape.schema.scalars();
     let id_of = |name: &str| {
         let by_path = scalars
@@ -70,6 +75,7 @@ fn has_partitions(settings: &Settings, table: &Table, shape: &Shape) -> Result<b
                 .map(|column| column.id)
         })
     };
+
     let wanted = settings
         .partitioning
         .iter()
@@ -96,13 +102,14 @@ impl Columns<'_> {
         for wanted in declared {
             let name = format!("{prefix}{}", wanted.name);
             let column = match self.shape.names.find(parent, columns, &wanted.name, 0) {
-                Place::Column(at) => &columns[at],
-                Place::Unknown if self.evolves => continue,
-                Place::Unknown | Place::Dropped => {
+                ColumnMatch::Column(at) => &columns[at],
+                ColumnMatch::Unknown if self.evolves => continue,
+                ColumnMatch::Unknown | ColumnMatch::Dropped => {
                     unmet.push(format!("it has no column {name}"));
                     continue;
                 }
             };
+
             let is_met = match (&column.of, &wanted.of) {
                 (Type::Primitive(has), Type::Primitive(wants)) => {
                     has == wants || (self.evolves && is_promotion(*has, *wants))

@@ -22,14 +22,15 @@ use crate::limits::{INDEX_BLOCK_ENTRIES, INDEX_FILTER_BYTES_MAX, INDEX_MERGE_ENT
 pub(super) type Hash = [u64; 2];
 
 const ENTRY_BYTES: usize = 32;
-/// So many runs of one level become one run of the next.
+/// This many runs of one level become one run of the next.
 const MERGED_RUNS: usize = 8;
-/// All runs are merged once they have so many entries for each live one.
+/// All runs are merged once they have this many entries for each live one.
 const ENTRIES_PER_LIVE_MAX: usize = 3;
 /// With 12 bits for a key and 5 set by it, about one absent key in a hundred passes a filter.
 const FILTER_BITS_PER_KEY: usize = 12;
 const FILTER_PROBES: u32 = 5;
 
+/// The row of one key: the number of its file in the view, and its position in that file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Entry {
     pub(super) hash: Hash,
@@ -57,7 +58,7 @@ struct Run {
     /// The first hash of each block.
     firsts: Vec<Hash>,
     filter: Filter,
-    /// The files of its entries, but for those that are known to be gone.
+    /// The files of its entries, except those that are known to be gone.
     data_files: BTreeSet<u32>,
 }
 
@@ -98,9 +99,9 @@ impl Index {
 
     /// Drops the runs that have only entries of files which are gone, as after the upkeep has merged these.
     pub(super) fn keep_files(&mut self, is_there: &dyn Fn(u32) -> bool) {
-        self.runs
-            .iter_mut()
-            .for_each(|run| run.data_files.retain(|file| is_there(*file)));
+        for run in &mut self.runs {
+            run.data_files.retain(|file| is_there(*file));
+        }
         self.runs.retain(|run| !run.data_files.is_empty());
     }
 
@@ -114,6 +115,7 @@ impl Index {
             ..run
         });
         self.buffer.clear();
+
         while let Some([oldest, .., newest]) = self.runs.last_chunk::<MERGED_RUNS>()
             && oldest.level == newest.level
         {
@@ -122,8 +124,8 @@ impl Index {
         Ok(())
     }
 
-    /// Follows the entries of a commit. Merges all runs if most of their entries are dead, as after many updates of
-    /// the same keys.
+    /// Call it after the entries of a commit were added. Merges all runs if most of their entries
+    /// are dead, as after many updates of the same keys.
     pub(super) fn settle(
         &mut self,
         live_count: usize,
@@ -133,6 +135,7 @@ impl Index {
         if self.buffer.len() > self.buffer_max / 2 {
             self.spill(is_live)?;
         }
+
         let count: usize = self.runs.iter().map(|run| run.count).sum();
         if count > ENTRIES_PER_LIVE_MAX * live_count.max(self.survivors).max(self.buffer_max) {
             self.merge(0, self.runs[0].level, is_live)?;
@@ -143,30 +146,37 @@ impl Index {
 
     /// Visits the entries of these hashes, which are sorted.
     pub(super) fn find(&mut self, hashes: &[Hash], visit: &mut dyn FnMut(Entry)) -> io::Result<()> {
-        let mut find_in = |entries: &[Entry], hash: &Hash| {
-            let first = entries.partition_point(|it| it.hash < *hash);
-            entries[first..]
-                .iter()
-                .take_while(|it| it.hash == *hash)
-                .for_each(|it| visit(*it));
-        };
         // This sort is quick for a list whose beginning is sorted already.
         self.buffer.sort();
-        hashes.iter().for_each(|hash| find_in(&self.buffer, hash));
+        for hash in hashes {
+            let first = self.buffer.partition_point(|entry| entry.hash < *hash);
+            for entry in self.buffer[first..]
+                .iter()
+                .take_while(|entry| entry.hash == *hash)
+            {
+                visit(*entry);
+            }
+        }
+
         for run in &self.runs {
             let mut block = Block::new();
             let mut loaded = None;
             for hash in hashes.iter().filter(|hash| run.filter.may_have(hash)) {
-                let first = run.firsts.partition_point(|it| it < hash).saturating_sub(1);
+                // The entries of one hash may begin in the block before the first that starts with
+                // it.
+                let first = run
+                    .firsts
+                    .partition_point(|block_first| block_first < hash)
+                    .saturating_sub(1);
                 for at in (first..run.firsts.len()).take_while(|at| run.firsts[*at] <= *hash) {
                     if loaded.replace(at) != Some(at) {
                         run.read(at * INDEX_BLOCK_ENTRIES, INDEX_BLOCK_ENTRIES, &mut block)?;
                     }
                     let start = block.partition_point(|bytes| Entry::decode(bytes).hash < *hash);
                     let entries = block[start..].iter().map(Entry::decode);
-                    entries
-                        .take_while(|entry| entry.hash == *hash)
-                        .for_each(&mut *visit);
+                    for entry in entries.take_while(|entry| entry.hash == *hash) {
+                        visit(entry);
+                    }
                 }
             }
         }
@@ -183,13 +193,11 @@ impl Index {
         let mut sources = Vec::from_iter(self.runs[first..].iter().map(Run::entries));
         let mut heads = BinaryHeap::new();
         for (index, source) in sources.iter_mut().enumerate() {
-            heads.extend(
-                source
-                    .next()
-                    .transpose()?
-                    .map(|entry| Reverse((entry, index))),
-            );
+            if let Some(entry) = source.next().transpose()? {
+                heads.push(Reverse((entry, index)));
+            }
         }
+
         let merged = std::iter::from_fn(move || {
             let mut head = heads.peek_mut()?;
             let Reverse((least, index)) = *head;
@@ -200,6 +208,7 @@ impl Index {
             }
             Some(Ok(least))
         });
+
         let count_max = self.runs[first..].iter().map(|run| run.count).sum();
         let run = self.write_run(
             merged.filter(|entry| entry.as_ref().map_or(true, is_live)),
@@ -225,6 +234,7 @@ impl Index {
         let mut count = 0;
         let mut firsts = Vec::new();
         let mut filter = Filter::new(count_max);
+
         for entry in entries {
             let Entry {
                 hash,
@@ -232,7 +242,9 @@ impl Index {
                 position,
                 stamp,
             } = entry?;
-            firsts.extend((count % INDEX_BLOCK_ENTRIES == 0).then_some(hash));
+            if count % INDEX_BLOCK_ENTRIES == 0 {
+                firsts.push(hash);
+            }
             filter.add(&hash);
             let words = [
                 hash[0],
@@ -243,6 +255,7 @@ impl Index {
             out.write_all(words.map(u64::to_le_bytes).as_flattened())?;
             count += 1;
         }
+
         Ok(Run {
             file: out.into_inner()?,
             count,

@@ -69,15 +69,16 @@ impl Mark {
     /// Returns the marks that the next snapshot repeats: that of its topic, and all others if the catalog shows no
     /// ancestors. A mark whose records the table has lost is not among them.
     pub(super) fn repeated(metadata: &Metadata, own_topic: &str) -> Properties {
-        let ancestry = metadata.ancestry(metadata.current().map(|it| it.snapshot_id));
+        let ancestry = metadata.ancestry(metadata.current().map(|current| current.snapshot_id));
         let topics = metadata
             .properties
             .keys()
             .filter_map(|name| name.strip_prefix(PREFIX));
+
         let held = |topic: &str| {
             let mark = Self::stored(metadata, topic)
                 .ok()
-                .filter(|it| it.is_held(metadata, &ancestry, topic))?;
+                .filter(|mark| mark.is_held(metadata, &ancestry, topic))?;
             Some((format!("{PREFIX}{topic}"), mark.in_summary()))
         };
         topics
@@ -91,14 +92,15 @@ impl Mark {
         let Some((id, sequence_number)) = self.snapshot else {
             return true;
         };
-        if ancestry.iter().any(|it| it.snapshot_id == id) {
+        if ancestry.iter().any(|ancestor| ancestor.snapshot_id == id) {
             return true;
         }
+
         // The snapshot may be among the ancestors that have expired, or that the catalog hides. In Nessie a rollback
         // takes the properties back too.
         let Some(oldest) = ancestry
             .last()
-            .filter(|it| it.sequence_number > sequence_number)
+            .filter(|ancestor| ancestor.sequence_number > sequence_number)
         else {
             return false;
         };
@@ -112,18 +114,21 @@ impl Mark {
         serde_json::from_str(snapshot.summary().get(&format!("{PREFIX}{topic}"))?).ok()
     }
 
+    /// Returns the topic's mark. Fails if a rollback has taken the records before it out of the
+    /// table.
     pub(super) fn checked(metadata: &Metadata, target: &Target) -> Result<Self, Error> {
         let mark = Self::stored(metadata, &target.topic)?;
-        let ancestry = metadata.ancestry(metadata.current().map(|it| it.snapshot_id));
+        let ancestry = metadata.ancestry(metadata.current().map(|current| current.snapshot_id));
         let Some((id, _)) = mark
             .snapshot
             .filter(|_| !mark.is_held(metadata, &ancestry, &target.topic))
         else {
             return Ok(mark);
         };
+
         let reached = ancestry
             .iter()
-            .find_map(|it| Self::of_snapshot(it, &target.topic));
+            .find_map(|ancestor| Self::of_snapshot(ancestor, &target.topic));
         let advice = match reached {
             Some(reached) => format!(
                 "set its offsets to {:?}, which the table has now",
@@ -138,6 +143,7 @@ impl Mark {
         )))
     }
 
+    /// Fails if the topic was deleted and created again since the mark was set.
     pub(crate) fn check_topic(&self, topic_id: Option<&str>, target: &Target) -> Result<(), Error> {
         match (self.topic_id.as_deref(), topic_id) {
             (Some(stored), Some(found)) if stored != found => Err(Error::halt(format!(

@@ -29,7 +29,7 @@ use crate::format::schema::Schema;
 use crate::records::names::{MAPPING, Names};
 use crate::waiter::Waiter;
 
-/// A topic, its table, and the means to reach that.
+/// A topic, its table, and the means to reach the table.
 #[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) topic: String,
@@ -94,7 +94,7 @@ impl Target {
 impl Table {
     pub(crate) fn refresh(&mut self) -> Result<(), Error> {
         let loaded = self.target.catalog.load(&self.target.name)?;
-        let loaded = loaded.filter(|it| it.metadata.table_uuid == self.metadata.table_uuid);
+        let loaded = loaded.filter(|loaded| loaded.metadata.table_uuid == self.metadata.table_uuid);
         let Loaded { metadata, access } = loaded.ok_or_else(|| self.target.gone())?;
         self.metadata = metadata;
         self.files.set_access(access);
@@ -119,19 +119,24 @@ impl Table {
             .target
             .catalog
             .commit(&self.target.name, &requirements, updates)?;
-        Ok(committed.map(|metadata| self.metadata = metadata).is_some())
+        let Some(metadata) = committed else {
+            return Ok(false);
+        };
+        self.metadata = metadata;
+        Ok(true)
     }
 
     /// Sets the schema and its name mapping. Returns false if another writer has changed the schema first.
     pub(crate) fn set_schema(&mut self, schema: Schema, names: &Names) -> Result<bool, Error> {
         let current_schema_id = self.metadata.schema().schema_id;
         let last_id = self.metadata.last_column_id;
+
         let mut updates = vec![set_mapping(&schema, names)];
         if schema != *self.metadata.schema() {
             let last_column_id = schema
                 .all_fields()
                 .iter()
-                .map(|it| it.id)
+                .map(|field| field.id)
                 .fold(last_id, i32::max);
             let schema = Schema {
                 schema_id: self.metadata.next_schema_id(),
@@ -148,6 +153,7 @@ impl Table {
                 ],
             );
         }
+
         self.update(
             vec![
                 Requirement::Schema { current_schema_id },
@@ -186,8 +192,8 @@ impl Table {
         Ok(entries)
     }
 
-    /// Returns a URL in the folder for `data` or `metadata`. Its name tells the table and the time, which the removal
-    /// of orphans goes by.
+    /// Returns a URL in the folder for `data` or `metadata`. Its name has the table's id and the
+    /// time, by which the removal of orphans recognizes it.
     pub(crate) fn new_url(&self, kind: &str, extension: &str) -> String {
         let folder = self.metadata.folder(kind);
         let uuid = &self.metadata.table_uuid;
@@ -203,7 +209,7 @@ impl Table {
         let (_, rest) = file_name(url).split_once('-')?;
         let (ms, rest) = rest.split_once('-')?;
         rest.strip_prefix(&self.metadata.table_uuid)
-            .filter(|it| [".parquet", ".avro"].contains(it))?;
+            .filter(|extension| [".parquet", ".avro"].contains(extension))?;
         ms.parse().ok()
     }
 }

@@ -11,7 +11,7 @@ use crate::format::partition::Partition;
 use crate::limits::PART_BYTES;
 
 /// A partition with the id of its spec.
-pub(crate) type Place = (i32, Partition);
+pub(crate) type SpecPartition = (i32, Partition);
 
 pub(crate) struct Output<'t> {
     table: &'t Table,
@@ -32,7 +32,7 @@ impl<'t> Output<'t> {
     pub(crate) fn add(
         &mut self,
         Written { file, content }: Written,
-        (spec_id, partition): Place,
+        (spec_id, partition): SpecPartition,
     ) -> Result<String, Error> {
         let path = self.table.new_url("data", "parquet");
         self.upload(&path, content)?;
@@ -52,13 +52,9 @@ impl<'t> Output<'t> {
         } else if let SpooledData::InMemory(bytes) = content.into_inner() {
             self.waiting.push((url.to_owned(), bytes.into_inner()));
         }
-        if self
-            .waiting
-            .iter()
-            .map(|(_, bytes)| bytes.capacity())
-            .sum::<usize>()
-            >= PART_BYTES
-        {
+
+        let waiting_bytes: usize = self.waiting.iter().map(|(_, bytes)| bytes.capacity()).sum();
+        if waiting_bytes >= PART_BYTES {
             self.table
                 .files
                 .write_all(std::mem::take(&mut self.waiting))?;
@@ -73,6 +69,7 @@ impl<'t> Output<'t> {
     ) -> Result<(), Error> {
         all.retain(|(_, positions)| positions.count() > 0);
         all.sort_by_key(|(file, _)| (file.spec_id, &file.partition));
+
         let layout = deletes::layout(&self.table.metadata, &self.table.target.scratch)?;
         for same in
             all.chunk_by(|(a, _), (b, _)| (a.spec_id, &a.partition) == (b.spec_id, &b.partition))
@@ -83,7 +80,8 @@ impl<'t> Output<'t> {
                     .map(|(file, positions)| (&*file.path, *positions))
                     .collect(),
             )?;
-            self.add(written, (same[0].0.spec_id, same[0].0.partition.clone()))?;
+            let (first, _) = same[0];
+            self.add(written, (first.spec_id, first.partition.clone()))?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Prepares a snapshot and commits it, again and again while other writers come first.
+//! Prepares a snapshot and commits it, and retries while other writers come first.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
@@ -117,6 +117,7 @@ impl Draft {
                 *self.counts.entry(name).or_default() += count as i64;
             }
         }
+
         let key = (file.spec_id, file.content != Content::Data);
         let entries = self.open.entry(key).or_default();
         entries.push(entry);
@@ -127,7 +128,7 @@ impl Draft {
         }
     }
 
-    /// Writes the entries so far, so that further attempts need not.
+    /// Writes the entries so far, so that further attempts need not write them again.
     pub(crate) fn write_manifests(&mut self, table: &Table) -> Result<(), Error> {
         let mut files = Vec::new();
         for ((spec_id, _), entries) in std::mem::take(&mut self.open) {
@@ -166,11 +167,12 @@ impl Draft {
             (_, true, false) => "delete",
             _ => "append",
         };
+
         let mut numbers = self.counts.clone();
         let of = |has_deletes: bool| {
             manifests
                 .iter()
-                .filter(move |it| it.has_deletes == has_deletes)
+                .filter(move |manifest| manifest.has_deletes == has_deletes)
         };
         numbers.insert(
             "total-records".to_owned(),
@@ -184,19 +186,20 @@ impl Draft {
             "total-delete-files".to_owned(),
             of(true).map(Manifest::live_files).sum(),
         );
+
         let before = parent.map(Snapshot::summary);
         for name in ["files-size", "position-deletes", "equality-deletes"] {
             let total = format!("total-{name}");
             let before = before
                 .as_ref()
-                .map_or(Some(0), |it| it.get(&total)?.parse::<i64>().ok());
-            numbers.extend(before.map(|it| {
-                (
-                    total,
-                    it + count(&format!("added-{name}")) - count(&format!("removed-{name}")),
-                )
-            }));
+                .map_or(Some(0), |summary| summary.get(&total)?.parse::<i64>().ok());
+            if let Some(before) = before {
+                let added = count(&format!("added-{name}"));
+                let removed = count(&format!("removed-{name}"));
+                numbers.insert(total, before + added - removed);
+            }
         }
+
         let numbers = numbers
             .into_iter()
             .map(|(name, number)| (name, number.to_string()));
@@ -218,6 +221,7 @@ impl Table {
         complete: Complete<'_>,
     ) -> Result<bool, Error> {
         draft.write_manifests(self)?;
+
         let began = Instant::now();
         let mut pause_max_ms = 20;
         loop {
@@ -227,7 +231,7 @@ impl Table {
                 .metadata
                 .snapshots
                 .iter()
-                .any(|it| it.snapshot_id == draft.id)
+                .any(|snapshot| snapshot.snapshot_id == draft.id)
             {
                 return Ok(true);
             }
@@ -237,11 +241,12 @@ impl Table {
                     self.target.name
                 )));
             }
+
             let mut attempt = draft.clone();
             let manifests = self.manifests()?;
             let kept: Vec<_> = manifests
                 .iter()
-                .filter(|it| !draft.replaced.contains(&it.path))
+                .filter(|manifest| !draft.replaced.contains(&manifest.path))
                 .cloned()
                 .collect();
             if kept.len() + draft.replaced.len() != manifests.len()
@@ -252,6 +257,7 @@ impl Table {
             if self.attempt(attempt, kept)? {
                 return Ok(true);
             }
+
             self.target
                 .waiter
                 .sleep(Duration::from_millis(crate::random() % pause_max_ms))?;
@@ -259,10 +265,13 @@ impl Table {
         }
     }
 
+    /// Commits the draft on the current snapshot, of whose manifests `kept` stay. Returns false if
+    /// another writer came first.
     fn attempt(&mut self, mut draft: Draft, kept: Vec<Manifest>) -> Result<bool, Error> {
         draft.write_manifests(self)?;
         let manifest_list = self.new_url("metadata", "avro");
         draft.note_age(self, &manifest_list);
+        // The removal of orphans may already have deleted a file that is older than its fence.
         if self
             .metadata
             .property(SWEPT)?
@@ -272,16 +281,21 @@ impl Table {
                 "the files of a commit are older than upkeep.orphan.age.ms, or this machine's clock is behind",
             ));
         }
+
         let parent = self.metadata.current();
         let sequence_number = self.metadata.last_sequence_number + 1;
-        let added = draft.added.iter().map(|it| Manifest {
+        let added = draft.added.iter().map(|manifest| Manifest {
             sequence_number,
-            min_sequence_number: it.min_sequence_number.min(sequence_number),
-            ..it.clone()
+            min_sequence_number: manifest.min_sequence_number.min(sequence_number),
+            ..manifest.clone()
         });
         let mut manifests: Vec<_> = added
-            .chain(kept.into_iter().filter(|it| it.live_files() > 0))
+            .chain(
+                kept.into_iter()
+                    .filter(|manifest| manifest.live_files() > 0),
+            )
             .collect();
+
         // Ranges of UUIDs mislead one reader or another, whoever has written them. A manifest without ranges stays so.
         for spec in self
             .metadata
@@ -292,19 +306,20 @@ impl Table {
             let has_uuids = self
                 .metadata
                 .partitioner(spec.spec_id)
-                .is_ok_and(|it| !it.has_one_order());
-            for manifest in manifests.iter_mut().filter(|it| it.spec_id == spec.spec_id) {
+                .is_ok_and(|partitioner| !partitioner.has_one_order());
+            for manifest in manifests
+                .iter_mut()
+                .filter(|manifest| manifest.spec_id == spec.spec_id)
+            {
                 manifest.hides_ranges = has_uuids || manifest.partitions.is_empty();
             }
         }
+
         let mut summary = draft.summary(parent, &manifests);
         summary.extend(Mark::repeated(&self.metadata, &self.target.topic));
-        summary.extend(
-            draft
-                .properties
-                .get(SWEPT)
-                .map(|ms| (SWEPT.to_owned(), ms.clone())),
-        );
+        if let Some(swept_ms) = draft.properties.get(SWEPT) {
+            summary.insert(SWEPT.to_owned(), swept_ms.clone());
+        }
         if let Some(mark) = draft.mark {
             let mark = Mark {
                 snapshot: Some((draft.id, sequence_number)),
@@ -314,9 +329,10 @@ impl Table {
             summary.insert(name.clone(), mark.in_summary());
             draft.properties.insert(name, json!(mark).to_string());
         }
+
         let snapshot = Snapshot {
             snapshot_id: draft.id,
-            parent_snapshot_id: parent.map(|it| it.snapshot_id),
+            parent_snapshot_id: parent.map(|parent| parent.snapshot_id),
             sequence_number,
             // Readers refuse a table whose snapshots go back in time.
             timestamp_ms: crate::now_ms().max(self.metadata.last_updated_ms),
@@ -328,6 +344,7 @@ impl Table {
             manifest_list.clone(),
             manifest_list::encode(&snapshot, &manifests),
         )])?;
+
         let requirements = vec![
             Requirement::Reference {
                 r#ref: MAIN.to_owned(),
@@ -338,11 +355,12 @@ impl Table {
             },
         ];
         let mut updates = vec![Update::AddSnapshot { snapshot }, self.move_main(draft.id)];
-        updates.extend(
-            (!draft.properties.is_empty()).then_some(Update::SetProperties {
+        if !draft.properties.is_empty() {
+            updates.push(Update::SetProperties {
                 updates: draft.properties,
-            }),
-        );
+            });
+        }
+
         let is_committed = self.update(requirements, &updates)?;
         if is_committed {
             self.list = (manifest_list, manifests.into());
@@ -358,9 +376,9 @@ impl Table {
             max_snapshot_age_ms: None,
             max_ref_age_ms: None,
         };
-        let reference = self.metadata.refs.get(MAIN).map_or(new, |it| Reference {
+        let reference = self.metadata.refs.get(MAIN).map_or(new, |main| Reference {
             snapshot_id,
-            ..it.clone()
+            ..main.clone()
         });
         Update::SetSnapshotRef {
             ref_name: MAIN.to_owned(),

@@ -33,7 +33,7 @@ impl Origin {
 }
 
 impl Stamp {
-    /// Whether a change that is read after this one is the older of the two.
+    /// Whether `next`, a change that is read after this one, is the older of the two.
     pub(super) fn outdates(self, next: Self) -> bool {
         self.0 & ORIGIN_MASK != next.0 & ORIGIN_MASK
             && self.0 >> ORIGIN_BITS > next.0 >> ORIGIN_BITS

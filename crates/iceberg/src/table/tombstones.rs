@@ -46,7 +46,7 @@ pub(crate) fn listed(table: &Table) -> Result<Vec<Tombstones>, Error> {
     Ok(files)
 }
 
-/// Adds the keys at these places of `bytes` to a commit.
+/// Adds the keys in these ranges of `bytes` to a commit.
 pub(super) fn add(
     table: &Table,
     draft: &mut Draft,
@@ -56,12 +56,15 @@ pub(super) fn add(
     if keys.is_empty() {
         return Ok(());
     }
+
     let mut files = listed(table)?;
     let layout = Layout::of_keys(&table.metadata, &table.target.scratch)?;
     let mut writer = FileWriter::new(&layout)?;
     let mut rows = keys.len() as u64;
-    keys.iter()
-        .try_for_each(|place| writer.add(bytes, slice(bytes, place)))?;
+    for place in keys {
+        writer.add(bytes, slice(bytes, place))?;
+    }
+
     // Each file is more than twice as long as the next, so the list stays short and a key is copied only a few times.
     while let Some(last) =
         files.pop_if(|last| last.rows <= 2 * rows && last.rows + rows <= TOMBSTONE_FILE_ROWS)
@@ -69,6 +72,7 @@ pub(super) fn add(
         last.scan(table, &mut |_, memory, row| writer.add(memory, row))?;
         rows += last.rows;
     }
+
     let written = writer.finish()?;
     let mut output = Output::new(table);
     let rows = written.file.rows;
@@ -76,6 +80,7 @@ pub(super) fn add(
     let path = table.new_url("metadata", "parquet");
     output.upload(&path, written.content)?;
     output.finish()?;
+
     draft.note_age(table, &path);
     files.push(Tombstones { path, rows, bytes });
     draft

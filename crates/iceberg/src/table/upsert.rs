@@ -64,9 +64,9 @@ pub(super) struct Reduced {
 impl Hasher {
     pub(super) fn hash(&self, row: &[u8], buffer: &mut Vec<u8>) -> Hash {
         buffer.clear();
-        self.key_ids
-            .iter()
-            .for_each(|id| Fields(row).get(*id).write(buffer));
+        for id in &self.key_ids {
+            Fields(row).get(*id).write(buffer);
+        }
         self.seeds
             .map(|seed| XxHash3_64::oneshot_with_seed(seed, buffer))
     }
@@ -95,6 +95,7 @@ impl Upserts {
         self.indexed
             .retain(|number| self.view.data.contains_key(number));
         self.index_tombstones(table)?;
+
         let view = &self.view;
         let mut buffer = Vec::new();
         self.index.keep_files(&|file| {
@@ -106,6 +107,7 @@ impl Upserts {
             if self.indexed.contains(number) {
                 continue;
             }
+
             self.found = None;
             let mut add = |position: u64, Key { hash, stamp }| {
                 let position = position
@@ -122,10 +124,13 @@ impl Upserts {
                 );
                 added.or_else(|error| Err(error).retriable(INDEX_FAILED))
             };
+
             match self.written.remove(&live.file.path) {
-                Some(keys) => (0..)
-                    .zip(keys)
-                    .try_for_each(|(position, key)| add(position, key))?,
+                Some(keys) => {
+                    for (position, key) in (0..).zip(keys) {
+                        add(position, key)?;
+                    }
+                }
                 None => read::scan(
                     &table.files,
                     &live.file,
@@ -146,6 +151,7 @@ impl Upserts {
             }
             self.indexed.insert(*number);
         }
+
         self.index
             .settle(view.rows().unwrap_or(0) as usize, &is_live)
             .retriable(INDEX_FAILED)
@@ -160,6 +166,7 @@ impl Upserts {
             if self.tombstones.values().any(|path| *path == file.path) {
                 continue;
             }
+
             let number = self.view.new_number();
             self.found = None;
             // The file counts as indexed only once it is read whole, but a merge must keep its entries before that.
@@ -193,8 +200,11 @@ impl Upserts {
             if found.is_empty() {
                 found.reserve_exact(keys.len());
             }
-            found.extend(is_live(&self.view, &self.tombstones, &entry).then_some(entry));
+            if is_live(&self.view, &self.tombstones, &entry) {
+                found.push(entry);
+            }
         };
+
         self.index.find(keys, &mut note).retriable(INDEX_FAILED)?;
         found.sort_unstable();
         Ok(found)
@@ -229,6 +239,7 @@ impl Upserts {
         {
             return Ok(None);
         }
+
         let rows = self.rows(keys.iter().flat_map(|key| of_key(&found, key.hash)));
         let mut output = Output::new(table);
         output.add_deletes(
@@ -239,7 +250,8 @@ impl Upserts {
         output.finish().map(Some)
     }
 
-    /// Rows whose unchanged fields are filled in are added to the batch's bytes.
+    /// Reduces a batch to each key's latest change. Rows whose unchanged fields are filled in are
+    /// added to the batch's bytes.
     pub(super) fn reduce(&mut self, table: &Table, batch: &mut Batch) -> Result<Reduced, Error> {
         let mut buffer = Vec::new();
         let hashes = batch.rows.iter().map(|row| {
@@ -248,6 +260,7 @@ impl Upserts {
         });
         let mut changes: Vec<(Hash, usize)> = hashes.zip(0..).collect();
         changes.sort_unstable();
+
         let by_key = || changes.chunk_by(|a, b| a.0 == b.0);
         // Lists that grow leave freed memory behind, which the allocator keeps for a while.
         let mut hashes = Vec::with_capacity(changes.len());
@@ -257,6 +270,8 @@ impl Upserts {
         reduced.rows.reserve_exact(hashes.len());
         let found = self.look_up(&hashes)?;
         drop(hashes);
+
+        // Only a key with an unchanged field needs its row from the table.
         let needs_row = |changes: &&[(Hash, usize)]| {
             changes
                 .iter()
@@ -268,6 +283,7 @@ impl Upserts {
                 .flat_map(|changes| of_key(&found, changes[0].0)),
         );
         let mut stored = self.fetch(table, &needed, &mut batch.bytes)?;
+
         for changes in by_key() {
             let key = Key {
                 hash: changes[0].0,
@@ -275,6 +291,7 @@ impl Upserts {
             };
             reduced.add(batch, key, stored.remove(&key.hash), changes)?;
         }
+
         reduced.rows.sort_unstable_by_key(|place| place.start);
         self.found = Some(found);
         Ok(reduced)
@@ -323,6 +340,7 @@ impl Reduced {
             if key.stamp.outdates(stamp) {
                 continue;
             }
+
             latest = match (latest.clone(), batch.unchanged.contains_key(at)) {
                 _ if row.is_delete => None,
                 (_, false) => Some(row.place.clone()),
@@ -335,10 +353,13 @@ impl Reduced {
                     continue;
                 }
             };
+
             // A row that a later change replaces is not missed.
             unfilled.clear();
-            (key.stamp, last_applied) = (stamp.after(key.stamp), Some(row.place.clone()));
+            key.stamp = stamp.after(key.stamp);
+            last_applied = Some(row.place.clone());
         }
+
         self.incomplete.append(&mut unfilled);
         let (place, all) = match (last_applied, latest) {
             (None, _) => return Ok(()),
@@ -375,15 +396,16 @@ pub(super) fn slice<'b>(bytes: &'b [u8], place: &Range<u32>) -> &'b [u8] {
     &bytes[place.start as usize..place.end as usize]
 }
 
+/// Appends a copy of `row` whose unchanged fields have the values of the row `before`.
 fn fill(bytes: &mut Vec<u8>, row: &Range<u32>, before: &Range<u32>) -> Result<Range<u32>, Error> {
     let mut filled = Vec::new();
     for (id, cell) in Fields(slice(bytes, row)) {
-        if cell == Cell::Unchanged {
+        let cell = if cell == Cell::Unchanged {
             Fields(slice(bytes, before)).get(id)
         } else {
             cell
-        }
-        .write_field(id, &mut filled);
+        };
+        cell.write_field(id, &mut filled);
     }
     append(bytes, &filled)
 }

@@ -33,33 +33,39 @@ pub(crate) struct LiveFile {
 
 impl View {
     pub(crate) fn refresh(&mut self, table: &mut Table) -> Result<(), Error> {
-        let current = table.metadata.current().map(|it| it.snapshot_id);
+        let current = table
+            .metadata
+            .current()
+            .map(|snapshot| snapshot.snapshot_id);
         // Along one line of snapshots a deleted row never comes back. After a rollback it may.
         let is_same_line = table
             .metadata
             .ancestry(current)
             .iter()
-            .any(|it| Some(it.snapshot_id) == self.snapshot_id);
+            .any(|ancestor| Some(ancestor.snapshot_id) == self.snapshot_id);
+
         let manifests = table.manifests()?;
-        let listed: HashSet<&str> = manifests.iter().map(|it| &*it.path).collect();
+        let listed: HashSet<&str> = manifests.iter().map(|manifest| &*manifest.path).collect();
         self.manifests.retain(|path, _| listed.contains(&**path));
         for manifest in manifests.iter() {
             if !self.manifests.contains_key(&manifest.path) {
                 let files = table.live_entries(manifest)?.into_iter();
-                let files = files.map(|it| {
+                let files = files.map(|entry| {
                     Arc::new(DataFile {
                         details: Box::default(),
-                        ..it.file
+                        ..entry.file
                     })
                 });
                 self.manifests
                     .insert(manifest.path.clone(), files.collect());
             }
         }
+
         let files: Vec<_> = self.manifests.values().flatten().cloned().collect();
-        let live: HashSet<&str> = files.iter().map(|it| &*it.path).collect();
+        let live: HashSet<&str> = files.iter().map(|file| &*file.path).collect();
         self.numbers.retain(|path, _| live.contains(&**path));
-        self.data.retain(|_, it| live.contains(&*it.file.path));
+        self.data
+            .retain(|_, data_file| live.contains(&*data_file.file.path));
         // A catalog such as Nessie shows no ancestors at all, so only a delete file that is gone is suspicious.
         if !is_same_line
             && self
@@ -69,9 +75,11 @@ impl View {
         {
             self.forget_deletes();
         }
+
         self.snapshot_id = current;
         self.applied_deletes.retain(|path| live.contains(&**path));
-        for file in files.iter().filter(|it| it.content == Content::Data) {
+
+        for file in files.iter().filter(|file| file.content == Content::Data) {
             if !self.numbers.contains_key(&file.path) {
                 let number = self.new_number();
                 self.numbers.insert(file.path.clone(), number);
@@ -84,10 +92,12 @@ impl View {
                 );
             }
         }
-        let mut delete_files = files
-            .iter()
-            .filter(|it| it.content == Content::PositionDeletes);
-        delete_files.try_for_each(|it| self.apply(table, it))?;
+
+        for file in &files {
+            if file.content == Content::PositionDeletes {
+                self.apply(table, file)?;
+            }
+        }
         self.renumber_revived();
         Ok(())
     }
@@ -127,15 +137,17 @@ impl View {
         if self.applied_deletes.contains(&file.path) {
             return Ok(());
         }
-        let mut last = (String::new(), None);
+
+        // Deletes are sorted by path, so the number of the last path spares most lookups.
+        let mut last_path = String::new();
+        let mut number = None;
         deletes::scan(&table.files, file, &mut |path, position| {
-            if last.0 != path {
-                last = (path.to_owned(), self.numbers.get(path).copied());
+            if last_path != path {
+                path.clone_into(&mut last_path);
+                number = self.numbers.get(path).copied();
             }
-            if let Some(live) = last
-                .1
-                .and_then(|it| self.data.get_mut(&it))
-                .filter(|it| position < it.file.rows)
+            if let Some(live) = number.and_then(|number| self.data.get_mut(&number))
+                && position < live.file.rows
             {
                 live.deleted.insert(position);
             }
@@ -150,13 +162,13 @@ impl View {
 
     pub(crate) fn has_equality_deletes(&self) -> bool {
         self.files()
-            .any(|it| it.content == Content::EqualityDeletes)
+            .any(|file| file.content == Content::EqualityDeletes)
     }
 
     pub(crate) fn is_live(&self, file: u32, position: u64) -> bool {
         self.data
             .get(&file)
-            .is_some_and(|it| !it.deleted.contains(position))
+            .is_some_and(|live| !live.deleted.contains(position))
     }
 
     /// `None` if the table has equality deletes, which a view does not apply.
@@ -164,7 +176,7 @@ impl View {
         (!self.has_equality_deletes()).then(|| {
             self.data
                 .values()
-                .map(|it| it.file.rows - it.deleted.count())
+                .map(|live| live.file.rows - live.deleted.count())
                 .sum()
         })
     }

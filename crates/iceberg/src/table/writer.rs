@@ -91,10 +91,11 @@ impl Columns {
 
     /// Whether rows that were made for these columns are whole and valid under a later schema.
     pub(crate) fn fit(&self, later: &Schema) -> bool {
-        let [ours, theirs] = [&self.shape.schema, later].map(|it| {
-            it.all_fields()
+        let [ours, theirs] = [&self.shape.schema, later].map(|schema| {
+            schema
+                .all_fields()
                 .iter()
-                .map(|it| (it.id, it.required))
+                .map(|field| (field.id, field.required))
                 .collect::<HashMap<_, _>>()
         });
         let is_still_optional = |(id, was_required): (&i32, &bool)| {
@@ -102,13 +103,14 @@ impl Columns {
                 .get(id)
                 .is_some_and(|is_required| *was_required || !is_required)
         };
+
         self.shape.schema.identifier_field_ids == later.identifier_field_ids
             && ours.iter().all(is_still_optional)
             && self.shape.names.hold_in(&self.shape.schema, later)
             && later
                 .fields
                 .iter()
-                .all(|it| !it.required || ours.contains_key(&it.id))
+                .all(|field| !field.required || ours.contains_key(&field.id))
     }
 }
 
@@ -149,15 +151,17 @@ impl Writer {
         let table = self
             .table
             .as_mut()
-            .filter(|it| it.metadata.table_uuid == columns.table_uuid);
+            .filter(|table| table.metadata.table_uuid == columns.table_uuid);
         let table = table.ok_or_else(|| self.target.gone())?;
         if !columns.fit(table.metadata.schema()) {
             return Ok(Progress::Outdated);
         }
-        let mut upserts = self
-            .is_upsert
-            .then(|| follow(&mut self.upserts, table))
-            .transpose()?;
+
+        let mut upserts = if self.is_upsert {
+            Some(follow(&mut self.upserts, table)?)
+        } else {
+            None
+        };
         let reduced = match &mut upserts {
             Some(upserts) => upserts.reduce(table, &mut batch)?,
             None => Reduced {
@@ -165,10 +169,10 @@ impl Writer {
                 ..Reduced::default()
             },
         };
-        reduced
-            .incomplete
-            .iter()
-            .try_for_each(|at| reject(&batch.unchanged[at]))?;
+        for at in &reduced.incomplete {
+            reject(&batch.unchanged[at])?;
+        }
+
         let bytes = Bytes::from(batch.bytes);
         self.staged.extend(write_files(
             table,
@@ -179,11 +183,16 @@ impl Writer {
         if !is_due && !self.is_upsert && self.staged.len() < STAGED_FILES_MAX {
             return Ok(Progress::Staged);
         }
+
         let mut draft = Draft::new(false);
         draft.add_files(table, std::mem::take(&mut self.staged))?;
         let is_committed = table.commit(draft, &mut |table, draft| {
+            // Each attempt checks the offsets and finds the deletes again, because another writer
+            // may have committed in between.
             draft.mark = advanced(table, &span)?.filter(|_| columns.fit(table.metadata.schema()));
-            if let Some(upserts) = upserts.as_mut().filter(|_| draft.mark.is_some()) {
+            if let Some(upserts) = &mut upserts
+                && draft.mark.is_some()
+            {
                 let Some(deletes) = upserts.write_deletes(table, &reduced.keys)? else {
                     return Ok(false);
                 };
@@ -192,6 +201,7 @@ impl Writer {
             }
             Ok(draft.mark.is_some())
         })?;
+
         if let Some(upserts) = upserts {
             upserts.follow(table)?;
         }
@@ -203,9 +213,14 @@ impl Writer {
     }
 
     pub(crate) fn figures(&self) -> Figures {
-        let Some(current) = self.table.as_ref().and_then(|it| it.metadata.current()) else {
+        let Some(current) = self
+            .table
+            .as_ref()
+            .and_then(|table| table.metadata.current())
+        else {
             return Figures::default();
         };
+
         let summary = current.summary();
         let total = |name: &str| summary.get(&format!("total-{name}"))?.parse::<u64>().ok();
         Figures {
@@ -221,6 +236,8 @@ impl Writer {
     }
 }
 
+/// Returns the index of keys for the table's current snapshot. A change of the identifier fields
+/// starts a new one.
 fn follow<'u>(
     upserts: &'u mut Option<Upserts>,
     table: &mut Table,
@@ -230,21 +247,23 @@ fn follow<'u>(
     if ids.is_empty()
         || !ids
             .iter()
-            .all(|id| schema.fields.iter().any(|it| it.id == *id))
+            .all(|id| schema.fields.iter().any(|field| field.id == *id))
     {
         let name = &table.target.name;
         return Err(Error::halt(format!(
             "mode=upsert needs top-level identifier fields in {name}; set them to the key's fields"
         )));
     }
-    upserts.take_if(|it| it.hasher.key_ids != *ids);
+
+    upserts.take_if(|known| known.hasher.key_ids != *ids);
     let upserts = upserts.get_or_insert_with(|| Upserts::new(table));
     upserts.follow(table)?;
     upserts.written.clear();
     Ok(upserts)
 }
 
-/// Returns the table's mark behind the span. `None` if the table is not at the span's beginning.
+/// Returns the table's mark at the end of the span. `None` if the table is not at the span's
+/// beginning.
 fn advanced(table: &Table, span: &Span) -> Result<Option<Mark>, Error> {
     let mut mark = table.mark()?;
     mark.check_topic(span.topic_id.as_deref(), &table.target)?;
@@ -255,6 +274,7 @@ fn advanced(table: &Table, span: &Span) -> Result<Option<Mark>, Error> {
     {
         return Ok(None);
     }
+
     mark.offsets.extend(&span.to);
     mark.witnesses.extend(&span.witnesses);
     Ok(Some(Mark {
@@ -282,15 +302,20 @@ fn write_files(
         partitioner.write(Fields(slice(bytes, &place)), &mut buffer);
         match partitions.get_mut(&buffer) {
             Some(rows) => rows.push(place),
-            None => drop(partitions.insert(buffer.clone(), vec![place])),
+            None => {
+                partitions.insert(buffer.clone(), vec![place]);
+            }
         }
     }
+
     let layout = Layout::of_data(&table.metadata, &table.target.scratch)?;
     let mut output = Output::new(table);
     for (partition, places) in partitions {
         let rows = places.iter().map(|place| slice(bytes, place));
         let mut file = FileWriter::new(&layout)?;
-        rows.clone().try_for_each(|row| file.add(bytes, row))?;
+        for row in rows.clone() {
+            file.add(bytes, row)?;
+        }
         let url = output.add(file.finish()?, (partitioner.spec.spec_id, partition))?;
         if let Some(upserts) = &mut upserts {
             let key = |row| Key {

@@ -17,7 +17,7 @@ use crate::limits::{
     DELETED_PERCENT_MAX, MANIFEST_FILES, MERGE_FILES_MIN, UPKEEP_BYTES, UPKEEP_FILES,
 };
 use crate::table::Table;
-use crate::table::output::{Output, Place};
+use crate::table::output::{Output, SpecPartition};
 use crate::table::snapshot::Draft;
 use crate::table::view::{LiveFile, View};
 
@@ -58,31 +58,34 @@ pub(super) fn run(
     } else {
         plan(view, target, unreadable)
     };
-    let sources = plan.groups.iter().flatten().map(|it| &it.file);
+
+    let sources = plan.groups.iter().flatten().map(|source| &source.file);
     let removed: HashSet<&str> = sources
         .chain(&plan.delete_files)
-        .map(|it| &*it.path)
+        .map(|file| &*file.path)
         .collect();
     let manifests = table.manifests()?;
     let replaced = manifests_to_replace(&manifests, view, &removed);
     if replaced.is_empty() {
         return Ok(false);
     }
+
     let merged = write_groups(table, &plan.groups, unreadable)?;
     let mut draft = Draft::new(true);
     let mut output = Output::new(table);
     output.add_deletes(
         plan.staying
             .iter()
-            .map(|it| &view.data[it])
-            .map(|it| (&*it.file, &it.deleted))
+            .map(|number| &view.data[number])
+            .map(|live| (&*live.file, &live.deleted))
             .collect(),
     )?;
     draft.add_files(table, output.finish()?)?;
     draft.add_files(table, merged.iter().map(|(file, _)| file.clone()).collect())?;
-    replaced
-        .into_iter()
-        .try_for_each(|manifest| draft.replace(table, manifest, &removed))?;
+    for manifest in replaced {
+        draft.replace(table, manifest, &removed)?;
+    }
+
     let is_committed = table.commit(draft, &mut |table, draft| {
         table.mark()?;
         view.refresh(table)?;
@@ -91,9 +94,9 @@ pub(super) fn run(
             .groups
             .iter()
             .flatten()
-            .map(|it| &it.number)
+            .map(|source| &source.number)
             .chain(&plan.staying)
-            .all(|it| view.data.contains_key(it));
+            .all(|number| view.data.contains_key(number));
         let late: Option<Vec<_>> = merged
             .iter()
             .map(|(_, group)| late_deletes(group, view))
@@ -103,6 +106,7 @@ pub(super) fn run(
         else {
             return Ok(false);
         };
+
         let mut output = Output::new(table);
         output.add_deletes(merged.iter().map(|(file, _)| file).zip(&late).collect())?;
         draft.add_files(table, output.finish()?).map(|()| true)
@@ -110,50 +114,51 @@ pub(super) fn run(
     Ok(is_committed && plan.has_more)
 }
 
+/// Chooses the files of one round. It takes no more groups once it has [`UPKEEP_BYTES`] or
+/// [`UPKEEP_FILES`].
 fn plan(view: &View, target: u64, unreadable: &HashSet<String>) -> Plan {
-    let mut partitions: BTreeMap<Place, (Vec<u32>, Vec<Arc<DataFile>>)> = BTreeMap::new();
+    let mut partitions: BTreeMap<SpecPartition, (Vec<u32>, Vec<Arc<DataFile>>)> = BTreeMap::new();
     let place = |file: &DataFile| (file.spec_id, file.partition.clone());
     for (number, live) in &view.data {
-        partitions
-            .entry(place(&live.file))
-            .or_default()
-            .0
-            .push(*number);
+        let (data, _) = partitions.entry(place(&live.file)).or_default();
+        data.push(*number);
     }
-    for file in view
-        .files()
-        .filter(|it| it.content == Content::PositionDeletes)
-    {
-        partitions
-            .entry(place(file))
-            .or_default()
-            .1
-            .push(Arc::clone(file));
+    for file in view.files() {
+        if file.content == Content::PositionDeletes {
+            let (_, delete_files) = partitions.entry(place(file)).or_default();
+            delete_files.push(Arc::clone(file));
+        }
     }
+
     let mut plan = Plan::default();
     let mut bytes = 0;
     let mut count = 0;
     for (mut data, delete_files) in partitions.into_values() {
         data.sort_unstable();
-        let readable = data.iter().map(|it| (*it, &view.data[it]));
-        let readable = readable.filter(|(_, it)| {
-            it.file.format.eq_ignore_ascii_case("parquet") && !unreadable.contains(&it.file.path)
+        let readable = data.iter().map(|number| (*number, &view.data[number]));
+        let readable = readable.filter(|(_, live)| {
+            live.file.format.eq_ignore_ascii_case("parquet")
+                && !unreadable.contains(&live.file.path)
         });
+
         let mut merged = HashSet::new();
         for group in groups(readable, target) {
             plan.has_more |= bytes >= UPKEEP_BYTES || count >= UPKEEP_FILES;
             if !plan.has_more {
-                bytes += group.iter().map(|it| it.file.bytes).sum::<u64>();
+                bytes += group.iter().map(|source| source.file.bytes).sum::<u64>();
                 count += group.len();
-                merged.extend(group.iter().map(|it| it.number));
+                merged.extend(group.iter().map(|source| source.number));
                 plan.groups.push(group);
             }
         }
+
+        // A partition's delete files are replaced together, by one with the deletes of the data
+        // files that stay.
         if !delete_files.is_empty()
             && (!merged.is_empty() || data.is_empty() || delete_files.len() >= MERGE_FILES_MIN)
         {
             plan.staying
-                .extend(data.iter().filter(|it| !merged.contains(it)));
+                .extend(data.iter().filter(|number| !merged.contains(number)));
             plan.delete_files.extend(delete_files);
         }
     }
@@ -168,12 +173,15 @@ fn groups<'v>(files: impl Iterator<Item = (u32, &'v LiveFile)>, target: u64) -> 
     let is_sparse = |file: &DataFile, deleted: &Positions| {
         deleted.count() * 100 >= file.rows * DELETED_PERCENT_MAX
     };
+
     let mut open: BTreeMap<u32, (u64, Vec<Source>)> = BTreeMap::new();
     let mut groups = Vec::new();
     for (number, LiveFile { file, deleted }) in files {
         let bytes = live_bytes(file, deleted);
         if bytes < target / 4 * 3 || is_sparse(file, deleted) {
-            let (sum, group) = open.entry((bytes >> 17).max(1).ilog2() / 3).or_default();
+            // The first size class ends at 1 MiB, and each further one at eight times the size.
+            let size_class = (bytes >> 17).max(1).ilog2() / 3;
+            let (sum, group) = open.entry(size_class).or_default();
             group.push(Source {
                 number,
                 file: Arc::clone(file),
@@ -186,11 +194,14 @@ fn groups<'v>(files: impl Iterator<Item = (u32, &'v LiveFile)>, target: u64) -> 
             }
         }
     }
+
     for (_, mut group) in open.into_values() {
         if group.len() < MERGE_FILES_MIN {
-            group.retain(|it| is_sparse(&it.file, &it.deleted));
+            group.retain(|source| is_sparse(&source.file, &source.deleted));
         }
-        groups.extend((!group.is_empty()).then_some(group));
+        if !group.is_empty() {
+            groups.push(group);
+        }
     }
     groups
 }
@@ -200,32 +211,38 @@ fn manifests_to_replace<'m>(
     view: &View,
     removed: &HashSet<&str>,
 ) -> Vec<&'m Manifest> {
-    let is_small = |it: &Manifest| (1..MANIFEST_FILES as i64 / 2).contains(&it.live_files());
+    let is_small =
+        |manifest: &Manifest| (1..MANIFEST_FILES as i64 / 2).contains(&manifest.live_files());
     let mut small: BTreeMap<(i32, bool), usize> = BTreeMap::new();
-    manifests
-        .iter()
-        .filter(|it| is_small(it))
-        .for_each(|it| *small.entry((it.spec_id, it.has_deletes)).or_default() += 1);
-    let is_replaced = |it: &&Manifest| {
-        (is_small(it) && small[&(it.spec_id, it.has_deletes)] >= MERGE_FILES_MIN)
-            || view.manifests[&it.path]
+    for manifest in manifests {
+        if is_small(manifest) {
+            *small
+                .entry((manifest.spec_id, manifest.has_deletes))
+                .or_default() += 1;
+        }
+    }
+
+    let is_replaced = |manifest: &&Manifest| {
+        (is_small(manifest) && small[&(manifest.spec_id, manifest.has_deletes)] >= MERGE_FILES_MIN)
+            || view.manifests[&manifest.path]
                 .iter()
                 .any(|file| removed.contains(&*file.path))
     };
     manifests.iter().filter(is_replaced).collect()
 }
 
-/// A group whose rows are all deleted gets no file.
+/// Writes each group as one file. A group whose rows are all deleted gets no file.
 fn write_groups<'g>(
     table: &Table,
     groups: &'g [Vec<Source>],
     unreadable: &mut HashSet<String>,
 ) -> Result<Vec<(DataFile, &'g [Source])>, Error> {
-    let has_rows = |it: &&Source| it.deleted.count() < it.file.rows;
+    let has_rows = |source: &&Source| source.deleted.count() < source.file.rows;
     let groups = groups
         .iter()
         .map(Vec::as_slice)
-        .filter(|group| group.iter().any(|it| has_rows(&it)));
+        .filter(|group| group.iter().any(|source| has_rows(&source)));
+
     let layout = Layout::of_data(&table.metadata, &table.target.scratch)?;
     let mut output = Output::new(table);
     for group in groups.clone() {
@@ -239,11 +256,13 @@ fn write_groups<'g>(
                     writer.add(memory, row).inspect_err(|_| is_written = false)
                 }
             });
+            // Only a permanent failure to read is the file's fault.
             if is_written && copied.as_ref().is_err_and(|error| !error.is_retriable()) {
                 unreadable.insert(file.path.clone());
             }
             copied?;
         }
+
         output.add(
             writer.finish()?,
             (group[0].file.spec_id, group[0].file.partition.clone()),
@@ -252,7 +271,8 @@ fn write_groups<'g>(
     Ok(output.finish()?.into_iter().zip(groups).collect())
 }
 
-/// Returns the positions in a group's merged file of the rows that were deleted since the merge began.
+/// Returns the positions in a group's merged file of the rows that were deleted since the merge
+/// began. `None` if one of its files is gone, or a deleted row has come back.
 fn late_deletes(group: &[Source], view: &View) -> Option<Positions> {
     let mut late = Positions::default();
     let mut next = 0;
@@ -265,8 +285,9 @@ fn late_deletes(group: &[Source], view: &View) -> Option<Positions> {
         let now = &view
             .data
             .get(number)
-            .filter(|it| deleted.is_within(&it.deleted))?
+            .filter(|live| deleted.is_within(&live.deleted))?
             .deleted;
+
         let mut left_out = 0;
         for position in now.iter() {
             if deleted.contains(position) {

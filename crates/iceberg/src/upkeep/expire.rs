@@ -18,16 +18,23 @@ use crate::limits::EXPIRY_ATTEMPTS;
 use crate::table::snapshot::{Draft, SWEPT};
 use crate::table::{Table, file_name, tombstones};
 
-/// The names in manifest lists and manifests, which never change. Two files with one hash are both kept.
+/// A cache of the names in manifest lists and manifests, which never change. Two files with one
+/// hash are both kept.
 #[derive(Default)]
-pub(crate) struct Reach(HashMap<u64, Box<[u64]>>);
+pub(crate) struct Reach {
+    /// By the [`key`] of a manifest list, the keys of its manifests. By that of a manifest, the
+    /// [`hash`] of each of its files and of itself.
+    contents: HashMap<u64, Box<[u64]>>,
+}
 
-/// Writers spell one folder in several ways, so only the name counts.
+/// Identifies a file that is needed. Writers spell one folder in several ways, so only the name
+/// counts.
 fn hash(url: &str) -> u64 {
     XxHash3_64::oneshot(file_name(url).as_bytes())
 }
 
-/// Files in different folders may have one name and different contents.
+/// Identifies a file in the cache. Files in different folders may have one name and different
+/// contents.
 fn key(url: &str) -> u64 {
     XxHash3_64::oneshot(url.as_bytes())
 }
@@ -56,6 +63,7 @@ impl Reach {
         for kind in ["data", "metadata"] {
             orphans.extend(table.files.list(&table.metadata.folder(kind), &is_orphan)?);
         }
+
         // The fence is the newest orphan's time and not the clock's, or a clock that was ahead would hold up all commits.
         let newest_ms = orphans.iter().filter_map(|url| table.written_ms(url)).max();
         let fence_ms = newest_ms.map_or(0, |ms| ms + 1);
@@ -70,6 +78,9 @@ impl Reach {
         if orphans.is_empty() || !table.commit(Draft::new(true), &mut fence)? {
             return Ok(());
         }
+
+        // A commit that came before the fence may have added one of these files after the first
+        // check.
         let needed = self.needed(table)?;
         orphans.retain(|url| !needed.contains(&hash(url)));
         table.files.remove_all(orphans)
@@ -81,32 +92,34 @@ impl Reach {
         let mut reached = HashSet::new();
         for snapshot in &table.metadata.snapshots {
             let list = key(&snapshot.manifest_list);
-            if !self.0.contains_key(&list) {
+            if !self.contents.contains_key(&list) {
                 let manifests = table.manifests_of(snapshot)?;
                 for manifest in &manifests {
-                    if let Entry::Vacant(unread) = self.0.entry(key(&manifest.path)) {
-                        let files = table
-                            .live_entries(manifest)?
-                            .into_iter()
-                            .map(|it| hash(&it.file.path));
+                    if let Entry::Vacant(unread) = self.contents.entry(key(&manifest.path)) {
+                        let entries = table.live_entries(manifest)?;
+                        let files = entries.iter().map(|entry| hash(&entry.file.path));
                         unread.insert(files.chain([hash(&manifest.path)]).collect());
                     }
                 }
-                self.0
-                    .insert(list, manifests.iter().map(|it| key(&it.path)).collect());
+                let keys = manifests.iter().map(|manifest| key(&manifest.path));
+                self.contents.insert(list, keys.collect());
             }
+
             needed.insert(hash(&snapshot.manifest_list));
             reached.insert(list);
-            for manifest in self.0[&list].iter().filter(|it| reached.insert(**it)) {
-                needed.extend(&self.0[manifest]);
+            for &manifest in &self.contents[&list] {
+                if reached.insert(manifest) {
+                    needed.extend(&self.contents[&manifest]);
+                }
             }
         }
+
         needed.extend(
             tombstones::listed(table)?
                 .iter()
                 .map(|file| hash(&file.path)),
         );
-        self.0.retain(|key, _| reached.contains(key));
+        self.contents.retain(|key, _| reached.contains(key));
         Ok(needed)
     }
 }
@@ -135,21 +148,20 @@ fn remove_files(
             continue;
         }
         for manifest in table.manifests_of(snapshot)? {
-            if known.insert(hash(&manifest.path)) {
-                let files = table
-                    .live_entries(&manifest)?
-                    .into_iter()
-                    .map(|it| it.file.path);
-                unneeded.extend(
-                    files
-                        .filter(|path| known.insert(hash(path)))
-                        .chain([manifest.path]),
-                );
+            if !known.insert(hash(&manifest.path)) {
+                continue;
             }
+            for entry in table.live_entries(&manifest)? {
+                if known.insert(hash(&entry.file.path)) {
+                    unneeded.push(entry.file.path);
+                }
+            }
+            unneeded.push(manifest.path);
         }
         unneeded.push(snapshot.manifest_list.clone());
     }
-    // A file that was added to the table from elsewhere belongs to somebody else.
+
+    // A file that was added to the table from another folder is not the table's to delete.
     let folders = ["data", "metadata"].map(|kind| table.metadata.folder(kind) + "/");
     let bare = |url: &str| {
         url.split_once(':')
@@ -173,15 +185,17 @@ fn remove_expired(table: &mut Table, now_ms: i64) -> Result<Vec<Snapshot>, Error
         table.mark()?;
         let old_references = old_references(&table.metadata, now_ms)?;
         let expired = expired(&table.metadata, &old_references, now_ms)?;
+
         let mut updates = Vec::from_iter(
             old_references
                 .into_iter()
                 .map(|ref_name| Update::RemoveSnapshotRef { ref_name }),
         );
         // Catalogs on Iceberg before 1.9 take only one id in each update.
-        updates.extend(expired.iter().map(|it| Update::RemoveSnapshots {
-            snapshot_ids: vec![it.snapshot_id],
+        updates.extend(expired.iter().map(|snapshot| Update::RemoveSnapshots {
+            snapshot_ids: vec![snapshot.snapshot_id],
         }));
+
         if updates.is_empty() || table.update(unmoved(&table.metadata), &updates)? {
             return Ok(expired);
         }
@@ -193,9 +207,9 @@ fn remove_expired(table: &mut Table, now_ms: i64) -> Result<Vec<Snapshot>, Error
 
 /// Returns the requirements that each branch and tag is where it was.
 pub(super) fn unmoved(metadata: &Metadata) -> Vec<Requirement> {
-    let requirement = |(name, it): (&String, &Reference)| Requirement::Reference {
+    let requirement = |(name, reference): (&String, &Reference)| Requirement::Reference {
         r#ref: name.clone(),
-        snapshot_id: Some(it.snapshot_id),
+        snapshot_id: Some(reference.snapshot_id),
     };
     metadata.refs.iter().map(requirement).collect()
 }
@@ -209,14 +223,14 @@ pub(super) fn snapshot_age_ms(metadata: &Metadata) -> Result<Option<i64>, Error>
     Ok(own.or(metadata.property("history.expire.max-snapshot-age-ms")?))
 }
 
-/// Returns the tags and branches whose snapshot is older than they are to be kept.
+/// Returns the tags and branches whose snapshot is older than their maximum age.
 fn old_references(metadata: &Metadata, now_ms: i64) -> Result<Vec<String>, Error> {
     let default_ms: Option<i64> = metadata.property("history.expire.max-ref-age-ms")?;
     let is_old = |reference: &Reference| {
         let snapshot = metadata
             .snapshots
             .iter()
-            .find(|it| it.snapshot_id == reference.snapshot_id);
+            .find(|snapshot| snapshot.snapshot_id == reference.snapshot_id);
         let age_max_ms = reference.max_ref_age_ms.or(default_ms);
         snapshot
             .zip(age_max_ms)
@@ -229,25 +243,32 @@ fn old_references(metadata: &Metadata, now_ms: i64) -> Result<Vec<String>, Error
     Ok(old.map(|(name, _)| name.clone()).collect())
 }
 
-/// A snapshot of main expires when the one after it is old, so a query that has just begun on it can end. Tags, and
-/// other branches with their history, stay unless they are among the `removed`.
+/// Returns the snapshots that are due to expire. A snapshot of main expires when the one after it
+/// is old, so a query that has just begun on it can end. Tags, and other branches with their
+/// history, stay unless they are among the `removed`.
 fn expired(metadata: &Metadata, removed: &[String], now_ms: i64) -> Result<Vec<Snapshot>, Error> {
     let Some(age_ms) = snapshot_age_ms(metadata)? else {
         return Ok(Vec::new());
     };
     let main = metadata.refs.get(MAIN);
     let count = main
-        .and_then(|it| it.min_snapshots_to_keep)
+        .and_then(|main| main.min_snapshots_to_keep)
         .or(metadata.property("history.expire.min-snapshots-to-keep")?);
-    let is_young = |it: &Snapshot| now_ms - it.timestamp_ms < age_ms;
-    let history = metadata.ancestry(metadata.current().map(|it| it.snapshot_id));
-    let kept_count = (history.iter().take_while(|it| is_young(it)).count() + 1)
-        .max(count.unwrap_or(1).max(1) as usize);
+
+    let is_young = |snapshot: &Snapshot| now_ms - snapshot.timestamp_ms < age_ms;
+    let history = metadata.ancestry(metadata.current().map(|current| current.snapshot_id));
+    let kept_count = (history
+        .iter()
+        .take_while(|snapshot| is_young(snapshot))
+        .count()
+        + 1)
+    .max(count.unwrap_or(1).max(1) as usize);
     let mut kept: HashSet<i64> = history
         .iter()
         .take(kept_count)
-        .map(|it| it.snapshot_id)
+        .map(|snapshot| snapshot.snapshot_id)
         .collect();
+
     for (_, other) in metadata
         .refs
         .iter()
@@ -259,13 +280,14 @@ fn expired(metadata: &Metadata, removed: &[String], now_ms: i64) -> Result<Vec<S
                 .ancestry(Some(other.snapshot_id))
                 .iter()
                 .take(count)
-                .map(|it| it.snapshot_id),
+                .map(|snapshot| snapshot.snapshot_id),
         );
     }
+
     Ok(metadata
         .snapshots
         .iter()
-        .filter(|it| !kept.contains(&it.snapshot_id) && !is_young(it))
+        .filter(|snapshot| !kept.contains(&snapshot.snapshot_id) && !is_young(snapshot))
         .cloned()
         .collect())
 }

@@ -29,14 +29,13 @@ pub(crate) struct Upkeep {
 
 impl Upkeep {
     pub(crate) fn new(target: Target, orphan_age: Option<Duration>) -> Self {
-        let (view, unreadable, reach) = Default::default();
         Self {
             target,
             orphan_age,
             table: None,
-            view,
-            unreadable,
-            reach,
+            view: View::default(),
+            unreadable: HashSet::new(),
+            reach: Reach::default(),
             swept_ms: 0,
             keeps_schemas: false,
         }
@@ -47,12 +46,14 @@ impl Upkeep {
         let Some(table) = self.target.reload(&mut self.table)? else {
             return Ok(false);
         };
+
         // A file that cannot be merged must not keep snapshots from expiring.
         let merged = compact::run(table, &mut self.view, &mut self.unreadable);
         let is_collected = table.metadata.property("gc.enabled")?.unwrap_or(true);
         let Some(orphan_age) = self.orphan_age.filter(|_| is_collected) else {
             return merged;
         };
+
         let now_ms = crate::now_ms();
         let age_ms = orphan_age.as_millis() as i64;
         self.reach.expire(table, now_ms)?;
@@ -60,6 +61,7 @@ impl Upkeep {
             self.reach.remove_orphans(table, now_ms - age_ms)?;
             self.swept_ms = now_ms;
         }
+
         if !self.keeps_schemas && expire::snapshot_age_ms(&table.metadata)?.is_some() {
             match schemas::remove_unused(table) {
                 Err(error) if !error.is_retriable() => {

@@ -10,7 +10,8 @@ use crate::format::schema::{Field, Schema};
 use crate::records::names::{self, Names};
 use crate::table::{Table, set_mapping};
 
-/// The same commit stores the earlier names of columns in the name mapping, since these schemas have told them so far.
+/// The same commit stores the earlier names of columns in the name mapping, since so far these
+/// schemas have held them.
 /// If another writer comes first, the next round tries again.
 pub(super) fn remove_unused(table: &mut Table) -> Result<(), Error> {
     let metadata = &table.metadata;
@@ -18,6 +19,7 @@ pub(super) fn remove_unused(table: &mut Table) -> Result<(), Error> {
     if schema_ids.is_empty() {
         return Ok(());
     }
+
     let mut requirements = unmoved(metadata);
     requirements.push(Requirement::Schema {
         current_schema_id: metadata.schema().schema_id,
@@ -42,6 +44,7 @@ fn unused(metadata: &Metadata) -> Vec<i32> {
         .flat_map(|spec| &spec.fields)
         .map(|field| field.source_id)
         .collect();
+
     // An old partition spec needs the type of its column, and the name mapping cannot have some names. The newest
     // schema with such a column stays.
     let mut told: HashSet<(i32, String)> = HashSet::new();
@@ -54,14 +57,18 @@ fn unused(metadata: &Metadata) -> Vec<i32> {
         told.len() > known
     };
     tells_more(current);
+
     // A later schema stays too, so that no id is used twice.
     let older = metadata
         .schemas
         .iter()
         .rev()
         .filter(|schema| schema.schema_id < current.schema_id);
-    older
-        .filter(|schema| !used.contains(&schema.schema_id) && !tells_more(schema))
-        .map(|it| it.schema_id)
-        .collect()
+    let mut unused = Vec::new();
+    for schema in older {
+        if !used.contains(&schema.schema_id) && !tells_more(schema) {
+            unused.push(schema.schema_id);
+        }
+    }
+    unused
 }
