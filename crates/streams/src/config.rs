@@ -11,7 +11,7 @@ use crate::error_handler::{ErrorHandler, LogAndContinue, LogAndFail};
 use crate::restore_event::RestoreEvent;
 use crate::streams_error::{FailureResponse, StreamsError};
 
-/// What is promised about records when something fails.
+/// The guarantee that records get when something fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProcessingGuarantee {
     /// No record is lost; some may be processed twice.
@@ -44,8 +44,8 @@ pub struct StreamsConfig {
     pub stream_threads: usize,
     /// `commit.interval.ms`; by default 30 s, and 100 ms with exactly-once.
     pub commit_interval: Option<Duration>,
-    /// `statestore.cache.max.bytes`: changes of cached stores may weigh so much before they are
-    /// written.
+    /// `statestore.cache.max.bytes`: how many bytes of changes cached stores hold before they write
+    /// them.
     pub cache_size_max: usize,
     /// `processing.guarantee`
     pub processing_guarantee: ProcessingGuarantee,
@@ -62,7 +62,7 @@ pub struct StreamsConfig {
     /// `dsl.store.format=HEADERS`. Operators put no headers into stores, so all that it changes is
     /// that a delete in a changelog has the headers of the record that caused it.
     pub(crate) keeps_headers: bool,
-    /// How long closed windows are left before they are looked for; an internal setting of Kafka's.
+    /// The time between two searches for closed windows; an internal setting of Kafka's.
     emit_interval_windows_ms: Option<i64>,
     /// The same for left and outer joins.
     emit_interval_joins_ms: Option<i64>,
@@ -168,10 +168,13 @@ fn duration(name: &str, value: &str) -> Result<Duration, TopologyError> {
 
 /// Reads `host:port`; `None` if the value is empty.
 fn address(name: &str, value: &str) -> Result<Option<(String, u16)>, TopologyError> {
-    let parts = value.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-    match parts.and_then(|(host, port)| {
-        Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
-    }) {
+    let parsed = value
+        .rsplit_once(':')
+        .filter(|(host, _)| !host.is_empty())
+        .and_then(|(host, port)| {
+            Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+        });
+    match parsed {
         None if !value.is_empty() => Err(invalid(name, value)),
         address => Ok(address),
     }
@@ -293,6 +296,7 @@ impl StreamsConfig {
     fn set_for_runtime(&mut self, name: &str, value: &str) -> Result<(), TopologyError> {
         match name {
             "statestore.uncommitted.max.bytes" => {
+                // A negative value means no limit.
                 self.unsaved_bytes_max =
                     usize::try_from(parse::<i64>(name, value)?).unwrap_or(usize::MAX)
             }
@@ -319,39 +323,39 @@ impl StreamsConfig {
             }
             "group.protocol" if value.eq_ignore_ascii_case("streams") => {}
             "group.protocol" => return Err(invalid(name, value)),
-            _ => match (
-                name.strip_prefix("topic."),
-                name.strip_prefix("client.tag."),
-            ) {
-                (Some(setting), _) => drop(
+            _ => {
+                if let Some(setting) = name.strip_prefix("topic.") {
                     self.topic_settings
-                        .insert(setting.to_owned(), value.to_owned()),
-                ),
-                (_, Some(tag)) => drop(self.tags.insert(tag.to_owned(), value.to_owned())),
-                _ => self
-                    .client_settings
-                    .push((name.to_owned(), value.to_owned())),
-            },
+                        .insert(setting.to_owned(), value.to_owned());
+                } else if let Some(tag) = name.strip_prefix("client.tag.") {
+                    self.tags.insert(tag.to_owned(), value.to_owned());
+                } else {
+                    self.client_settings
+                        .push((name.to_owned(), value.to_owned()));
+                }
+            }
         }
         Ok(())
     }
 
-    /// Decides about records that cannot be read.
+    /// Sets the handler for records that cannot be read.
     pub fn set_deserialization_handler(&mut self, handler: impl ErrorHandler + 'static) {
         self.deserialization = Handler::Own(Arc::new(handler));
     }
 
-    /// Decides about records on which a processor fails.
+    /// Sets the handler for records on which a processor fails.
     pub fn set_processing_handler(&mut self, handler: impl ErrorHandler + 'static) {
         self.processing = Handler::Own(Arc::new(handler));
     }
 
-    /// Decides about records that a sink cannot serialize or that are refused, for example for their size.
+    /// Sets the handler for records that a sink cannot serialize or that are refused, for example
+    /// for their size.
     pub fn set_production_handler(&mut self, handler: impl ErrorHandler + 'static) {
         self.production = Handler::Own(Arc::new(handler));
     }
 
-    /// Decides what follows when a stream thread fails or panics. By default the instance shuts down.
+    /// Sets the handler that decides what follows when a stream thread fails or panics. By default
+    /// the instance shuts down.
     pub fn set_failure_handler(
         &mut self,
         handler: impl Fn(&StreamsError) -> FailureResponse + Send + Sync + 'static,
@@ -359,8 +363,9 @@ impl StreamsConfig {
         self.failure_handler = Some(Arc::new(handler));
     }
 
-    /// Is asked before an error fails a stream thread, such as a broker's refusal within a transaction. If it
-    /// returns true, the thread keeps its tasks, discards its uncommitted work and continues from the last commit.
+    /// Sets a handler that is called before an error fails a stream thread, such as a broker's
+    /// refusal within a transaction. If it returns true, the thread keeps its tasks, discards its
+    /// uncommitted work and continues from the last commit.
     ///
     /// The same records are then processed again, so the handler must change what the processors do with them.
     pub fn set_retry_handler(
@@ -376,7 +381,8 @@ impl StreamsConfig {
             .is_some_and(|handler| handler(error))
     }
 
-    /// Is called on the stream threads as stores of active and standby tasks are restored.
+    /// Sets a listener that is called on the stream threads as stores of active and standby tasks
+    /// are restored.
     pub fn set_restore_listener(
         &mut self,
         listener: impl Fn(&RestoreEvent<'_>) + Send + Sync + 'static,
@@ -396,7 +402,7 @@ impl StreamsConfig {
         self.interceptor = Some(Arc::new(interceptor));
     }
 
-    /// Is told the name of each processor when a topology is built.
+    /// Sets a function that is called with the name of each processor when a topology is built.
     pub fn set_processor_wrapper(&mut self, wrapper: impl Fn(&str) + Send + Sync + 'static) {
         self.wrapper = Some(Arc::new(wrapper));
     }
@@ -409,7 +415,8 @@ impl StreamsConfig {
         self.emit_interval_joins_ms.unwrap_or(EMIT_INTERVAL_MS)
     }
 
-    /// Looks for closed windows at once, as a test wants it, unless another interval was set.
+    /// Makes operators look for closed windows at once, as tests need, unless another interval was
+    /// set.
     pub(crate) fn for_tests(mut self) -> Self {
         for interval in [
             &mut self.emit_interval_windows_ms,

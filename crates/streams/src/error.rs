@@ -27,7 +27,7 @@ pub enum TopologyError {
         child: String,
         /// The parent that it names.
         parent: String,
-        /// Why this cannot be.
+        /// Why it cannot be the parent.
         reason: &'static str,
     },
     /// Two different stores have one name.
@@ -46,10 +46,10 @@ pub enum TopologyError {
     /// Topics that are joined must have the same number of partitions.
     #[error("topics that are joined have different numbers of partitions: {0}")]
     NotCopartitioned(String),
-    /// `suppress` stands behind a versioned table.
+    /// `suppress` follows a versioned table.
     #[error("suppress is not supported on versioned tables")]
     VersionedSuppress,
-    /// An operator that needs windows stands behind none.
+    /// An operator that needs windows follows a table that has none.
     #[error("{0} needs a windowed table")]
     NotWindowed(String),
     /// An operator got a setting that makes no sense.
@@ -85,7 +85,7 @@ impl SerdeError {
     }
 }
 
-/// What an operator ran into that is nobody's code but the library's or the topology's.
+/// An operator's error that comes from the library or the topology, not from user code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OperatorError {
     /// A processor asks for a store that is not connected to it.
@@ -96,8 +96,7 @@ pub enum OperatorError {
         /// The store.
         store: String,
     },
-    /// Something that may only read a store writes to it: a query, or a processor to a global
-    /// store.
+    /// A query writes to a store, or a processor writes to a global store. Both may only read it.
     #[error("store {0} can only be read here")]
     ReadOnly(String),
     /// A processor reads a store with other types than it was built with.
@@ -115,7 +114,7 @@ pub enum OperatorError {
         node: String,
         /// Records in the buffer.
         records: usize,
-        /// Their weight.
+        /// Their size in bytes.
         bytes: usize,
     },
     /// A table's row reached an operator without a key.
@@ -219,7 +218,7 @@ impl Error for TaskError {
 pub struct ProcessError(Box<Raised>);
 
 pub(crate) enum Raised {
-    /// Nobody has handled this yet. The first part is the name of its type.
+    /// No handler has seen this error yet. The first field is the name of its type.
     Here(&'static str, BoxError),
     /// A handler decided to fail the task.
     Fatal(TaskError),

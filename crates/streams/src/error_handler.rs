@@ -112,7 +112,7 @@ fn dead_letters(
 }
 
 impl DeadLetter {
-    /// The source record as it was read, with Kafka's headers that tell what happened.
+    /// Returns the source record as it was read, with Kafka's headers that tell what happened.
     pub fn of_source(topic: &str, context: &ErrorContext<'_>, error: &BoxError) -> Self {
         let mut headers = context.headers.clone();
         let mut add = |name: &str, value: Option<&str>| {
@@ -124,6 +124,7 @@ impl DeadLetter {
         add("topic", context.topic);
         add("partition", Some(&context.partition.to_string()));
         add("offset", Some(&context.offset.to_string()));
+
         Self {
             topic: topic.to_owned(),
             key: context.source_key.map(<[u8]>::to_vec),
@@ -134,7 +135,7 @@ impl DeadLetter {
     }
 }
 
-/// The error and its causes, one a line.
+/// Returns the error and its causes, one on each line.
 fn chain(error: &BoxError) -> String {
     let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| {
         error.source()

@@ -10,7 +10,7 @@ pub(crate) const OPEN_FILES_MAX: usize = 512;
 pub(crate) const FILE_BYTES: u64 = 16 << 20;
 /// Sorted runs that a table collects during a restore before they are merged.
 pub(crate) const RUNS_WHILE_RESTORING_MAX: usize = 48;
-/// Housekeeping saves a store that is so many changelog records ahead of its checkpoint.
+/// Housekeeping saves a store that is this many changelog records ahead of its checkpoint.
 pub(crate) const UNSAVED_OFFSETS_MAX: i64 = 10_000;
 /// It also saves one whose checkpoint is this much older, so that a restart finds it younger than its tombstones.
 pub(crate) const UNSAVED_MS_MAX: i64 = 10 * 60 * 1000;
@@ -59,7 +59,7 @@ pub(crate) const METRICS_SAMPLE: Duration = Duration::from_secs(30);
 pub(crate) const MISSING_TOPIC_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a closing thread waits for brokers.
 pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_secs(30);
-/// How long a thread waits for brokers to hear of an abort, and of its leaving.
+/// How long a thread waits for brokers to acknowledge an abort, and its leaving the group.
 pub(crate) const FAREWELL_PATIENCE: Duration = Duration::from_secs(5);
 /// A thread waits for acknowledgements when one slow partition keeps so many records unsettled.
 pub(crate) const UNSETTLED_MAX: usize = 30_000;

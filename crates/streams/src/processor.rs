@@ -191,7 +191,7 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
         self.context.graph.commit_requested.set(true);
     }
 
-    /// Where the record that is being processed was read.
+    /// Returns where the record in process was read.
     pub fn record_metadata(&self) -> RecordMetadata {
         let source = self.context.graph.source.borrow();
         let topic = source.topic.as_deref().map(str::to_owned);
@@ -324,7 +324,7 @@ impl<'c, K: 'static, V: 'static> FixedKeyContext<'c, K, V> {
         })
     }
 
-    /// Stores, clocks and metadata.
+    /// Returns the context that has the stores, clocks and metadata.
     pub fn processor(&self) -> &ProcessorContext<'c, K, V> {
         &self.context
     }
@@ -381,7 +381,7 @@ pub trait ProcessorSupplier<P>: Send + Sync + 'static {
         &[]
     }
 
-    /// Names of stores that the topology has, and that the processor uses.
+    /// Names of the topology's other stores that the processor uses.
     fn connected_stores(&self) -> &[String] {
         &[]
     }

@@ -1,4 +1,4 @@
-//! What a restore listener is told.
+//! The events that a restore listener gets.
 
 use crate::task_id::TaskId;
 

@@ -166,8 +166,8 @@ impl StreamsError {
         }
     }
 
-    /// Returns whether a record was refused for want of a login or a right. All further records would be, so a
-    /// handler that skips them would lose them all.
+    /// Returns whether a record was refused for lack of a login or a right. All further records
+    /// would be refused too, so a handler that skips them would lose them all.
     pub(crate) fn denies_access(&self) -> bool {
         match self {
             Self::Send(SendError::UnknownTopic { code, .. })

@@ -13,7 +13,7 @@ pub type Branches<K, V> = BTreeMap<String, KStream<K, V>>;
 
 type Predicate<K, V> = Arc<dyn Fn(Option<&K>, Option<&V>) -> ProcessResult<bool> + Send + Sync>;
 
-/// What the splitting operator knows: predicates, and names of all branches.
+/// The state of the splitting operator: the predicates, and the names of all branches.
 struct Split<K, V> {
     predicates: Vec<Predicate<K, V>>,
     names: Vec<String>,
@@ -43,6 +43,7 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
             predicates: Vec::new(),
             names: Vec::new(),
         }));
+
         let name = source.place.next("KSTREAM-BRANCH-");
         let supplier: Supplier = {
             let split: Arc<RwLock<Split<K, V>>> = split.clone();
@@ -53,6 +54,7 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
                 }))
             })
         };
+
         let place = source.place.process(name, supplier, Traits::default());
         let splitter = KStream::new(
             place,
@@ -76,8 +78,8 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
         self.branch_with(None, matches, Some)
     }
 
-    /// Adds a branch. Its name is that of the split and `name`, or its number. `then` gets the
-    /// stream, and what it returns, if anything, is what [`Branches`] will hold.
+    /// Adds a branch. Its name is the split's name followed by `name`, or by the branch's number.
+    /// `then` gets the branch's stream. If it returns a stream, [`Branches`] holds that one.
     pub fn branch_with(
         self,
         name: Option<&str>,
@@ -123,6 +125,7 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
             let mut split = self.split.write().unwrap_or_else(PoisonError::into_inner);
             split.names.push(name.clone());
         }
+
         self.source.place.graph().generate(&name);
         let supplier = stateless(|context, flow| context.forward(flow));
         let place = self
@@ -136,8 +139,10 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
             self.source.value.clone(),
             needs_repartition,
         );
-        self.branches
-            .extend(then(branch).map(|branch| (name, branch)));
+
+        if let Some(branch) = then(branch) {
+            self.branches.insert(name, branch);
+        }
         self
     }
 }
@@ -152,6 +157,8 @@ fn choose<K: 'static, V: 'static>(
             return context.forward_to(name, flow);
         }
     }
+
+    // The default branch is the only one that has a name but no predicate.
     match split.names.get(split.predicates.len()) {
         Some(default) => context.forward_to(default, flow),
         None => Ok(()),

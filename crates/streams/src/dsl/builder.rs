@@ -1,4 +1,4 @@
-//! Where a topology of streams and tables begins.
+//! The builder with which a topology of streams and tables begins.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -8,7 +8,7 @@ use super::global_table::GlobalKTable;
 use super::graph::{
     Connection, GlobalTable, Graph, Kind, ProcessorSpec, SourceSpec, Switch, TableSource, Traits,
 };
-use super::place::{Place, SharedGraph};
+use super::place::{GraphPlace, SharedGraph};
 use super::settings::{Materialized, unnamed};
 use super::stream::KStream;
 use super::table::{KTable, table_store};
@@ -84,6 +84,7 @@ impl StreamsBuilder {
             timestamps,
             reset,
         } = consumed;
+
         let mut graph = self.graph.borrow_mut();
         let name = graph.name_or_generate(name.as_deref(), "KSTREAM-SOURCE-");
         let reader = Arc::new(TypedReader::new(key.clone(), value.clone(), timestamps));
@@ -92,8 +93,9 @@ impl StreamsBuilder {
             reader,
             reset,
         };
+
         let id = graph.add_source(&name, Kind::Source(source), Traits::default());
-        let place = Place::new(self.graph.clone(), id, name.clone(), [name].into());
+        let place = GraphPlace::new(self.graph.clone(), id, name.clone(), [name].into());
         KStream::new(place, Some(key), Some(value), false)
     }
 
@@ -124,6 +126,7 @@ impl StreamsBuilder {
             timestamps,
             reset,
         } = consumed;
+
         let mut graph = self.graph.borrow_mut();
         let materialized = materialized.into();
         let value_serde = materialized.value.clone().unwrap_or_else(|| value.clone());
@@ -131,6 +134,7 @@ impl StreamsBuilder {
         let (store, is_named) = table_store(&mut graph, materialized, &format!("{topic}-"), serdes);
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let name = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");
+
         let is_stored = if is_named {
             Switch::on()
         } else {
@@ -149,6 +153,7 @@ impl StreamsBuilder {
             store,
             is_needed: view.is_stored.clone(),
         };
+
         let supplier = source_supplier::<K, V>(view.clone());
         let reader = Arc::new(TypedReader::new(key.clone(), value.clone(), timestamps));
         let table = TableSource {
@@ -161,12 +166,14 @@ impl StreamsBuilder {
             },
             processor: ProcessorSpec::new(&name, supplier).with_store(connection),
         };
+
         let id = graph.add_source(&name, Kind::Table(table), traits);
-        let place = Place::new(self.graph.clone(), id, name, [source].into());
+        let place = GraphPlace::new(self.graph.clone(), id, name, [source].into());
         KTable::new(place, Some(key), Some(value), Arc::new(view))
     }
 
-    /// Reads a topic as a table that every instance has whole, to join streams with by any key.
+    /// Reads a topic as a global table. Every instance holds all of it, so streams can be joined
+    /// with it by any key.
     ///
     /// ```
     /// # use klamm_streams::*;
@@ -192,6 +199,7 @@ impl StreamsBuilder {
             timestamps,
             ..
         } = consumed;
+
         let mut graph = self.graph.borrow_mut();
         let serdes = (key.clone(), value.clone());
         let materialized = materialized.into().without_changelog();
@@ -201,6 +209,7 @@ impl StreamsBuilder {
                 "global tables cannot be versioned".to_owned(),
             ));
         }
+
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let processor = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");
         let view = SourceView {
@@ -208,6 +217,7 @@ impl StreamsBuilder {
             is_stored: Switch::on(),
             sends_old: Switch::default(),
         };
+
         let global = GlobalTable {
             source,
             topic: topic.to_owned(),
@@ -229,8 +239,8 @@ impl StreamsBuilder {
         self
     }
 
-    /// Adds a store that every instance has whole. The processor gets each record of the topic and
-    /// fills the store; all other processors can read it.
+    /// Adds a store of which every instance holds a full copy. The processor gets each record of
+    /// the topic and fills the store; all other processors can read it.
     pub fn add_global_store<K, V, P>(
         &self,
         store: StoreBuilder,
@@ -250,10 +260,12 @@ impl StreamsBuilder {
             timestamps,
             ..
         } = consumed;
+
         let mut graph = self.graph.borrow_mut();
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let processor = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");
         let supplier: Supplier = Arc::new(move || Box::new(ProcessorNode::<P, K, V>::new(new())));
+
         let global = GlobalTable {
             source,
             topic: topic.to_owned(),
@@ -284,13 +296,15 @@ impl StreamsBuilder {
     pub fn build_with(&self, config: &StreamsConfig) -> Result<Topology, TopologyError> {
         let topology = self.graph.borrow_mut().build(config)?;
         if let Some(wrapper) = &config.wrapper {
-            topology.processor_names().for_each(|name| wrapper(name));
+            for name in topology.processor_names() {
+                wrapper(name);
+            }
         }
         Ok(topology)
     }
 }
 
-/// Makes the beginning of a table.
+/// Returns the supplier of a table's first processor.
 pub(crate) fn source_supplier<K: 'static, V: 'static>(view: SourceView) -> Supplier {
     Arc::new(move || Box::new(TableSourceNode::<K, V>::new(view.clone())))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::graph::{Kind, ProcessorSpec, Switch, Traits};
 use super::grouped::{KGroupedStream, aggregate_supplier};
-use super::place::Place;
+use super::place::GraphPlace;
 use super::settings::Materialized;
 use super::table::{KTable, table_store};
 use super::windowed::{plain_fold, session_supplier, time_store, window_supplier};
@@ -19,16 +19,15 @@ use crate::windows::{EmitStrategy, SessionWindows, Windowed, Windows};
 const AGGREGATE: &str = "COGROUPKSTREAM-AGGREGATE-";
 const MERGE: &str = "COGROUPKSTREAM-MERGE-";
 
-/// What the aggregate starts with.
+/// Returns the initial value of the aggregate.
 type Start<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
 
-/// A grouped stream whose type of values is forgotten: it knows how to make its own part of each
-/// aggregation.
+/// A grouped stream with its value type erased. It makes its own part of each aggregation.
 trait Group<K, A> {
-    fn place(&self) -> &Place;
+    fn place(&self) -> &GraphPlace;
     fn key(&self) -> SharedSerde<K>;
     /// The place behind the repartition topic, if one is needed.
-    fn repartitioned(&self, store: &str, is_store_named: bool) -> Place;
+    fn repartitioned(&self, store: &str, is_store_named: bool) -> GraphPlace;
     fn plain(&self, store: &str, start: &Start<A>, sends_old: &Switch) -> Supplier;
     fn windowed(
         &self,
@@ -87,7 +86,7 @@ where
     A: Clone + 'static,
     F: Fn(&K, Option<&V>, Option<A>) -> ProcessResult<Option<A>> + Send + Sync + 'static,
 {
-    fn place(&self) -> &Place {
+    fn place(&self) -> &GraphPlace {
         &self.grouped.place
     }
 
@@ -95,7 +94,7 @@ where
         self.grouped.key.clone()
     }
 
-    fn repartitioned(&self, store: &str, is_store_named: bool) -> Place {
+    fn repartitioned(&self, store: &str, is_store_named: bool) -> GraphPlace {
         if self.grouped.needs_repartition {
             self.grouped.repartition(store, is_store_named)
         } else {
@@ -198,6 +197,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
         let place = self.groups[0].place();
         let serdes = (key.clone(), value.clone());
         let (store, is_named) = table_store(&mut place.graph(), materialized, AGGREGATE, serdes);
+
         let start: Start<A> = Arc::new(start);
         let sends_old = Switch::default();
         let name = store.name.clone();
@@ -211,6 +211,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
             .map(|group| group.plain(&name, &start, &sends_old))
             .collect();
         let place = self.add(store, is_named, suppliers, &traits);
+
         let view: Arc<dyn TableView<K, A>> = Arc::new(StoredView {
             store: name,
             sends_old,
@@ -248,7 +249,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
         is_named: bool,
         suppliers: Vec<Supplier>,
         traits: &Traits,
-    ) -> Place {
+    ) -> GraphPlace {
         let first = self.groups[0].place();
         let parents: Vec<_> = self
             .groups
@@ -258,6 +259,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
         let sources: Vec<&BTreeSet<String>> =
             parents.iter().map(|parent| &parent.sources).collect();
         first.copartition(&sources);
+
         let mut aggregations = Vec::new();
         for (i, (parent, supplier)) in parents.iter().zip(suppliers).enumerate() {
             let suffix = format!("-cogroup-agg-{i}");
@@ -267,6 +269,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
             let spec = ProcessorSpec::new(&name, supplier).with_store(store.clone());
             aggregations.push(parent.add(name, Kind::Processor(spec), traits.clone()).id);
         }
+
         let name = first
             .graph()
             .suffixed(self.next_name.as_deref(), "-cogroup-merge", MERGE);
@@ -300,6 +303,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> WindowedCogroupedKStream<K, A> {
         let (name, is_named) = place
             .graph()
             .store_name(materialized.name.as_deref(), AGGREGATE);
+
         let size_ms = self.windows.size_ms();
         let kind = |retention_ms| {
             StoreKind::Window(WindowSettings {
@@ -311,7 +315,10 @@ impl<K: Clone + 'static, A: HasSerde + Clone> WindowedCogroupedKStream<K, A> {
         let needed = (self.windows.retention_ms(), EmitStrategy::OnWindowUpdate);
         let serdes = (key.clone(), value.clone());
         let (store, error) = time_store(name.clone(), &materialized, serdes, needed, kind);
-        error.into_iter().for_each(|error| place.fail(error));
+        if let Some(error) = error {
+            place.fail(error);
+        }
+
         let start: Start<A> = Arc::new(start);
         let sends_old = Switch::default();
         let windowed =
@@ -322,6 +329,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> WindowedCogroupedKStream<K, A> {
             ..Traits::default()
         };
         let place = self.streams.add(store, is_named, suppliers, &traits);
+
         let view = Arc::new(WindowView {
             store: name,
             size_ms,
@@ -356,12 +364,16 @@ impl<K: Clone + 'static, A: HasSerde + Clone> SessionCogroupedKStream<K, A> {
         let (name, is_named) = place
             .graph()
             .store_name(materialized.name.as_deref(), AGGREGATE);
-        let needed = self.windows.gap_ms.saturating_add(self.windows.grace_ms);
+
+        let needed_ms = self.windows.gap_ms.saturating_add(self.windows.grace_ms);
         let kind = |retention_ms| StoreKind::Session { retention_ms };
         let serdes = (key.clone(), value.clone());
-        let limits = (needed, EmitStrategy::OnWindowUpdate);
+        let limits = (needed_ms, EmitStrategy::OnWindowUpdate);
         let (store, error) = time_store(name.clone(), &materialized, serdes, limits, kind);
-        error.into_iter().for_each(|error| place.fail(error));
+        if let Some(error) = error {
+            place.fail(error);
+        }
+
         let start: Start<A> = Arc::new(start);
         let merge: Merger<K, A> = Arc::new(merge);
         let sends_old = Switch::default();
@@ -370,10 +382,11 @@ impl<K: Clone + 'static, A: HasSerde + Clone> SessionCogroupedKStream<K, A> {
         };
         let suppliers = self.streams.groups.iter().map(sessions).collect();
         let traits = Traits {
-            grace_ms: Some(needed),
+            grace_ms: Some(needed_ms),
             ..Traits::default()
         };
         let place = self.streams.add(store, is_named, suppliers, &traits);
+
         let view = Arc::new(SessionView {
             store: name,
             sends_old,

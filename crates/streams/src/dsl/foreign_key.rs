@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::graph::{Kind, ProcessorSpec, SourceSpec, Switch, Traits};
-use super::place::Place;
+use super::place::GraphPlace;
 use super::settings::{Materialized, unnamed};
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
@@ -35,7 +35,7 @@ struct Names {
 }
 
 impl Names {
-    fn new(place: &Place) -> Self {
+    fn new(place: &GraphPlace) -> Self {
         let chosen = place.next_name.as_deref();
         let mut graph = place.graph();
         let mut next = |suffix: &str, prefix: &str| {
@@ -67,12 +67,12 @@ impl Names {
 
 /// Adds an internal topic between two operators; returns the place behind it.
 fn add_topic<K: 'static, V: 'static>(
-    place: &Place,
+    place: &GraphPlace,
     parents: &[usize],
     (topic, sink, source): (&str, &str, &str),
     (key, value): (SharedSerde<K>, SharedSerde<V>),
     partitioner: Option<PartitionFn<K, V>>,
-) -> Place {
+) -> GraphPlace {
     let supplier: Supplier = {
         let key = key.clone();
         let value = Arc::new(ValueWriter(value.clone()));
@@ -84,6 +84,7 @@ fn add_topic<K: 'static, V: 'static>(
             Box::new(sink)
         })
     };
+
     let mut graph = place.graph();
     graph.internal_topics.push(topic.to_owned());
     let kind = Kind::Sink {
@@ -91,6 +92,7 @@ fn add_topic<K: 'static, V: 'static>(
         supplier,
     };
     let sink = graph.add(parents, sink, kind, Traits::default());
+
     let reader = Arc::new(TypedReader::internal(key, value, Flow::of));
     let kind = Kind::Source(SourceSpec {
         topics: topic.into(),
@@ -105,7 +107,7 @@ fn add_topic<K: 'static, V: 'static>(
 }
 
 impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
-    /// Joins each row with the other table's row whose key it names.
+    /// Joins each row with the row of the other table that its foreign key refers to.
     pub fn join_by<F, V2, R>(
         &self,
         other: &KTable<F, V2>,
@@ -129,7 +131,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         )
     }
 
-    /// Joins each row with the other table's row whose key it names, or nothing.
+    /// Like [`Self::join_by`], but a row without a partner gives a result too.
     pub fn left_join_by<F, V2, R>(
         &self,
         other: &KTable<F, V2>,
@@ -152,7 +154,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         )
     }
 
-    /// Any join by a foreign key.
+    /// The general form of a join by a foreign key, with closures that may fail.
     pub fn try_join_by<F, V2, R>(
         &self,
         other: &KTable<F, V2>,
@@ -168,11 +170,14 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
     {
         other.view.send_old_values(true);
         self.view.send_old_values(true);
+
         let names = Names::new(&self.place);
         let key = self.key.clone().unwrap_or_else(K::serde);
         let value = self.value.clone().unwrap_or_else(V::serde);
         let foreign_serde = other.key.clone().unwrap_or_else(F::serde);
         let subscriptions: SharedSerde<Subscription<K>> = Arc::new(SubscriptionSerde(key.clone()));
+
+        // Each row of this table sends a subscription to the partition of its foreign key.
         let subscribe = Subscribe {
             extract: Arc::new(foreign_key),
             foreign_key: foreign_serde.clone(),
@@ -202,10 +207,15 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             to_owner,
         );
         registered.copartition(&[&other.place.sources]);
+
+        // That side stores the subscription and answers it. It also answers all subscribers of a
+        // row again when the row changes.
         let store = subscription_store(&names.store, subscriptions);
         let received = receive(&registered, &names, &store, (&key, &foreign_serde));
         let answered = answer::<K, F, V2>(&received, &names, other, &foreign_serde);
         let announced = announce::<K, F, V2>(other, &names, &store, &foreign_serde);
+
+        // The responses return to the subscriber's partition, where they are joined.
         let responses = Arc::new(ResponseSerde(other.value.clone().unwrap_or_else(V2::serde)));
         let response = (
             &*names.response_topic,
@@ -222,12 +232,13 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             (key.clone(), responses),
             Some(to_asker),
         );
+
         let sources = responded.copartition(&[&self.place.sources]);
         let joined = self.respond(&responded, &names, Arc::new(join), subscribe);
         self.result(&joined.with_sources(sources), names.result, key, stored)
     }
 
-    fn subscribe<F: 'static>(&self, names: &Names, subscribe: Subscribe<K, V, F>) -> Place {
+    fn subscribe<F: 'static>(&self, names: &Names, subscribe: Subscribe<K, V, F>) -> GraphPlace {
         let versioned_semantics = vec![(None, subscribe.versioned_semantics.clone())];
         let traits = Traits {
             versioned_semantics,
@@ -240,11 +251,11 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
 
     fn respond<F: 'static, U: 'static, R: 'static>(
         &self,
-        place: &Place,
+        place: &GraphPlace,
         names: &Names,
         join: TableJoinFn<V, U, R>,
         subscribe: Subscribe<K, V, F>,
-    ) -> Place {
+    ) -> GraphPlace {
         let view = self.view.clone();
         let subscribe_name = names.registration.clone();
         let uses = view.store_names();
@@ -256,6 +267,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
                 subscribe_name: subscribe_name.clone(),
             })
         });
+
         let spec = ProcessorSpec::new(&names.respond, supplier).using(uses);
         place.add(
             names.respond.clone(),
@@ -266,7 +278,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
 
     fn result<R: HasSerde>(
         &self,
-        place: &Place,
+        place: &GraphPlace,
         name: String,
         key: SharedSerde<K>,
         stored: Materialized<R>,
@@ -275,6 +287,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         let serdes = (key.clone(), value.clone());
         let (store, is_named) =
             table_store(&mut place.graph(), stored, "KTABLE-FK-JOIN-OUTPUT-", serdes);
+
         let is_stored = if is_named {
             Switch::on()
         } else {
@@ -293,6 +306,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             store,
             is_needed: view.is_stored.clone(),
         };
+
         let supplier = super::builder::source_supplier::<K, R>(view.clone());
         let spec = ProcessorSpec::new(&name, supplier).with_store(connection);
         let place = place.add(name, Kind::Processor(spec), traits);
@@ -320,11 +334,11 @@ fn subscription_store<K: 'static>(
 }
 
 fn receive<K: 'static, F: 'static>(
-    place: &Place,
+    place: &GraphPlace,
     names: &Names,
     store: &Arc<StoreBuilder>,
     (key, foreign_key): (&SharedSerde<K>, &SharedSerde<F>),
-) -> Place {
+) -> GraphPlace {
     let key = key.clone();
     let foreign_key = foreign_key.clone();
     let name = store.name.clone();
@@ -336,6 +350,7 @@ fn receive<K: 'static, F: 'static>(
             open: None,
         })
     });
+
     let spec = ProcessorSpec::new(&names.receive, supplier).with_store(store.clone());
     place.add(
         names.receive.clone(),
@@ -345,11 +360,11 @@ fn receive<K: 'static, F: 'static>(
 }
 
 fn answer<K: 'static, F: 'static, U: 'static>(
-    place: &Place,
+    place: &GraphPlace,
     names: &Names,
     other: &KTable<F, U>,
     foreign_key: &SharedSerde<F>,
-) -> Place {
+) -> GraphPlace {
     let view = other.view.clone();
     let foreign_key = foreign_key.clone();
     let uses = view.store_names();
@@ -360,6 +375,7 @@ fn answer<K: 'static, F: 'static, U: 'static>(
             takes: PhantomData,
         })
     });
+
     let spec = ProcessorSpec::new(&names.answer, supplier).using(uses);
     place.add(
         names.answer.clone(),
@@ -373,7 +389,7 @@ fn announce<K: 'static, F: 'static, U: Clone + 'static>(
     names: &Names,
     store: &Arc<StoreBuilder>,
     foreign_key: &SharedSerde<F>,
-) -> Place {
+) -> GraphPlace {
     let foreign_key = foreign_key.clone();
     let name = store.name.clone();
     let versioned_semantics = Switch::default();
@@ -381,6 +397,7 @@ fn announce<K: 'static, F: 'static, U: Clone + 'static>(
         versioned_semantics: vec![(None, versioned_semantics.clone())],
         ..Traits::default()
     };
+
     let supplier: Supplier = Arc::new(move || {
         Box::new(Announce::<K, F, U> {
             store: name.clone(),
@@ -389,6 +406,7 @@ fn announce<K: 'static, F: 'static, U: Clone + 'static>(
             takes: PhantomData,
         })
     });
+
     let spec = ProcessorSpec::new(&names.announce, supplier).with_store(store.clone());
     other
         .place

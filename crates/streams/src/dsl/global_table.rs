@@ -1,11 +1,11 @@
-//! Tables that every instance has whole.
+//! Tables of which every instance holds a full copy.
 
 use std::sync::Arc;
 
 use crate::operators::{SourceView, TableView};
 
-/// A table that every instance has whole: streams are joined with it by any key, without
-/// repartitioning.
+/// A table of which every instance holds a full copy. Streams are joined with it by any key,
+/// without repartitioning.
 pub struct GlobalKTable<K, V> {
     pub(crate) view: Arc<dyn TableView<K, V>>,
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::cogrouped::CogroupedKStream;
 use super::graph::{Kind, ProcessorSpec, Switch, Traits};
-use super::place::Place;
+use super::place::GraphPlace;
 use super::repartition::add_repartition;
 use super::settings::Materialized;
 use super::table::{KTable, table_store};
@@ -23,14 +23,14 @@ pub(crate) const REDUCE: &str = "KSTREAM-REDUCE-";
 
 /// A stream grouped by its keys.
 pub struct KGroupedStream<K, V> {
-    pub(crate) place: Place,
-    /// The name that was given to the grouping: its repartition topic has it.
+    pub(crate) place: GraphPlace,
+    /// The name that was given to the grouping. Its repartition topic is named after it.
     pub(crate) name: Option<String>,
     pub(crate) key: SharedSerde<K>,
     pub(crate) value: SharedSerde<V>,
     pub(crate) needs_repartition: bool,
     /// The repartition topic, if the grouping has a name and so has one topic for all aggregations.
-    shared: Rc<RefCell<Option<Place>>>,
+    shared: Rc<RefCell<Option<GraphPlace>>>,
 }
 
 impl<K, V> Clone for KGroupedStream<K, V> {
@@ -57,7 +57,7 @@ pub(crate) struct Aggregation {
 
 impl<K: 'static, V: 'static> KGroupedStream<K, V> {
     pub(crate) fn new(
-        place: Place,
+        place: GraphPlace,
         name: Option<String>,
         key: SharedSerde<K>,
         value: SharedSerde<V>,
@@ -165,7 +165,7 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         materialized: impl Into<Materialized<A>>,
     ) -> KTable<K, A> {
         let fold = move |key: &K, value: &V, aggregate: Option<A>| {
-            Ok(aggregate.map(|it| fold(key, value, it)))
+            Ok(aggregate.map(|aggregate| fold(key, value, aggregate)))
         };
         self.try_aggregate(move || Some(start()), fold, materialized)
     }
@@ -247,6 +247,7 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         let serdes = (self.key.clone(), value.clone());
         let (store, is_store_named) =
             table_store(&mut self.place.graph(), materialized, prefix, serdes);
+
         let name = self.place.next(prefix);
         let sends_old = Switch::default();
         let supplier = aggregate_supplier::<K, V, A, _>(&store.name, Arc::new(fold), &sends_old);
@@ -258,6 +259,7 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
             store: store.name.clone(),
             sends_old,
         });
+
         let place = self.add(Aggregation {
             name,
             supplier,
@@ -274,7 +276,7 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
     }
 
     /// Adds an aggregation, behind a repartition topic if keys have changed.
-    pub(crate) fn add(&self, aggregation: Aggregation) -> Place {
+    pub(crate) fn add(&self, aggregation: Aggregation) -> GraphPlace {
         let Aggregation {
             name,
             supplier,
@@ -282,6 +284,7 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
             is_store_named,
             traits,
         } = aggregation;
+
         let parent = if self.needs_repartition {
             self.repartition(&store.name, is_store_named)
         } else {
@@ -293,14 +296,15 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
 
     /// Finds or makes the repartition topic: a named grouping has one, an unnamed one has one for
     /// each aggregation.
-    pub(crate) fn repartition(&self, store: &str, is_store_named: bool) -> Place {
+    pub(crate) fn repartition(&self, store: &str, is_store_named: bool) -> GraphPlace {
         let serdes = (self.key.clone(), self.value.clone());
         let prefix = self.name.as_deref().unwrap_or(store);
         let is_named = self.name.is_some() || is_store_named;
+
         let known = self.shared.borrow().clone().filter(|_| self.name.is_some());
         match known {
             Some(known) => {
-                // The names of a second topic are taken, though there is none.
+                // Kafka uses up the names of a second topic, although it adds none.
                 let mut graph = self.place.graph();
                 for prefix in ["KSTREAM-SINK-", "KSTREAM-FILTER-", "KSTREAM-SOURCE-"] {
                     graph.generate(prefix);
@@ -318,7 +322,7 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
     }
 }
 
-/// Counts, null values too.
+/// Returns a fold that counts records, including those with null values.
 pub(crate) fn counting<K: 'static, V: 'static>() -> impl Fold<K, V, i64> {
     let fold = |_: &K, _: Option<&V>, count: Option<i64>| Ok(count.map(|count| count + 1));
     StreamFold {
@@ -327,9 +331,9 @@ pub(crate) fn counting<K: 'static, V: 'static>() -> impl Fold<K, V, i64> {
     }
 }
 
-/// Kafka takes a number for a store's name, and does not use it, if a count is told how to store
-/// but not under which name.
-pub(crate) fn skip_number<V>(place: &Place, materialized: &Materialized<V>) {
+/// Kafka takes a number for a store's name, and does not use it, if a count has store settings but
+/// no store name.
+pub(crate) fn skip_number<V>(place: &GraphPlace, materialized: &Materialized<V>) {
     if materialized.is_chosen && materialized.name.is_none() {
         place.graph().generate_store(AGGREGATE);
     }

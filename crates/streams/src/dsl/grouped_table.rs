@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::graph::{Kind, ProcessorSpec, Repartition, Switch, Traits, repartition_topic};
-use super::place::Place;
+use super::place::GraphPlace;
 use super::settings::Materialized;
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
@@ -20,13 +20,13 @@ use crate::task::{SinkNode, SinkTopic, Supplier, TypedReader};
 const AGGREGATE: &str = "KTABLE-AGGREGATE-";
 const REDUCE: &str = "KTABLE-REDUCE-";
 
-/// A table whose rows are grouped by another key. A row that changes leaves its group and joins one
-/// anew: each aggregation has a function for both.
+/// A table whose rows are grouped by another key. A row that changes leaves its old group and joins
+/// its new one, so each aggregation has a function for both.
 pub struct KGroupedTable<K, V> {
-    place: Place,
+    place: GraphPlace,
     name: Option<String>,
     /// The repartition topic, if the grouping has a name and so has one topic for all aggregations.
-    shared: Rc<RefCell<Option<Place>>>,
+    shared: Rc<RefCell<Option<GraphPlace>>>,
     key: SharedSerde<K>,
     value: SharedSerde<V>,
 }
@@ -46,7 +46,7 @@ impl<K, V> Clone for KGroupedTable<K, V> {
 }
 
 impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
-    pub(crate) fn new(place: Place, name: Option<String>) -> Self {
+    pub(crate) fn new(place: GraphPlace, name: Option<String>) -> Self {
         Self {
             place,
             name,
@@ -84,7 +84,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
     pub fn count(&self, materialized: impl Into<Materialized<i64>>) -> KTable<K, i64> {
         let add = StreamFold {
             start: || Some(0),
-            fold: |_: &K, _: Option<&V>, count: Option<i64>| Ok(count.map(|it| it + 1)),
+            fold: |_: &K, _: Option<&V>, count: Option<i64>| Ok(count.map(|count| count + 1)),
         };
         self.fold(
             AGGREGATE,
@@ -144,8 +144,10 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         remove: impl Fn(&K, &V, A) -> A + Send + Sync + 'static,
         materialized: impl Into<Materialized<A>>,
     ) -> KTable<K, A> {
-        let add = move |key: &K, value: &V, it: Option<A>| Ok(it.map(|it| add(key, value, it)));
-        let remove = move |key: &K, value: &V, it| Ok(Some(remove(key, value, it)));
+        let add = move |key: &K, value: &V, aggregate: Option<A>| {
+            Ok(aggregate.map(|aggregate| add(key, value, aggregate)))
+        };
+        let remove = move |key: &K, value: &V, aggregate| Ok(Some(remove(key, value, aggregate)));
         self.try_aggregate(move || Some(start()), add, remove, materialized)
     }
 
@@ -183,6 +185,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         let (store, _) = table_store(&mut self.place.graph(), materialized, AGGREGATE, serdes);
         let parent = self.repartition(&store.name);
         let name = self.place.next(prefix);
+
         let sends_old = Switch::default();
         let view = Arc::new(StoredView {
             store: store.name.clone(),
@@ -192,6 +195,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             versioned: Some(store.is_versioned()),
             ..Traits::default()
         };
+
         let store_name = store.name.clone();
         let add = Arc::new(add);
         let remove = Arc::new(remove);
@@ -205,13 +209,15 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
                 takes: PhantomData,
             })
         });
+
         let spec = ProcessorSpec::new(&name, supplier).with_store(store);
         let place = parent.add(name, Kind::Processor(spec), traits);
         KTable::new(place, Some(self.key.clone()), Some(value), view)
     }
 
     /// Finds or makes the topic through which changes reach their groups.
-    fn repartition(&self, store: &str) -> Place {
+    fn repartition(&self, store: &str) -> GraphPlace {
+        // The numbers of both names are taken even if the topic exists already.
         let chosen = self.place.next_name.as_deref();
         let (sink, source) = {
             let mut graph = self.place.graph();
@@ -224,6 +230,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             self.place.graph().attach(self.place.id, known.id);
             return known;
         }
+
         let topic = repartition_topic(self.name.as_deref().unwrap_or(store));
         let writer = Arc::new(ChangeWriter(self.value.clone()));
         let sink_supplier: Supplier = {
@@ -241,6 +248,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             Arc::new(ChangeReader(self.value.clone())),
             change_flow::<K, V>,
         );
+
         let repartition = Repartition {
             topic,
             partitions: None,
@@ -252,6 +260,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             can_share: false,
             keeps_null_keys: true,
         };
+
         let place = self.place.add(
             source.clone(),
             Kind::Repartition(repartition),

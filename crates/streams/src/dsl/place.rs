@@ -12,7 +12,7 @@ use crate::task::Supplier;
 pub(crate) type SharedGraph = Rc<RefCell<Graph>>;
 
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct GraphPlace {
     graph: SharedGraph,
     pub id: GraphId,
     /// Name of the operator.
@@ -23,7 +23,7 @@ pub(crate) struct Place {
     pub next_name: Option<String>,
 }
 
-impl Place {
+impl GraphPlace {
     pub(crate) fn new(
         graph: SharedGraph,
         id: GraphId,
@@ -58,13 +58,13 @@ impl Place {
         }
     }
 
-    /// The chosen name of the next operator, or a generated one.
+    /// Returns the chosen name of the next operator, or a generated one.
     pub(crate) fn next(&self, prefix: &str) -> String {
         self.graph()
             .name_or_generate(self.next_name.as_deref(), prefix)
     }
 
-    /// Notes a call that cannot be.
+    /// Notes an invalid call.
     pub(crate) fn fail(&self, error: TopologyError) {
         self.graph().fail(error);
     }
@@ -81,7 +81,7 @@ impl Place {
         self.add(name, kind, traits)
     }
 
-    /// The place of an operator that was added below this one.
+    /// Returns the place of an operator that was added below this one.
     pub(crate) fn at(&self, id: GraphId, name: String) -> Self {
         Self {
             graph: self.graph.clone(),
@@ -99,7 +99,8 @@ impl Place {
         }
     }
 
-    /// Notes that the sources of both need the same number of partitions; returns them all.
+    /// Notes that this operator's sources and `others` need the same number of partitions. Returns
+    /// them all.
     pub(crate) fn copartition(&self, others: &[&BTreeSet<String>]) -> BTreeSet<String> {
         let all: BTreeSet<_> = others
             .iter()

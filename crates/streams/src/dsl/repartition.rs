@@ -1,9 +1,9 @@
-//! Repartition topics: where records go when their keys have changed.
+//! Repartition topics, through which records pass when their keys have changed.
 
 use std::sync::Arc;
 
 use super::graph::{Kind, Traits, repartition_topic};
-use super::place::Place;
+use super::place::GraphPlace;
 use crate::serde::SharedSerde;
 use crate::task::{Flow, PartitionFn, SinkNode, SinkTopic, Supplier, TypedReader, ValueWriter};
 
@@ -25,20 +25,21 @@ pub(crate) fn repartition_sink<K: 'static, V: 'static>(
     })
 }
 
-/// Repartitions the stream at this place. `is_named` says whether somebody has chosen the topic's
+/// Repartitions the stream at this place. `is_named` says whether the user has chosen the topic's
 /// name.
 pub(crate) fn add_repartition<K: 'static, V: 'static>(
-    place: &Place,
+    place: &GraphPlace,
     prefix: &str,
     (key, value): (SharedSerde<K>, SharedSerde<V>),
     is_named: bool,
-) -> Place {
+) -> GraphPlace {
     let sink = repartition_sink(prefix, key.clone(), value.clone(), None);
     let reader = Arc::new(TypedReader::internal(key, value, Flow::of));
     let repartition = place.graph().repartition(prefix, sink, reader);
     if !is_named {
         place.graph().note_generated(repartition.topic.clone());
     }
+
     let source = repartition.source.clone();
     let added = place.add(
         source.clone(),

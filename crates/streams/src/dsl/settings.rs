@@ -1,4 +1,4 @@
-//! What can be set on stores.
+//! Settings of the DSL's stores.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;

@@ -5,14 +5,14 @@ use std::io::Write as _;
 
 use super::branched::BranchedStream;
 use super::grouped::KGroupedStream;
-use super::place::Place;
+use super::place::GraphPlace;
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::{Context, Flow, SinkTopic, stateless};
 use crate::topology::Produced;
 
 /// A stream of records. The `try_` form of an operator sees null keys and values, and can fail.
 pub struct KStream<K, V> {
-    pub(crate) place: Place,
+    pub(crate) place: GraphPlace,
     /// Serdes that are known from operators above; others are the types' own.
     pub(crate) key: Option<SharedSerde<K>>,
     pub(crate) value: Option<SharedSerde<V>>,
@@ -36,7 +36,7 @@ impl<K, V> Clone for KStream<K, V> {
 
 impl<K: 'static, V: 'static> KStream<K, V> {
     pub(crate) fn new(
-        place: Place,
+        place: GraphPlace,
         key: Option<SharedSerde<K>>,
         value: Option<SharedSerde<V>>,
         needs_repartition: bool,
@@ -50,8 +50,9 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         }
     }
 
-    /// Names the next operator. Names stay as they are when operators are added or removed
-    /// elsewhere, generated ones do not: name what has a store or a repartition topic.
+    /// Names the next operator. Generated names change when operators are added or removed
+    /// elsewhere, and chosen ones do not. So name every operator that has a store or a repartition
+    /// topic.
     pub fn named(&self, name: &str) -> Self {
         Self {
             place: self.place.named(name),
@@ -154,7 +155,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         self.try_select_key(move |key, value| Ok(value.map(|value| select(key, value))))
     }
 
-    /// Makes any number of records of each. Null values give none.
+    /// Turns each record into any number of records. Null values give none.
     pub fn flat_map<K2, V2, I>(
         &self,
         map: impl Fn(Option<&K>, &V) -> I + Send + Sync + 'static,
@@ -170,7 +171,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         })
     }
 
-    /// Makes any number of values of each. Null values give none.
+    /// Turns each value into any number of values. Null values give none.
     ///
     /// ```
     /// # use klamm_streams::*;
@@ -223,7 +224,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         K: Display,
         V: Display,
     {
-        // Nobody can be told that standard output is closed.
+        // A failed write to standard output cannot be reported anywhere.
         self.print_with(label, |line| drop(writeln!(std::io::stdout(), "{line}")));
     }
 
@@ -303,7 +304,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         self.to_with(topic, Produced::with(key, value));
     }
 
-    /// The known serdes, or the types' own.
+    /// Returns the serdes that are known from above, or the types' own.
     pub(crate) fn serdes(&self) -> (SharedSerde<K>, SharedSerde<V>)
     where
         K: HasSerde,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::global_table::GlobalKTable;
 use super::graph::{Kind, ProcessorSpec, StreamJoin as StreamJoinKind, Traits};
-use super::place::Place;
+use super::place::GraphPlace;
 use super::repartition::add_repartition;
 use super::stream::KStream;
 use super::table::KTable;
@@ -22,7 +22,7 @@ use crate::task::{Supplier, stateless};
 use crate::windows::{JoinWindows, millis};
 
 /// The repartition topic that several joins of a stream share.
-pub(crate) type SharedRepartition = Rc<RefCell<Option<Place>>>;
+pub(crate) type SharedRepartition = Rc<RefCell<Option<GraphPlace>>>;
 
 /// Which records of a stream-stream join give a result without a partner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,11 +82,12 @@ struct Names {
 }
 
 impl Names {
-    fn new(place: &Place, kind: JoinType) -> Self {
+    fn new(place: &GraphPlace, kind: JoinType) -> Self {
         let name = place.next_name.as_deref();
         let mut graph = place.graph();
         let this_windowed = graph.suffixed(name, "-this-windowed", "KSTREAM-WINDOWED-");
         let other_windowed = graph.suffixed(name, "-other-windowed", "KSTREAM-WINDOWED-");
+
         let (this_prefix, this_suffix) = match kind {
             JoinType::Outer => ("KSTREAM-OUTERTHIS-", "-outer-this-join"),
             _ => ("KSTREAM-JOINTHIS-", "-this-join"),
@@ -97,6 +98,7 @@ impl Names {
         };
         let this_generated = graph.generate(this_prefix);
         let other_generated = graph.generate(other_prefix);
+
         let named = |suffix, generated: &str| {
             name.map_or(generated.to_owned(), |name| format!("{name}{suffix}"))
         };
@@ -210,7 +212,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         )
     }
 
-    /// Any join of two streams.
+    /// The general form of a join of two streams, with a closure that may fail.
     pub fn try_join<V2: HasSerde, R: 'static>(
         &self,
         kind: JoinType,
@@ -223,32 +225,31 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         joined: StreamJoined,
     ) -> KStream<K, R> {
         let name = self.place.next_name.as_deref();
-        let left_serdes = self.serdes();
+        let (left_key, left_value) = self.serdes();
         let right_serdes = other.serdes();
+        let right_value = right_serdes.1.clone();
         let this = self.for_join(name.map(|name| format!("{name}-left")));
         let other = other.for_join(name.map(|name| format!("{name}-right")));
         let sources = this.copartition(&[&other.sources]);
         let names = Names::new(&self.place, kind);
+
         let store = |is_this| names.store(&joined, is_this, kind);
-        let this_store = join_store(store(true), windows, &joined, left_serdes.clone());
-        let other_store = join_store(store(false), windows, &joined, right_serdes.clone());
+        let left_serdes = (left_key.clone(), left_value.clone());
+        let this_store = join_store(store(true), windows, &joined, left_serdes);
+        let other_store = join_store(store(false), windows, &joined, right_serdes);
         let waits = windows.waits && kind != JoinType::Inner;
-        let shared = waits.then(|| {
-            shared_store(
-                names.shared_store(&joined, kind),
-                &joined,
-                left_serdes.0.clone(),
-            )
-        });
+        let shared =
+            waits.then(|| shared_store(names.shared_store(&joined, kind), &joined, left_key));
         if joined.store.is_none() {
             let stores = [Some(&this_store), Some(&other_store), shared.as_ref()];
-            stores
-                .into_iter()
-                .flatten()
-                .for_each(|store| self.place.graph().note_generated(store.name.clone()));
+            for store in stores.into_iter().flatten() {
+                self.place.graph().note_generated(store.name.clone());
+            }
         }
+
         add_window::<K, V>(&this, &names.this_windowed, &this_store);
         add_window::<K, V2>(&other, &names.other_windowed, &other_store);
+
         let joiner: StreamJoiner<K, V, V2, R> = Arc::new(join);
         let reversed: StreamJoiner<K, V2, V, R> = {
             let joiner = joiner.clone();
@@ -260,7 +261,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             windows,
             is_outer: kind != JoinType::Inner,
             joiner: joiner.clone(),
-            this_value: left_serdes.1,
+            this_value: left_value,
             other_store: other_store.name.clone(),
             shared_store: shared.as_ref().map(|store| store.name.clone()),
         };
@@ -270,10 +271,11 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             windows,
             is_outer: kind == JoinType::Outer,
             joiner: reversed,
-            this_value: right_serdes.1,
+            this_value: right_value,
             other_store: this_store.name.clone(),
             shared_store: shared.as_ref().map(|store| store.name.clone()),
         };
+
         let merge = stateless(|context, flow| context.forward(flow));
         let node = StreamJoinKind {
             this_windowed: names.this_windowed,
@@ -288,6 +290,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             joins_null_keys: kind != JoinType::Inner,
             ..Traits::default()
         };
+
         let node = Kind::StreamJoin(Box::new(node));
         let id = self
             .place
@@ -297,8 +300,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         KStream::new(place, self.key.clone(), None, false)
     }
 
-    /// This stream's place, behind a repartition topic if its keys have changed.
-    fn for_join(&self, name: Option<String>) -> Place {
+    /// Returns this stream's place, behind a repartition topic if its keys have changed.
+    fn for_join(&self, name: Option<String>) -> GraphPlace {
         if !self.needs_repartition {
             return self.place.clone();
         }
@@ -309,8 +312,10 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             .borrow()
             .clone()
             .filter(|_| self.place.name == prefix);
+
         let added = match known {
             Some(known) => {
+                // Kafka uses up the names of a second topic, although it adds none.
                 let mut graph = self.place.graph();
                 for prefix in ["KSTREAM-SINK-", "KSTREAM-FILTER-", "KSTREAM-SOURCE-"] {
                     graph.generate(prefix);
@@ -357,8 +362,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         self.try_join_table(table, join, true, None)
     }
 
-    /// Any join with a table. With a grace period, records wait so much stream time for late
-    /// updates of the table, which must be versioned.
+    /// The general form of a join with a table. With a grace period, records wait that much stream
+    /// time for late updates of the table, which must be versioned.
     pub fn try_join_table<V2: 'static, R: 'static>(
         &self,
         table: &KTable<K, V2>,
@@ -371,6 +376,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
     ) -> KStream<K, R> {
         let this = self.for_join(self.place.next_name.clone());
         let sources = this.copartition(&[&table.place.sources]);
+
         let prefix = if is_left {
             "KSTREAM-LEFTJOIN-"
         } else {
@@ -384,6 +390,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             joiner,
             is_left,
         };
+
         let view = table.view.clone();
         let uses = view.store_names();
         let spec = match grace {
@@ -398,6 +405,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             needs_history_ms: grace.map(millis),
             ..spec.using(uses)
         };
+
         let place = this
             .add(name, Kind::Processor(spec), traits)
             .with_sources(sources);
@@ -424,6 +432,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         if self.place.next_name.is_none() {
             self.place.graph().note_generated(buffer.clone());
         }
+
         let supplier: Supplier = Arc::new(move || {
             let join = StreamTableJoin {
                 lookup: lookup.clone(),
@@ -465,8 +474,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         self.try_join_global(table, select, join, true)
     }
 
-    /// Any join with a global table. The joiner gets the record's key, the table's key, and both
-    /// values.
+    /// The general form of a join with a global table. The joiner gets the record's key, the
+    /// table's key, and both values.
     pub fn try_join_global<K2: 'static, V2: 'static, R: 'static>(
         &self,
         table: &GlobalKTable<K2, V2>,
@@ -551,7 +560,7 @@ fn shared_store<K: 'static>(
     Arc::new(store)
 }
 
-fn add_window<K: 'static, V: 'static>(place: &Place, name: &str, store: &Arc<StoreBuilder>) {
+fn add_window<K: 'static, V: 'static>(place: &GraphPlace, name: &str, store: &Arc<StoreBuilder>) {
     let store_name = store.name.clone();
     let supplier: Supplier =
         Arc::new(move || Box::new(JoinWindow::<K, V>::new(store_name.clone())));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::graph::{Connection, Kind, ProcessorSpec, Switch, Traits};
 use super::grouped::KGroupedStream;
-use super::place::Place;
+use super::place::GraphPlace;
 use super::repartition::{add_repartition, repartition_sink};
 use super::settings::Materialized;
 use super::stream::KStream;
@@ -149,7 +149,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         self.revalue("KSTREAM-MAPVALUES-", stateless(map))
     }
 
-    /// Makes any number of records of each.
+    /// Turns each record into any number of records.
     pub fn try_flat_map<K2, V2, I>(
         &self,
         map: impl Fn(Option<&K>, Option<&V>) -> ProcessResult<I> + Send + Sync + 'static,
@@ -160,15 +160,15 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         I: IntoIterator<Item = (Option<K2>, Option<V2>)>,
     {
         let map = move |context: &Context<'_>, flow: Flow<'_>| {
-            let mut records = map(flow.key(), flow.value())?.into_iter();
-            records.try_for_each(|(key, value)| {
-                context.forward(flow.with_key(key.as_ref()).with_value(value.as_ref()))
-            })
+            for (key, value) in map(flow.key(), flow.value())? {
+                context.forward(flow.with_key(key.as_ref()).with_value(value.as_ref()))?;
+            }
+            Ok(())
         };
         self.rekey("KSTREAM-FLATMAP-", stateless(map))
     }
 
-    /// Makes any number of values of each.
+    /// Turns each value into any number of values.
     pub fn try_flat_map_values<V2, I>(
         &self,
         map: impl Fn(Option<&K>, Option<&V>) -> ProcessResult<I> + Send + Sync + 'static,
@@ -178,8 +178,10 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         I: IntoIterator<Item = Option<V2>>,
     {
         let map = move |context: &Context<'_>, flow: Flow<'_>| {
-            let mut values = map(flow.key(), flow.value())?.into_iter();
-            values.try_for_each(|value| context.forward(flow.with_value(value.as_ref())))
+            for value in map(flow.key(), flow.value())? {
+                context.forward(flow.with_value(value.as_ref()))?;
+            }
+            Ok(())
         };
         self.revalue("KSTREAM-FLATMAPVALUES-", stateless(map))
     }
@@ -269,6 +271,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             .place
             .graph()
             .add(&[self.place.id, other.place.id], &name, kind, traits);
+
         let sources = self.place.sources.union(&other.place.sources).cloned();
         let place = self.place.at(id, name).with_sources(sources);
         Self::new(
@@ -280,8 +283,8 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     }
 
     /// Writes the records to an internal topic and reads them back, partitioned by their keys.
-    /// Records without key are left out. Groupings and joins do this by themselves where they have
-    /// to.
+    /// Records without a key are left out. Groupings and joins repartition by themselves when they
+    /// have to.
     pub fn repartition(&self, repartitioned: Repartitioned<K, V>) -> Self
     where
         K: HasSerde,
@@ -299,12 +302,14 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             repartitioned.partitioner,
         );
         let reader = Arc::new(TypedReader::internal(key.clone(), value.clone(), Flow::of));
+
         let mut repartition = self.place.graph().repartition(&prefix, sink, reader);
         if name.is_none() {
             self.place.graph().note_generated(repartition.topic.clone());
         }
         repartition.partitions = repartitioned.partitions;
         repartition.can_share = false;
+
         let source = repartition.source.clone();
         let place = self.place.add(
             source.clone(),
@@ -342,7 +347,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         prefix: &str,
         processor: impl ProcessorSupplier<P>,
         to_node: fn(P) -> Box<dyn Node>,
-    ) -> Place {
+    ) -> GraphPlace {
         // A processor that has a name takes no number.
         let name = self
             .place
@@ -356,6 +361,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             .map(Into::into)
             .collect();
         let connected = processor.connected_stores().to_vec();
+
         let supplier: Supplier = Arc::new(move || to_node(processor.new_processor()));
         let mut spec = ProcessorSpec::new(&name, supplier).using(connected);
         spec.stores = stores;
@@ -396,11 +402,13 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             PREFIX,
             serdes.clone(),
         );
+
         let parent = if self.needs_repartition {
             add_repartition(&self.place, &name, serdes, self.place.next_name.is_some())
         } else {
             self.place.clone()
         };
+
         let is_stored = if is_named {
             Switch::on()
         } else {
@@ -419,6 +427,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             store,
             is_needed: view.is_stored.clone(),
         };
+
         let supplier = super::builder::source_supplier::<K, V>(view.clone());
         let spec = ProcessorSpec::new(&name, supplier).with_store(connection);
         let place = parent.add(name, Kind::Processor(spec), traits);

@@ -22,7 +22,7 @@ pub struct Buffer {
 }
 
 impl Buffer {
-    /// As much as there is.
+    /// A buffer without limits.
     pub fn unbounded() -> Self {
         Self {
             records_max: usize::MAX,
@@ -32,7 +32,7 @@ impl Buffer {
         }
     }
 
-    /// At most so many keys.
+    /// Limits the number of keys.
     pub fn records_max(self, records_max: usize) -> Self {
         Self {
             records_max,
@@ -40,13 +40,13 @@ impl Buffer {
         }
     }
 
-    /// At most so many bytes.
+    /// Limits the number of bytes.
     pub fn bytes_max(self, bytes_max: usize) -> Self {
         Self { bytes_max, ..self }
     }
 
-    /// A full buffer lets its oldest records go early. Otherwise it ends the task. Not for final
-    /// results.
+    /// Makes a full buffer emit its oldest records early. Otherwise a full buffer fails the task.
+    /// Final results are never emitted early.
     pub fn emit_early_when_full(self) -> Self {
         Self {
             emits_early: true,
@@ -93,24 +93,25 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
                 }
             }
         };
+
         let grace_ms = self.place.graph().window_grace_ms(self.place.id);
         let Some(wait_ms) = wait_ms(grace_ms) else {
             self.place.fail(TopologyError::NotWindowed(name));
             return self.clone();
         };
         self.view.send_old_values(true);
-        let serdes = (
-            self.key.clone().unwrap_or_else(K::serde),
-            self.value.clone().unwrap_or_else(V::serde),
-        );
+
+        let key = self.key.clone().unwrap_or_else(K::serde);
+        let value = self.value.clone().unwrap_or_else(V::serde);
         let mut spec = StoreBuilder::new(
             store.clone(),
             StoreKind::Changes,
             ValueFormat::Plain,
-            serdes.0,
-            serdes.1,
+            key,
+            value,
         );
         spec.logged = buffer.is_logged;
+
         let Buffer {
             records_max,
             bytes_max,
@@ -129,6 +130,7 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
         let supplier: Supplier =
             Arc::new(move || Box::new(Suppress::<K, V>::new(settings.clone())));
         let spec = ProcessorSpec::new(&name, supplier).with_store(Arc::new(spec));
+
         let traits = Traits {
             versioned: Some(false),
             suppresses: true,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::graph::{Graph, Kind, ProcessorSpec, Switch, Traits};
 use super::grouped_table::KGroupedTable;
-use super::place::Place;
+use super::place::GraphPlace;
 use super::settings::Materialized;
 use super::stream::KStream;
 use crate::error::ProcessResult;
@@ -20,7 +20,7 @@ type KeyPartitioner<K> = Arc<dyn Fn(&K, i32) -> i32 + Send + Sync>;
 /// A table: a stream of changes, in which each record replaces the last one of its key, and null
 /// deletes it.
 pub struct KTable<K, V> {
-    pub(crate) place: Place,
+    pub(crate) place: GraphPlace,
     pub(crate) key: Option<SharedSerde<K>>,
     pub(crate) value: Option<SharedSerde<V>>,
     /// How later operators read the table by key.
@@ -55,6 +55,7 @@ pub(crate) fn table_store<K: 'static, V: 'static>(
             ValueFormat::Timestamped,
         ),
     };
+
     let mut store = StoreBuilder::new(name, kind, format, key, value);
     store.is_of_dsl = true;
     store.in_memory = materialized.in_memory;
@@ -69,7 +70,7 @@ pub(crate) fn table_store<K: 'static, V: 'static>(
 
 impl<K: 'static, V: 'static> KTable<K, V> {
     pub(crate) fn new(
-        place: Place,
+        place: GraphPlace,
         key: Option<SharedSerde<K>>,
         value: Option<SharedSerde<V>>,
         view: Arc<dyn TableView<K, V>>,
@@ -135,7 +136,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             Some(value) if matches(key, value)? => Ok(Some(value.clone())),
             _ => Ok(None),
         });
-        // A filter asks for old values where they are to be had, to know which deletes matter.
+        // A filter asks for old values if they are available, to know which deletes matter.
         let sends_old = Switch::default();
         if self.view.send_old_values(false) {
             sends_old.set();
@@ -233,7 +234,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         connected: &[&str],
         map: MapFn<K, V, V2>,
         stored: Option<Materialized<V2>>,
-        (value, sends_old, skips_nothing): (Option<SharedSerde<V2>>, Switch, bool),
+        (value, sends_old, skips_empty_changes): (Option<SharedSerde<V2>>, Switch, bool),
     ) -> KTable<K, V2>
     where
         K: HasSerde,
@@ -246,15 +247,17 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         let versioned = stored.as_ref().map(|stored| stored.history_ms.is_some());
         let store = stored.and_then(|stored| self.derived_store(prefix, stored, value.clone()));
         let name = self.place.next(prefix);
+
         let versioned_semantics = Switch::default();
         let view = Arc::new(MapView {
             parent: self.view.clone(),
             map,
             store: store.as_ref().map(|store| store.name.clone()),
             sends_old,
-            skips_nothing,
+            skips_empty_changes,
             versioned_semantics: versioned_semantics.clone(),
         });
+
         let supplier: Supplier = {
             let view = view.clone();
             Arc::new(move || Box::new(TableValues::new((*view).clone())))
@@ -266,7 +269,8 @@ impl<K: 'static, V: 'static> KTable<K, V> {
                 .collect::<Vec<_>>(),
         );
         spec.stores.extend(store.map(Into::into));
-        let versioned_semantics = if skips_nothing {
+
+        let versioned_semantics = if skips_empty_changes {
             vec![(None, versioned_semantics)]
         } else {
             Vec::new()
@@ -280,7 +284,8 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         KTable::new(place, self.key.clone(), value, view)
     }
 
-    /// The store of a derived table; none if it has no name, but a number is taken all the same.
+    /// Returns the store of a derived table; `None` if it has no name, but a number is taken all
+    /// the same.
     fn derived_store<V2: HasSerde>(
         &self,
         prefix: &str,

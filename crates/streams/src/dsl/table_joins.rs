@@ -53,7 +53,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         )
     }
 
-    /// Any join of two tables, in a store if one is given.
+    /// The general form of a join of two tables. The result is kept in a store if one is given.
     pub fn try_join<V2: 'static, R: HasSerde>(
         &self,
         kind: JoinType,
@@ -68,12 +68,14 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         });
         let name = self.place.next(MERGE);
         let sources = self.place.copartition(&[&other.place.sources]);
+
         if kind != JoinType::Inner {
             self.view.send_old_values(true);
         }
         if kind == JoinType::Outer {
             other.view.send_old_values(true);
         }
+
         let (this_kind, other_kind) = match kind {
             JoinType::Inner => (JoinKind::Inner, JoinKind::Inner),
             JoinType::Left => (JoinKind::Left, JoinKind::Right),
@@ -90,11 +92,10 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
             let mut graph = self.place.graph();
             let chosen = self.place.next_name.as_deref();
             let this = graph.suffixed(chosen, "-join-this", "KTABLE-JOINTHIS-");
-            (
-                this,
-                graph.suffixed(chosen, "-join-other", "KTABLE-JOINOTHER-"),
-            )
+            let other = graph.suffixed(chosen, "-join-other", "KTABLE-JOINOTHER-");
+            (this, other)
         };
+
         let sends_old = Switch::default();
         let store_name = store.as_ref().map(|store| store.name.clone());
         let merge: Supplier = {
@@ -105,6 +106,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         let mut merge = ProcessorSpec::new(&name, merge);
         let is_versioned = store.as_ref().is_some_and(|store| store.is_versioned());
         merge.stores.extend(store.map(Into::into));
+
         let traits = Traits {
             versioned: Some(is_versioned),
             versioned_semantics: vec![
@@ -126,6 +128,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
             other_parent: other.place.name.clone(),
             merge,
         };
+
         let parents = [self.place.id, other.place.id];
         let id = self
             .place

@@ -50,7 +50,7 @@ impl Windows {
         }
     }
 
-    /// How long rows are needed at least.
+    /// Returns the minimum time for which a store must keep rows.
     pub(crate) fn retention_ms(self) -> i64 {
         let times = if matches!(self, Self::Sliding(_)) {
             2
@@ -74,7 +74,7 @@ impl Windows {
 pub(crate) fn time_store<K: 'static, A: 'static>(
     name: String,
     materialized: &Materialized<A>,
-    serdes: (SharedSerde<K>, SharedSerde<A>),
+    (key, value): (SharedSerde<K>, SharedSerde<A>),
     (needed_ms, emit): (i64, EmitStrategy),
     kind: impl Fn(i64) -> StoreKind,
 ) -> (Arc<StoreBuilder>, Option<TopologyError>) {
@@ -84,12 +84,13 @@ pub(crate) fn time_store<K: 'static, A: 'static>(
             "store {name} keeps windows for {retention_ms} ms, but they are needed for {needed_ms} ms"
         ))
     });
+
     let kind = kind(retention_ms);
     let format = match kind {
         StoreKind::Session { .. } => ValueFormat::Plain,
         _ => ValueFormat::Timestamped,
     };
-    let mut store = StoreBuilder::new(name, kind, format, serdes.0, serdes.1);
+    let mut store = StoreBuilder::new(name, kind, format, key, value);
     store.is_of_dsl = true;
     store.emits_closed = emit == EmitStrategy::OnWindowClose;
     store.in_memory = materialized.in_memory;
@@ -135,6 +136,7 @@ where
             });
         }
     };
+
     Arc::new(move || {
         Box::new(WindowAggregate::<K, V, A, F> {
             store: store.clone(),
@@ -184,7 +186,7 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         }
     }
 
-    /// Counts the records of each key and window; those with null values count, too, but for
+    /// Counts the records of each key and window. Records with null values count too, except in
     /// sliding windows.
     pub fn count(&self, materialized: impl Into<Materialized<i64>>) -> KTable<Windowed<K>, i64> {
         let materialized = materialized.into();
@@ -265,6 +267,7 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         let (store, is_store_named) = place
             .graph()
             .store_name(materialized.name.as_deref(), prefix);
+
         let size_ms = self.windows.size_ms();
         let kind = |retention_ms| {
             StoreKind::Window(WindowSettings {
@@ -276,7 +279,10 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         let needed = (self.windows.retention_ms(), self.emit);
         let serdes = (key.clone(), value.clone());
         let (store, error) = time_store(store, &materialized, serdes, needed, kind);
-        error.into_iter().for_each(|error| place.fail(error));
+        if let Some(error) = error {
+            place.fail(error);
+        }
+
         let name = place.next(prefix);
         let sends_old = Switch::default();
         let windows = (self.windows, self.emit);
@@ -292,6 +298,7 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
             grace_ms: Some(self.windows.grace_ms()),
             ..Traits::default()
         };
+
         let place = self.grouped.add(Aggregation {
             name,
             supplier,
@@ -308,7 +315,7 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
     }
 }
 
-/// A fold that null values pass by.
+/// Returns a fold that leaves the aggregate as it is for a null value.
 pub(crate) fn plain_fold<K, V, A>(
     fold: impl Fn(&K, &V, A) -> A + Send + Sync + 'static,
 ) -> impl Fn(&K, Option<&V>, Option<A>) -> ProcessResult<Option<A>> + Send + Sync + 'static {
@@ -458,11 +465,15 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         let (store, is_store_named) = place
             .graph()
             .store_name(materialized.name.as_deref(), prefix);
-        let needed = self.windows.gap_ms.saturating_add(self.windows.grace_ms);
+
+        let needed_ms = self.windows.gap_ms.saturating_add(self.windows.grace_ms);
         let kind = |retention_ms| StoreKind::Session { retention_ms };
         let serdes = (key.clone(), value.clone());
-        let (store, error) = time_store(store, &materialized, serdes, (needed, self.emit), kind);
-        error.into_iter().for_each(|error| place.fail(error));
+        let (store, error) = time_store(store, &materialized, serdes, (needed_ms, self.emit), kind);
+        if let Some(error) = error {
+            place.fail(error);
+        }
+
         let name = place.next(prefix);
         let sends_old = Switch::default();
         let windows = (self.windows, self.emit);
@@ -478,9 +489,10 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         });
         let traits = Traits {
             versioned: Some(false),
-            grace_ms: Some(needed),
+            grace_ms: Some(needed_ms),
             ..Traits::default()
         };
+
         let place = self.grouped.add(Aggregation {
             name,
             supplier,

@@ -1,4 +1,4 @@
-//! Aggregations of streams, one row a key.
+//! Aggregations of streams, with one row for each key.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use crate::task::{Context, Flow, Node};
 
 /// Folds values into an aggregate. `None` as the result deletes it.
 pub(crate) trait Fold<K, V, A>: Send + Sync + 'static {
-    /// The aggregate before the first value; `None`: there is none, the first value makes it.
+    /// Returns the aggregate before the first value; `None` if the first value becomes the
+    /// aggregate.
     fn start(&self) -> Option<A>;
 
     fn fold(&self, key: &K, value: Option<&V>, aggregate: Option<A>) -> ProcessResult<Option<A>>;
@@ -100,17 +101,18 @@ where
         let Some(output) = &self.output else {
             return Ok(());
         };
+
         let (old, timestamp) = match output.get(key)? {
             Some((old, timestamp)) => (Some(old), timestamp.max(flow.timestamp)),
             None => (self.fold.start(), flow.timestamp),
         };
-        let kept = old.clone().filter(|_| self.sends_old.is_on());
+        let sent_old = old.clone().filter(|_| self.sends_old.is_on());
         let new = self.fold.fold(key, Some(value), old)?;
         output.put(
             context,
             flow.at(timestamp),
             key,
-            (new.as_ref(), kept.as_ref()),
+            (new.as_ref(), sent_old.as_ref()),
         )
     }
 }

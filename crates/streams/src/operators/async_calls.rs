@@ -26,7 +26,7 @@ pub struct AsyncCalls {
 }
 
 impl AsyncCalls {
-    /// At most so many calls of each task are in flight. Each has 5 s.
+    /// Allows at most this many calls in flight for each task. Each call has a time-out of 5 s.
     pub fn at_most(in_flight: usize) -> Self {
         Self {
             in_flight_max: in_flight.max(1),
@@ -78,11 +78,12 @@ impl<R> Drop for Call<R> {
 impl<R> Call<R> {
     /// Returns the result; `None` if there is none yet and `waits` is false. A call's panic becomes the thread's.
     fn result(&self, waits: bool) -> Option<Result<R, BoxError>> {
-        match if waits {
+        let received = if waits {
             self.result.recv().map_err(TryRecvError::from)
         } else {
             self.result.try_recv()
-        } {
+        };
+        match received {
             Ok(result) => Some(result),
             Err(TryRecvError::Empty) => None,
             Err(TryRecvError::Disconnected) => panic!("a call of map_values_async panicked"),
@@ -121,31 +122,33 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
         // The closure may make timers or sockets before its future runs.
         let _current = runtime.enter();
         let call = (self.start)(key, value);
+
         let limit = self.limits.timeout;
         let (answer, result) = sync_channel(1);
         let task = runtime.spawn(async move {
             let ended = tokio::time::timeout(limit, call).await;
-            // Nobody waits if the task has closed meanwhile.
+            // The receiver is gone if the task has closed meanwhile.
             let _ = answer.send(ended.unwrap_or_else(|_| {
                 Err(format!("the call has not ended within {limit:?}").into())
             }));
         });
+
         Call {
             result,
             task: task.abort_handle(),
         }
     }
 
-    /// Forwards the results that are there, and waits for more until at most `left_max` calls are in flight.
+    /// Forwards the results that are ready, and waits for more until at most `left_max` calls are
+    /// in flight.
     fn forward_results(&mut self, context: &Context<'_>, left_max: usize) -> ProcessResult {
         while let Some(oldest) = self.in_flight.front() {
-            let result = match oldest
-                .call
-                .as_ref()
-                .map(|call| call.result(self.in_flight.len() > left_max))
-            {
-                Some(None) => break,
-                Some(Some(result)) => result.map(Some),
+            let waits = self.in_flight.len() > left_max;
+            let result = match &oldest.call {
+                Some(call) => match call.result(waits) {
+                    Some(result) => result.map(Some),
+                    None => break,
+                },
                 None => Ok(None),
             };
             let Some(InFlight {
@@ -158,6 +161,7 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
             else {
                 break;
             };
+
             // An error, also of a sink below, is about this record and not about the one in process.
             let in_process = context.graph.source.replace(source);
             let context = context.at(timestamp, &headers);
@@ -168,12 +172,14 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
             forwarded.or_else(|error| context.handle_error(flow, error))?;
             context.graph.source.replace(in_process);
         }
+
         let is_full = self.in_flight.len() >= self.limits.in_flight_max;
         let was_full = std::mem::replace(&mut self.is_full, is_full);
         context
             .graph
             .full_operators
             .update(|count| count + usize::from(is_full) - usize::from(was_full));
+
         if !self.in_flight.is_empty() {
             self.polling.get_or_insert_with(|| {
                 context.schedule(CALL_POLL_INTERVAL_MS, PunctuationType::WallClockTime)

@@ -1,4 +1,4 @@
-//! When closed windows are looked for: not with each record, but at most once an interval of
+//! When operators look for closed windows: not with each record, but at most once in an interval of
 //! wall-clock time, and always before the store forgets some. Java's operators lack the latter, and
 //! lose final results when stream time passes the retention between two looks.
 
@@ -32,7 +32,7 @@ impl Closing {
         self.observed
     }
 
-    /// Whether the interval has passed. If so, the next one begins.
+    /// Returns whether the interval has passed. If so, the next one begins.
     pub(crate) fn is_due(&mut self, context: &Context<'_>) -> bool {
         let now = context.graph.wall_clock.get();
         let is_due = now >= self.next_look;
@@ -42,7 +42,8 @@ impl Closing {
         is_due
     }
 
-    /// Returns up to where windows are already sent, unless that is `close_time` or later.
+    /// Returns `None` if windows are already sent up to `close_time` or later. Otherwise returns
+    /// the time up to which they are sent, which is `None` before the first emission.
     pub(crate) fn begin(
         context: &Context<'_>,
         store: &str,
@@ -52,6 +53,7 @@ impl Closing {
         sent.is_none_or(|sent| sent < close_time).then_some(sent)
     }
 
+    /// Notes that the store's windows are sent up to `close_time`.
     pub(crate) fn done(context: &Context<'_>, store: &str, close_time: i64) {
         context
             .graph

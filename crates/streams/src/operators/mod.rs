@@ -1,4 +1,4 @@
-//! The operators as they run: one family a file.
+//! The operators as they run, with one file for each family.
 
 mod aggregate;
 mod async_calls;
@@ -50,7 +50,7 @@ pub(crate) use self::windows::{FixedWindows, WindowAggregate};
 use crate::error::ProcessResult;
 use crate::task::{Context, Flow};
 
-/// What stands before a repartition topic: a record without a key has no partition.
+/// The filter before a repartition topic: a record without a key has no partition.
 pub(crate) fn drop_null_keys(context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
     if flow.key.is_some() {
         return context.forward(flow);

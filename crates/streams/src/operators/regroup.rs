@@ -16,7 +16,8 @@ use crate::task::{Context, Flow, FlowWriter, Node};
 const OLD: u8 = 0;
 const NEW: u8 = 1;
 const BOTH: u8 = 2;
-/// The same with one more byte before it, which says whether the update is the key's latest.
+/// Added to these, it means that one more byte comes before the last. That byte says whether the
+/// update is the key's latest.
 const WITH_LATEST: u8 = 3;
 
 /// A change of a table as a repartition topic holds it.
@@ -26,8 +27,8 @@ pub(crate) struct Change<V> {
     is_latest: bool,
 }
 
-/// Writes both values of a change: the new value's length if there are two, the values, and what
-/// they are.
+/// Writes a change: the new value's length if there are two values, the values, and a byte that
+/// says which values are present.
 pub(crate) struct ChangeWriter<V>(pub SharedSerde<V>);
 
 impl<V: 'static> FlowWriter for ChangeWriter<V> {
@@ -69,11 +70,12 @@ impl<V> ChangeReader<V> {
     fn read(&self, bytes: &[u8]) -> Option<Result<Change<V>, SerdeError>> {
         let (kind, rest) = bytes.split_last()?;
         let (is_latest, rest) = match kind {
-            0..=2 => (true, rest),
+            OLD..=BOTH => (true, rest),
             _ => rest
                 .split_last()
                 .map(|(is_latest, rest)| (*is_latest == 1, rest))?,
         };
+
         let (new, old) = match kind % WITH_LATEST {
             OLD => (None, Some(rest)),
             NEW => (Some(rest), None),
@@ -83,6 +85,7 @@ impl<V> ChangeReader<V> {
                 (Some(new), Some(old))
             }
         };
+
         let read = |value: Option<&[u8]>| value.map(|value| self.0.deserialize(value)).transpose();
         Some(read(new).and_then(|new| {
             Ok(Change {
@@ -121,7 +124,7 @@ pub(crate) fn change_flow<K: 'static, V: 'static>(record: Record<'_, K, Change<V
         .latest(change.is_none_or(|change| change.is_latest))
 }
 
-/// Zigzag numbers of 7 bits a byte.
+/// Writes a zigzag varint, with 7 bits in each byte.
 fn write_varint(number: usize, bytes: &mut Vec<u8>) {
     let mut rest = (number as u64) << 1;
     while rest >= 0x80 {
@@ -148,7 +151,8 @@ pub(crate) struct Regroup<F> {
     pub versioned_semantics: Switch,
 }
 
-/// Forwards what a table's change means for the groups: one record if the row stays in its group.
+/// Forwards what a table's change means for the groups: one record if the row stays in its group,
+/// otherwise a removal and an addition.
 pub(crate) fn regroup<K, V, K1, V1, F>(
     regroup: &Regroup<F>,
     context: &Context<'_>,
@@ -167,6 +171,7 @@ where
     if regroup.versioned_semantics.is_on() && !flow.is_latest {
         return Ok(());
     }
+
     let select = |value: Option<&V>| {
         let selected = value
             .map(|value| (regroup.select)(key, value))
@@ -176,6 +181,7 @@ where
     };
     let new = select(flow.value())?;
     let old = select(flow.old())?;
+
     match (&new, &old) {
         (Some((new_key, new)), Some((old_key, old))) if new_key == old_key => context.forward(
             flow.with_key(Some(old_key))
@@ -195,7 +201,7 @@ where
     }
 }
 
-/// Aggregates changes: the subtractor runs before the adder, and one result comes.
+/// Aggregates changes. The subtractor runs before the adder, and both give one result together.
 pub(crate) struct TableAggregate<K, V, A, F, R> {
     pub store: String,
     pub add: Arc<F>,
@@ -226,12 +232,14 @@ where
         let (Some(key), Some(output)) = (flow.key::<K>(), &self.output) else {
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
+
         let stored = output.get(key)?;
         let timestamp = stored.as_ref().map_or(flow.timestamp, |(_, timestamp)| {
             flow.timestamp.max(*timestamp)
         });
         let before = stored.map(|(aggregate, _)| aggregate);
-        let kept = before.clone().filter(|_| self.sends_old.is_on());
+        let sent_old = before.clone().filter(|_| self.sends_old.is_on());
+
         let rest = match (before, flow.old::<V>()) {
             (Some(aggregate), Some(old)) => (self.remove)(key, old, aggregate)?,
             (aggregate, _) => aggregate,
@@ -242,11 +250,12 @@ where
                 .fold(key, Some(value), rest.or_else(|| self.add.start()))?,
             None => rest,
         };
+
         output.put(
             context,
             flow.at(timestamp),
             key,
-            (new.as_ref(), kept.as_ref()),
+            (new.as_ref(), sent_old.as_ref()),
         )
     }
 }

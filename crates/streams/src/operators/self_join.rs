@@ -36,7 +36,7 @@ impl<K, V, U, R> SelfJoin<K, V, U, R> {
 }
 
 impl<K: 'static, V: 'static, U: 'static, R: 'static> SelfJoin<K, V, U, R> {
-    /// Both sides are one stream, so both types are one.
+    /// Both sides are the same stream, so `U` is `V` and the downcast succeeds.
     fn forward(&self, context: &Context<'_>, flow: Flow<'_>, left: &V, right: &V) -> ProcessResult {
         let joined = (self.joiner)(flow.key(), Some(left), (right as &dyn Any).downcast_ref())?;
         context.forward(flow.with_value(joined.as_ref()))
@@ -58,6 +58,7 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
             context.drop_record("a stream join needs a key and a value");
             return Ok(());
         };
+
         let time = flow.timestamp;
         self.stream_time = self.stream_time.max(time);
         let JoinWindows {
@@ -68,10 +69,13 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
         let key = to_bytes(&**key_serde, key)?;
         let times =
             |before: i64, after: i64| ((time - before).max(0), time.saturating_add(after).max(0));
+
+        // First the record is the left side of the join, then the right side.
         for found in window::fetch(slot, &key, times(before_ms, after_ms), false)? {
             let other = value_serde.deserialize(&found.row)?;
             self.forward(context, flow.at(time.max(found.start)), value, &other)?;
         }
+
         // The record meets itself once, at its place in the order of time.
         let mut meets_itself = time > self.stream_time - self.windows.retention_ms() + 1;
         for found in window::fetch(slot, &key, times(after_ms, before_ms), false)? {
@@ -82,6 +86,7 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
             let other = value_serde.deserialize(&found.row)?;
             self.forward(context, flow.at(time.max(found.start)), &other, value)?;
         }
+
         if meets_itself {
             self.forward(context, flow, value, value)
         } else {

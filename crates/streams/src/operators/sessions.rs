@@ -1,4 +1,5 @@
-//! Aggregations over sessions: a record joins the sessions within its gap, and may make one of two.
+//! Aggregations over sessions. A record joins the sessions within its gap, and so may merge two of
+//! them.
 
 use std::marker::PhantomData;
 use std::rc::Rc;
@@ -61,8 +62,8 @@ impl<K: 'static, A: 'static> Rows<K, A> {
             .write(context, &session::row_key(key, window), row.as_deref())
     }
 
-    /// Forwards an update, unless a cache or the session's end decides when. It belongs to no
-    /// single record, so it has no headers.
+    /// Forwards an update, unless a cache or the session's closing will forward it later. It
+    /// belongs to no single record, so it has no headers.
     fn forward(
         &self,
         context: &Context<'_>,
@@ -145,9 +146,6 @@ where
         (fold, merge): (Arc<F>, Merger<K, A>),
         sends_old: Switch,
     ) -> Self {
-        let closing = Closing::default();
-        let rows = None;
-        let takes = PhantomData;
         Self {
             store,
             windows,
@@ -155,13 +153,13 @@ where
             merge,
             emit,
             sends_old,
-            closing,
-            rows,
-            takes,
+            closing: Closing::default(),
+            rows: None,
+            takes: PhantomData,
         }
     }
 
-    /// Makes one session of the record and those within its gap.
+    /// Merges the record and the sessions within its gap into one session.
     fn update(
         &self,
         context: &Context<'_>,
@@ -176,6 +174,7 @@ where
             start: time,
             end: time,
         };
+
         let mut merged = own;
         let mut aggregate = self.fold.start();
         let mut sessions = Vec::new();
@@ -190,10 +189,13 @@ where
             };
             sessions.push((window, value));
         }
+
         if merged.end < close_time {
             context.drop_record("its session is closed");
             return Ok(());
         }
+
+        // The merged session replaces its parts, whose deletion is forwarded.
         if merged != own {
             for (window, value) in &sessions {
                 rows.put(context, &key_bytes, *window, None)?;
@@ -204,6 +206,7 @@ where
                 rows.forward(context, &windowed, (None, Some(value)))?;
             }
         }
+
         let new = self.fold.fold(key, flow.value(), aggregate)?;
         rows.put(context, &key_bytes, merged, new.as_ref())?;
         rows.forward(
@@ -231,6 +234,7 @@ where
         if to < from {
             return Ok(());
         }
+
         for found in session::closed(&rows.slot, (from, to))? {
             let windowed = Windowed {
                 key: rows.key.deserialize(&found.key)?,
@@ -274,6 +278,7 @@ where
             context.drop_record("an aggregation needs a key");
             return Ok(());
         };
+
         let close_time = self.closing.observe(flow.timestamp, &rows.slot)
             - self.windows.grace_ms
             - self.windows.gap_ms;

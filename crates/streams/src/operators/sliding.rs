@@ -63,21 +63,23 @@ where
     A: Clone + 'static,
     F: Fold<K, V, A>,
 {
-    /// Folds the record into a window that starts then, unless it is closed.
+    /// Folds the record into the window that begins at `start`, unless that is closed.
     fn update(&self, start: i64, (old, old_timestamp): (Option<A>, i64)) -> ProcessResult {
         let window = self.output.rows.window(start);
         if window.end < self.close_time {
             self.context.drop_record("its window is closed");
             return Ok(());
         }
+
         let time = self.flow.timestamp;
         let timestamp = if old.is_some() {
             time.max(old_timestamp)
         } else {
             time
         };
-        let kept = old.clone().filter(|_| self.sends_old);
+        let sent_old = old.clone().filter(|_| self.sends_old);
         let new = self.fold.fold(self.key, self.flow.value(), old)?;
+
         self.output.rows.put(
             self.context,
             self.key_bytes,
@@ -89,7 +91,7 @@ where
             self.context,
             flow,
             (self.key, window),
-            (new.as_ref(), kept.as_ref()),
+            (new.as_ref(), sent_old.as_ref()),
         )
     }
 
@@ -97,7 +99,8 @@ where
         self.update(start, (self.fold.start(), self.flow.timestamp))
     }
 
-    /// The window just after the record holds what others beyond it hold.
+    /// Makes the window that starts just after the record, if `right` holds a later record. It gets
+    /// the aggregate of `right`.
     fn make_right(&self, right: &Value<A>) -> ProcessResult {
         let Some((value, timestamp)) = right
             .as_ref()
@@ -105,6 +108,7 @@ where
         else {
             return Ok(());
         };
+
         let start = self.flow.timestamp.saturating_add(1);
         self.output.rows.put(
             self.context,
@@ -121,7 +125,8 @@ where
         )
     }
 
-    /// A record that comes when windows could start before 0: those start at 0 instead.
+    /// Processes a record that is so early that windows could start before 0. Those start at 0
+    /// instead.
     fn process_early(&self) -> ProcessResult {
         let time = self.flow.timestamp;
         let mut starts = Vec::new();
@@ -129,6 +134,7 @@ where
         let mut first = None;
         let mut has_right = false;
         let mut previous = None;
+
         for found in window::fetch(&self.output.rows.slot, self.key_bytes, (0, time + 1), false)? {
             let (value, timestamp) = self.output.rows.decode(&found.row)?;
             starts.push(found.start);
@@ -142,6 +148,7 @@ where
                 has_right = true;
             }
         }
+
         if right.is_none() {
             right = first.clone().filter(|(_, timestamp)| *timestamp > time);
         }
@@ -151,14 +158,15 @@ where
         if let Some(previous) = previous.filter(|previous| !starts.contains(&(previous + 1))) {
             self.start_new(previous + 1)?;
         }
+
         match first {
             Some((value, timestamp)) => self.update(0, (Some(value), timestamp)),
             None => self.start_new(0),
         }
     }
 
-    /// Updates the windows that hold the record, the newest first. Returns `None` if no other is
-    /// needed.
+    /// Updates the windows that hold the record, the newest first. Returns `None` if no new window
+    /// is needed.
     fn update_around(&self) -> ProcessResult<Option<Around<A>>> {
         let time = self.flow.timestamp;
         let times = (
@@ -174,6 +182,7 @@ where
             has_right: false,
             previous: None,
         };
+
         for found in window::fetch(&self.output.rows.slot, self.key_bytes, times, true)? {
             let (value, timestamp) = self.output.rows.decode(&found.row)?;
             let end = found.start.saturating_add(self.difference_ms);
@@ -208,6 +217,7 @@ where
         {
             self.start_new(start)?;
         }
+
         if !around.has_left {
             let start = time - self.difference_ms;
             match around.left {
@@ -217,6 +227,7 @@ where
                 _ => self.start_new(start)?,
             }
         }
+
         if around.has_right {
             Ok(())
         } else {
@@ -246,6 +257,7 @@ where
             context.drop_record("its window is closed");
             return Ok(());
         }
+
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
         // The last window that a record can add starts right after it.
         if emits_closed
@@ -256,6 +268,7 @@ where
         {
             self.emit_closed(context, flow, output, close_time)?;
         }
+
         let update = Update {
             context,
             flow,
@@ -274,6 +287,7 @@ where
         if let Some(around) = update.update_around()? {
             update.split_off(around)?;
         }
+
         if emits_closed && self.closing.is_due(context) {
             self.emit_closed(context, flow, output, close_time)?;
         }
@@ -294,6 +308,7 @@ where
         if to < 0 {
             return Ok(());
         }
+
         let from = last.map_or(0, |last| (last - self.windows.difference_ms).max(0));
         for found in window::closed(&output.rows.slot, (from, to))? {
             output.forward_final(context, flow, &found)?;
@@ -326,6 +341,7 @@ where
             context.drop_record("an aggregation over sliding windows needs a key and a value");
             return Ok(());
         };
+
         let Some(output) = self.output.take() else {
             return Ok(());
         };

@@ -42,6 +42,7 @@ impl<K: 'static, V: 'static> Node for JoinWindow<K, V> {
         else {
             return Ok(());
         };
+
         let value = flow
             .value::<V>()
             .map(|value| to_bytes(&**value_serde, value))
@@ -64,7 +65,7 @@ pub(crate) type StreamJoiner<K, T, U, R> =
 const RIGHT: u8 = 0;
 const LEFT: u8 = 1;
 
-/// What one side needs to know.
+/// The settings of one side of a join.
 pub(crate) struct JoinSide<K, T, U, R> {
     /// Name of the join, under which both sides find their clock.
     pub join: String,
@@ -95,7 +96,7 @@ impl<K, T, U, R> Clone for JoinSide<K, T, U, R> {
     }
 }
 
-/// A side that runs.
+/// One side of a join as it runs.
 pub(crate) struct StreamJoin<K, T, U, R> {
     side: JoinSide<K, T, U, R>,
     open: Option<Open<K, U>>,
@@ -130,7 +131,8 @@ fn waiting_key(time: i64, is_left: bool, key: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// The time and side in a waiting record's key, and the rest of it.
+/// Splits a waiting record's key into its time, whether it is of the left side, and the record's
+/// own key.
 fn split_waiting_key(key: &[u8]) -> Option<(i64, bool, &[u8])> {
     let (time, rest) = key.split_first_chunk()?;
     let (side, key) = rest.split_first()?;
@@ -138,7 +140,7 @@ fn split_waiting_key(key: &[u8]) -> Option<(i64, bool, &[u8])> {
 }
 
 impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
-    /// How far before and after a record's time its partners may be.
+    /// Returns how far before and after a record's time its partners may be.
     fn reach(&self) -> (i64, i64) {
         let JoinWindows {
             before_ms,
@@ -163,8 +165,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         context.forward(flow.with_key(key).with_value(joined.as_ref()))
     }
 
-    /// Sends the records on that have waited until their window was closed.
-    fn let_go(
+    /// Forwards the records that have waited for a partner until their window closed.
+    fn emit_closed(
         &self,
         context: &Context<'_>,
         flow: Flow<'_>,
@@ -174,7 +176,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         let (_, after) = self.reach();
         let clock = &open.clock;
         let grace = self.side.windows.grace_ms;
-        // Wraps if nothing waits: then there is a look, too, and the next one is an interval later.
+        // The sum wraps if no record waits. The store is then searched too, and the next search is
+        // an interval later.
         let closes = clock.min_time.get().wrapping_add(after).wrapping_add(grace);
         let now = context.graph.wall_clock.get();
         if closes >= clock.stream_time.get() || now < clock.next_look.get() {
@@ -183,6 +186,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         clock
             .next_look
             .set(now + context.graph.config.emit_interval_joins_ms());
+
         let mut last: Option<Vec<u8>> = None;
         for (waiting, row) in self.closed(clock, slot)? {
             self.forward_waiting(context, flow, open, &waiting, &row)?;
@@ -190,10 +194,13 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
                 slot.write(context, &last, None)?;
             }
         }
-        last.map_or(Ok(()), |last| slot.write(context, &last, None))
+        if let Some(last) = last {
+            slot.write(context, &last, None)?;
+        }
+        Ok(())
     }
 
-    /// The waiting records whose windows are closed, the oldest first.
+    /// Returns the waiting records whose windows are closed, the oldest first.
     fn closed(&self, clock: &JoinClock, slot: &StoreSlot) -> Result<Vec<Row>, OperatorError> {
         let JoinWindows {
             before_ms,
@@ -205,6 +212,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         let mut right_is_open = false;
         let mut closed = Vec::new();
         clock.min_time.set(i64::MAX);
+
         let mut visit = |key: &[u8], row: &[u8]| {
             let Some((time, is_left, _)) = split_waiting_key(key) else {
                 return true;
@@ -223,6 +231,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
             }
             true
         };
+
         if let Contents::Rows(table, _) = &*slot.contents.borrow() {
             let result = table.scan(Bound::Unbounded, Bound::Unbounded, false, &mut visit);
             result.map_err(|error| OperatorError::Storage(error.to_string()))?;
@@ -241,8 +250,10 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         let Some((time, is_left, key)) = split_waiting_key(waiting) else {
             return Ok(());
         };
+
         let key = open.key.deserialize(key)?;
         for value in read_list(row).unwrap_or_default() {
+            // The first byte names the side, which the key has told already.
             let value = value.get(1..).unwrap_or_default();
             if is_left == self.side.is_left {
                 let value = self.side.this_value.deserialize(value)?;
@@ -262,6 +273,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         open: &Open<K, U>,
         partner: &Found,
     ) -> ProcessResult {
+        // The partner has a result now, so it must not get another one with null later.
         if let Some(slot) = &open.waiting {
             let waiting = waiting_key(partner.start, !self.side.is_left, &partner.key);
             if slot.row(&waiting)?.is_some() {
@@ -273,7 +285,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         self.forward_joined(context, flow, flow.key(), (flow.value(), Some(&value)))
     }
 
-    /// Lets a record wait for a partner, or sends it on if none can come any more.
+    /// Lets a record wait for a partner, or forwards it if none can come any more.
     fn keep_waiting(
         &self,
         context: &Context<'_>,
@@ -287,6 +299,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         let (Some(slot), Some(value)) = (slot, flow.value::<T>()) else {
             return self.forward_joined(context, flow, flow.key(), (flow.value(), None));
         };
+
         open.clock
             .min_time
             .set(open.clock.min_time.get().min(flow.timestamp));
@@ -312,6 +325,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             .clone();
         let other = context.store(&self.side.other_store)?.clone();
         let (key, other_value) = serdes(&other)?;
+
         let waiting = self
             .side
             .shared_store
@@ -337,6 +351,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
         open.clock
             .stream_time
             .set(open.clock.stream_time.get().max(time));
+
         let key = flow.key::<K>();
         let value = flow.value::<T>();
         if self.side.is_outer && key.is_none() && value.is_some() {
@@ -346,21 +361,22 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             context.drop_record("a stream join needs a key and a value");
             return Ok(());
         };
-        if let Some(slot) = open
-            .waiting
-            .as_ref()
-            .filter(|_| time == open.clock.stream_time.get())
+
+        if let Some(slot) = &open.waiting
+            && time == open.clock.stream_time.get()
         {
-            self.let_go(context, flow, open, slot)?;
+            self.emit_closed(context, flow, open, slot)?;
         }
+
         let (before, after) = self.reach();
         let from = (time - before).max(0);
         let to = time.saturating_add(after).max(0);
         let key = to_bytes(&*open.key, key)?;
         let partners = window::fetch(&open.other, &key, (from, to), false)?;
-        partners
-            .iter()
-            .try_for_each(|partner| self.join_partner(context, flow, open, partner))?;
+        for partner in &partners {
+            self.join_partner(context, flow, open, partner)?;
+        }
+
         if self.side.is_outer && partners.is_empty() {
             self.keep_waiting(context, flow, open, (&key, to))?;
         }

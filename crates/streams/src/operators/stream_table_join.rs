@@ -90,7 +90,7 @@ where
     R: 'static,
     F: TableKey<K, V, T>,
 {
-    /// Whether the record can have a result.
+    /// Returns whether the record can have a result. If not, it counts as dropped.
     fn accepts(&self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult<bool> {
         let key = flow.key::<K>();
         let value = flow.value::<V>();
@@ -120,6 +120,7 @@ where
             if found.is_none() && !self.lookup.is_left {
                 return Ok(());
             }
+
             let joined = (self.lookup.joiner)(key, mapped, value, found.as_ref())?;
             context.forward(flow.with_value(joined.as_ref()))
         })
@@ -148,8 +149,8 @@ where
     }
 }
 
-/// The same with a grace period: records wait in a buffer until late updates of the versioned table
-/// have come.
+/// A stream-table join with a grace period. Records wait in a buffer until late updates of the
+/// versioned table have come.
 pub(crate) struct BufferedJoin<K, V, U, R, F> {
     join: StreamTableJoin<K, K, V, U, R, F>,
     buffer: String,
@@ -194,6 +195,7 @@ where
                 .as_deref()
                 .map(|value| value_serde.deserialize(value))
                 .transpose()?;
+
             let before = context.graph.source.replace(record.source);
             let context = context.at(record.timestamp, &record.headers);
             let flow = Flow::nothing(record.timestamp, &record.headers);
@@ -203,6 +205,7 @@ where
             );
             context.graph.source.replace(before);
             result?;
+
             if let Contents::Joins(buffer) = &mut *slot.contents.borrow_mut() {
                 buffer.remove(context.graph, slot.changelog.as_ref(), &row_key);
             }
@@ -242,6 +245,7 @@ where
         else {
             return Err(OperatorError::UnbufferedNullKey(context.node_name().to_owned()).into());
         };
+
         let key = to_bytes(&**key_serde, key)?;
         let new = flow
             .value::<V>()
@@ -258,6 +262,7 @@ where
             ),
             _ => false,
         };
+
         if is_buffered {
             self.join_due(context, slot)
         } else {

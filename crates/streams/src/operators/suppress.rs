@@ -17,7 +17,7 @@ pub(crate) struct SuppressSettings<K> {
     pub wait_ms: i64,
     pub records_max: usize,
     pub bytes_max: usize,
-    /// Whether a full buffer lets its oldest records go early; otherwise it ends the task.
+    /// Whether a full buffer emits its oldest records early; otherwise it fails the task.
     pub emits_early: bool,
     pub time: BufferTime<K>,
     /// Deletes are of no interest in final results.
@@ -50,7 +50,7 @@ impl<K, V> Suppress<K, V> {
     }
 }
 
-/// Looks into the buffer.
+/// Calls `look` with the store's buffer; `None` if the store is no such buffer.
 fn with_buffer<R>(slot: &StoreSlot, look: impl FnOnce(&mut ChangeBuffer) -> R) -> Option<R> {
     match &mut *slot.contents.borrow_mut() {
         Contents::Changes(buffer) => Some(look(buffer)),
@@ -79,7 +79,7 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
     }
 
     /// Forwards the oldest record as it was when it came, and takes it from the buffer.
-    fn let_go(&self, context: &Context<'_>, slot: &StoreSlot) -> ProcessResult {
+    fn emit_oldest(&self, context: &Context<'_>, slot: &StoreSlot) -> ProcessResult {
         let first = with_buffer(slot, |buffer| buffer.first()).flatten();
         if let Some((key, record)) = first {
             self.forward(context, &key, record)?;
@@ -95,6 +95,7 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
         if record.new.is_none() && self.settings.drops_deletes {
             return Ok(());
         }
+
         let read = |value: &Option<Vec<u8>>| {
             value
                 .as_deref()
@@ -106,6 +107,7 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
         let key = key_serde.deserialize(key)?;
         let new = read(&record.new)?;
         let old = read(&record.prior)?;
+
         let before = context.graph.source.replace(record.source);
         let flow = Flow::nothing(record.timestamp, &record.headers).with_key(Some(&key));
         let result = context.forward(flow.with_change(new.as_ref(), old.as_ref()));
@@ -128,6 +130,7 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
         self.stream_time = self.stream_time.max(flow.timestamp);
+
         let write = |value: Option<&V>| {
             value
                 .map(|value| to_bytes(&**value_serde, value))
@@ -142,8 +145,9 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
         with_buffer(slot, |buffer| {
             buffer.put(time, key, Buffered::of(context, parts))
         });
+
         while self.is_due(slot) {
-            self.let_go(context, slot)?;
+            self.emit_oldest(context, slot)?;
         }
         while self.is_full(slot) {
             if !self.settings.emits_early {
@@ -157,7 +161,7 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
                 }
                 .into());
             }
-            self.let_go(context, slot)?;
+            self.emit_oldest(context, slot)?;
         }
         Ok(())
     }

@@ -103,12 +103,11 @@ impl<K, T, U, R> Getter<K, R> for JoinGetter<K, T, U, R> {
         if !joins {
             return Ok(None);
         }
-        let time = |timestamp: Option<i64>| timestamp.unwrap_or(-1);
-        let timestamp =
-            time(this.as_ref().map(|this| this.1)).max(time(other.as_ref().map(|other| other.1)));
-        let this = this.as_ref().map(|this| &this.0);
-        let other = other.as_ref().map(|other| &other.0);
-        Ok((self.join)(this, other)?.map(|joined| (joined, timestamp)))
+
+        let (this, this_time) = this.unzip();
+        let (other, other_time) = other.unzip();
+        let timestamp = this_time.unwrap_or(-1).max(other_time.unwrap_or(-1));
+        Ok((self.join)(this.as_ref(), other.as_ref())?.map(|joined| (joined, timestamp)))
     }
 }
 
@@ -134,7 +133,7 @@ impl<K, T, U, R> TableJoiner<K, T, U, R> {
         Ok(value)
     }
 
-    /// Joins a value of this side, or nothing, where the kind of join gives a result for it.
+    /// Joins a value of this side, which may be missing, if the kind of join gives a result for it.
     fn join(&self, this: Option<&T>, other: Option<&U>) -> ProcessResult<Option<R>> {
         let joins = match self.view.kind {
             JoinKind::Inner | JoinKind::Left => this.is_some(),
@@ -163,6 +162,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for TableJoiner<K, T, 
             context.drop_record("it is older than the key's latest update");
             return Ok(());
         }
+
         let new = flow.value::<T>();
         let old = flow.old::<T>();
         let other = self.other_row(context, key)?;
@@ -170,6 +170,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for TableJoiner<K, T, 
         if other.is_none() && (needs_other || (new.is_none() && old.is_none())) {
             return Ok(());
         }
+
         let timestamp = other.as_ref().map_or(flow.timestamp, |(_, timestamp)| {
             flow.timestamp.max(*timestamp)
         });

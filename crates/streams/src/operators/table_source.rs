@@ -1,11 +1,11 @@
-//! A table's beginning: records of a topic or stream as changes.
+//! The first operator of a table, which turns the records of a topic or stream into changes.
 
 use super::view::{Getter, StoreGetter, TableOutput, TableView};
 use crate::error::ProcessResult;
 use crate::operators::Switch;
 use crate::task::{Context, Flow, Node};
 
-/// A table that keeps a store only if somebody needs it.
+/// A table that keeps a store only if the store is named or another operator needs it.
 #[derive(Clone)]
 pub(crate) struct SourceView {
     pub store: String,

@@ -1,7 +1,6 @@
 //! Tables made from one other table: filters, mapped and transformed values.
 //!
-//! Without a store of its own, such a table is computed from the one above whenever somebody asks
-//! for a key.
+//! Without a store of its own, such a table is computed from the one above whenever a key is read.
 
 use std::sync::Arc;
 
@@ -21,8 +20,8 @@ pub(crate) struct MapView<K, V, R> {
     /// The store, if the table has one.
     pub store: Option<String>,
     pub sends_old: Switch,
-    /// Whether a change from nothing to nothing is not forwarded, as filters have it.
-    pub skips_nothing: bool,
+    /// Whether a change with neither an old nor a new value is dropped, as filters do.
+    pub skips_empty_changes: bool,
     pub versioned_semantics: Switch,
 }
 
@@ -33,7 +32,7 @@ impl<K, V, R> Clone for MapView<K, V, R> {
             map: self.map.clone(),
             store: self.store.clone(),
             sends_old: self.sends_old.clone(),
-            skips_nothing: self.skips_nothing,
+            skips_empty_changes: self.skips_empty_changes,
             versioned_semantics: self.versioned_semantics.clone(),
         }
     }
@@ -124,16 +123,19 @@ impl<K: 'static, V: 'static, R: 'static> Node for TableValues<K, V, R> {
         let Some(key) = flow.key::<K>() else {
             return Ok(());
         };
+
         let new = (self.view.map)(context, key, flow.value())?;
         let old = match &self.output {
             _ if !self.sends_old => None,
             Some(output) => output.get(key)?.map(|(old, _)| old),
             None => (self.view.map)(context, key, flow.old())?,
         };
+
         let is_nothing = self.sends_old && new.is_none() && old.is_none();
-        if self.view.skips_nothing && is_nothing && !self.view.versioned_semantics.is_on() {
+        if self.view.skips_empty_changes && is_nothing && !self.view.versioned_semantics.is_on() {
             return Ok(());
         }
+
         match &self.output {
             Some(output) => output.put(context, flow, key, (new.as_ref(), old.as_ref())),
             None => context.forward(flow.with_change(new.as_ref(), old.as_ref())),

@@ -29,19 +29,24 @@ pub(crate) trait Getter<K, V> {
     /// its result back. Two sides that have both changed would each skip the deletion, or each add the result.
     fn get_forwarded(&self, context: &Context<'_>, key: &K) -> ProcessResult<Forwarded<V>> {
         let stores = &context.graph.stores;
-        stores.iter().for_each(|store| store.read_forwarded());
+        for store in stores {
+            store.read_forwarded();
+        }
         let value = self.get(context, key);
+
+        // The stores must read their newest rows again even if the read has failed.
         let mut is_behind = false;
-        stores
-            .iter()
-            .for_each(|store| is_behind |= store.read_newest());
+        for store in stores {
+            is_behind |= store.read_newest();
+        }
+
         Ok(Forwarded {
             value: value?,
             is_behind,
         })
     }
 
-    /// The value that was valid at a time; without versions, the newest.
+    /// Returns the value that was valid at a time; the newest one if the table has no versions.
     fn get_as_of(&self, context: &Context<'_>, key: &K, _time: i64) -> ProcessResult<Value<V>> {
         self.get(context, key)
     }
@@ -53,11 +58,11 @@ pub(crate) trait Getter<K, V> {
 
 /// A table as later operators of the DSL see it.
 pub(crate) trait TableView<K, V>: Send + Sync {
-    /// Asks for old values beside new ones. Returns whether they will come; with `force`, a table
-    /// that keeps nothing starts to, so that they do.
+    /// Asks for old values beside new ones. Returns whether they will come. With `force`, a table
+    /// without a store gets one, so that they do.
     fn send_old_values(&self, force: bool) -> bool;
 
-    /// Names of the stores that a getter reads. A source that kept none gets one.
+    /// Returns the names of the stores that a getter reads. A source without a store gets one.
     fn store_names(&self) -> Vec<String>;
 
     fn getter(&self) -> Box<dyn Getter<K, V>>;
@@ -117,8 +122,8 @@ impl<K: 'static, V: 'static> Getter<K, V> for StoreGetter<K, V> {
     }
 }
 
-/// An operator's store, and the way of its changes to the operators below: at once, or when a
-/// cached store lets them go.
+/// An operator's store, which also forwards its changes: at once, or when the store's cache flushes
+/// them.
 pub(crate) struct TableOutput<K, V> {
     store: Rc<TableStore<K, V>>,
     sends_old: bool,
@@ -175,6 +180,7 @@ impl<K: 'static, V: 'static> FlushListener for TableOutput<K, V> {
             .filter(|_| self.sends_old)
             .map(|row| self.store.decode(row))
             .transpose()?;
+
         let timestamp = new
             .as_ref()
             .map_or(context.timestamp, |(_, timestamp)| *timestamp);

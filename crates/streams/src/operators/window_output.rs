@@ -1,4 +1,4 @@
-//! Windowed tables: where their rows lie, and how results leave.
+//! The stores of windowed tables, and how their results are forwarded.
 
 use std::rc::Rc;
 
@@ -55,7 +55,7 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
         })
     }
 
-    /// The value of the window that starts then.
+    /// Returns the value of the window that begins at `start`.
     pub(crate) fn get(&self, key: &[u8], start: i64) -> ProcessResult<Value<A>> {
         let mut found = Ok(None);
         self.slot
@@ -84,8 +84,8 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
     }
 }
 
-/// How results of a windowed aggregation leave: after each update, from a cached store when it lets
-/// them go, or when the window closes.
+/// Forwards the results of a windowed aggregation: after each update, when the store's cache
+/// flushes them, or when the window closes.
 pub(crate) struct WindowOutput<K, A> {
     pub rows: Rc<WindowRows<K, A>>,
     emit: EmitStrategy,
@@ -112,7 +112,7 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
         Ok(output(rows))
     }
 
-    /// Forwards an update, unless a cache or the end of the window decides when.
+    /// Forwards an update, unless a cache or the window's closing will forward it later.
     pub(crate) fn forward(
         &self,
         context: &Context<'_>,
@@ -123,6 +123,7 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
         if self.rows.slot.holds_back() || self.emit == EmitStrategy::OnWindowClose {
             return Ok(());
         }
+
         let windowed = Windowed {
             key: key.clone(),
             window,
@@ -162,12 +163,14 @@ impl<K: 'static, A: 'static> FlushListener for WindowOutput<K, A> {
         let Some((key, start)) = window::split(key) else {
             return Ok(());
         };
+
         let windowed = self.rows.windowed(key, start)?;
         let new = new.map(|row| self.rows.decode(row)).transpose()?;
         let old = old
             .filter(|_| self.sends_old)
             .map(|row| self.rows.decode(row))
             .transpose()?;
+
         let timestamp = new
             .as_ref()
             .map_or(context.timestamp, |(_, timestamp)| *timestamp);

@@ -77,8 +77,9 @@ where
             Some((old, timestamp)) => (Some(old), timestamp.max(flow.timestamp)),
             None => (self.fold.start(), flow.timestamp),
         };
-        let kept = old.clone().filter(|_| self.sends_old.is_on());
+        let sent_old = old.clone().filter(|_| self.sends_old.is_on());
         let new = self.fold.fold(key, flow.value(), old)?;
+
         output
             .rows
             .put(context, key_bytes, window.start, (new.as_ref(), timestamp))?;
@@ -86,7 +87,7 @@ where
             context,
             flow.at(timestamp),
             (key, window),
-            (new.as_ref(), kept.as_ref()),
+            (new.as_ref(), sent_old.as_ref()),
         )
     }
 
@@ -102,14 +103,17 @@ where
         let Some(last) = Closing::begin(context, &self.store, close_time) else {
             return Ok(());
         };
+
         let to = close_time - size;
         let from = last.map_or(0, |last| (last - size).max(0) + 1);
         if to < 0 {
             return Ok(());
         }
+        // Both times lie in the same windows, so no further window has closed.
         if last.is_some() && self.windows.windows_for(to) == self.windows.windows_for(from - 1) {
             return Ok(());
         }
+
         for found in window::closed(&output.rows.slot, (from, to))? {
             output.forward_final(context, flow, &found)?;
         }
@@ -144,20 +148,23 @@ where
         let Some(output) = self.output.take() else {
             return Ok(());
         };
+
         let close_time =
             self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms();
-        let mut key_bytes = Vec::new();
-        let mut result = output
-            .rows
-            .key_bytes(key)
-            .map(|bytes| key_bytes = bytes)
-            .map_err(Into::into);
+
+        // An error is kept in `result`, because `output` must be put back in any case.
+        let (key_bytes, mut result): (Vec<u8>, ProcessResult) = match output.rows.key_bytes(key) {
+            Ok(bytes) => (bytes, Ok(())),
+            Err(error) => (Vec::new(), Err(error.into())),
+        };
+
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
         let windows = self.windows.windows_for(flow.timestamp);
         let forgets = |newest: &Window| output.rows.slot.forgets_at(newest.start);
         if result.is_ok() && emits_closed && windows.last().is_some_and(forgets) {
             result = self.emit_closed(context, flow, &output, close_time);
         }
+
         for window in windows {
             if window.end <= close_time {
                 context.drop_record("its window is closed");
@@ -165,9 +172,11 @@ where
                 result = self.update(context, flow, &output, (key, &key_bytes, window));
             }
         }
+
         if result.is_ok() && emits_closed && self.closing.is_due(context) {
             result = self.emit_closed(context, flow, &output, close_time);
         }
+
         self.output = Some(output);
         result
     }

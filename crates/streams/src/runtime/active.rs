@@ -46,7 +46,7 @@ pub(super) struct Input {
     batches: VecDeque<Records>,
     buffered_bytes: usize,
     is_paused: bool,
-    /// The offset behind everything that was fetched, transaction markers included.
+    /// The offset after everything that was fetched, transaction markers included.
     fetched_to: Option<i64>,
     /// The end and the leader epoch of the batch that was decoded last.
     decoded: Option<(i64, i32)>,
@@ -78,6 +78,7 @@ impl Active {
         let queue = queue.expect("a task has a source for each topic of its sub-topology");
         self.task
             .resume(queue, committed.map_or("", |committed| &committed.metadata));
+
         let committed = committed.map(|committed| committed.offset);
         self.inputs.push(Input {
             partition,
@@ -100,6 +101,7 @@ impl Active {
     /// Processes one run of records. Returns their number.
     pub(super) fn process(&mut self, now_ms: i64) -> Result<usize, StreamsError> {
         self.task.punctuate(now_ms)?;
+
         let began = Instant::now();
         let mut count = 0;
         let mut goes_on = !self.awaits_calls();
@@ -111,11 +113,13 @@ impl Active {
                 goes_on = !self.is_run_over(count, began);
             }
         }
+
         self.processed += count as u64;
         Ok(count)
     }
 
-    /// While one task waits for async calls, the thread starts those of the others.
+    /// Returns whether an async operator is full. The task then waits, and the thread starts the
+    /// calls of other tasks.
     fn awaits_calls(&self) -> bool {
         self.task.graph.full_operators.get() > 0
     }
@@ -132,15 +136,18 @@ impl Active {
 
     /// Decodes the next batch of each empty queue. Returns whether the task may process a record.
     fn fill_queues(&mut self) -> Result<bool, StreamsError> {
+        // A negative `max.task.idle.ms` means that the task never waits for an empty input.
         let idle_max = u128::try_from(self.task.graph.config.task_idle_ms_max);
         let mut is_ready = true;
         for input in &mut self.inputs {
-            if let (false, Ok(idle_max)) = (input.fill(&mut self.task)?, idle_max) {
+            let has_records = input.fill(&mut self.task)?;
+            if !has_records && let Ok(idle_max) = idle_max {
                 is_ready &= input
                     .at_end_since
                     .is_some_and(|since| since.elapsed().as_millis() >= idle_max);
             }
         }
+
         Ok(is_ready && self.task.has_records())
     }
 
@@ -155,6 +162,7 @@ impl Active {
                 // Without an offset the next owner would apply the reset policy, and `latest` would skip records.
                 return Some((input.partition.clone(), GroupOffset::new(0)));
             }
+
             let is_due = if input.is_later {
                 self.renews_offsets
             } else {
@@ -163,6 +171,7 @@ impl Active {
             let offset = input
                 .position(&self.task)
                 .filter(|offset| is_due || Some(*offset) != input.committed)?;
+
             let metadata = self.task.progress(input.queue);
             let leader_epoch = consumer.leader_epoch_before(&input.partition, offset);
             let leader_epoch = leader_epoch.or(input
@@ -181,16 +190,21 @@ impl Active {
     }
 
     pub(super) fn note_committed(&mut self) {
-        (self.has_sent, self.renews_offsets) = (false, false);
+        self.has_sent = false;
+        self.renews_offsets = false;
+
         for input in &mut self.inputs {
             let Some(position) = input.position(&self.task) else {
                 continue;
             };
             input.committed = Some(position);
-            let stores = self.stores.slots.iter();
-            let mirrors =
-                stores.filter(|store| store.restored_from.as_ref() == Some(&input.partition.topic));
-            mirrors.for_each(|store| store.offset.set(position));
+
+            // A store that has this input as its changelog reflects it up to the commit.
+            for store in &self.stores.slots {
+                if store.restored_from.as_ref() == Some(&input.partition.topic) {
+                    store.offset.set(position);
+                }
+            }
         }
     }
 
@@ -221,9 +235,9 @@ impl Active {
 
     /// Stops reading, closes the processors and returns the stores.
     pub(super) fn close(self, consumer: &Consumer) -> TaskStores {
-        self.inputs
-            .iter()
-            .for_each(|input| consumer.unassign(&input.partition));
+        for input in &self.inputs {
+            consumer.unassign(&input.partition);
+        }
         self.task.close();
         self.stores
     }
@@ -231,13 +245,14 @@ impl Active {
 
 impl Input {
     pub(super) fn push(&mut self, records: Records) {
-        (self.fetched_to, self.at_end_since) = (Some(records.next_offset()), None);
+        self.fetched_to = Some(records.next_offset());
+        self.at_end_since = None;
         self.buffered_bytes += records.size();
         self.batches.push_back(records);
     }
 
-    /// Takes the id that its topic has now. Returns whether the topic is another than at the task's start.
-    /// `patterns` deals with later topics.
+    /// Takes the id that its topic has now. Returns whether the topic was replaced since the task's
+    /// start. The module `patterns` deals with topics that only a pattern has found.
     pub(super) fn note_topic_id(&mut self, id: Option<Uuid>) -> bool {
         self.is_replaced |= !self.is_later && id.is_some_and(|id| id != self.topic_id);
         self.is_replaced
@@ -259,9 +274,11 @@ impl Input {
             // The consumer may no longer have the partition.
             return Ok(());
         }
+
         let is_full = self.buffered_bytes >= BUFFERED_BYTES_MAX;
         let partition = std::slice::from_ref(&self.partition);
-        match (std::mem::replace(&mut self.is_paused, is_full), is_full) {
+        let was_paused = std::mem::replace(&mut self.is_paused, is_full);
+        match (was_paused, is_full) {
             (false, true) => consumer.pause(partition)?,
             (true, false) => consumer.resume(partition)?,
             _ => {}
@@ -269,12 +286,13 @@ impl Input {
         Ok(())
     }
 
-    /// Returns whether the queue has records afterwards.
+    /// Decodes batches until the task's queue has records. Returns whether it has any.
     fn fill(&mut self, task: &mut Task) -> Result<bool, StreamsError> {
         while task.queue(self.queue).len() == 0 {
             let Some(batch) = self.batches.pop_front() else {
                 return Ok(false);
             };
+
             self.buffered_bytes -= batch.size();
             self.decoded = Some((batch.next_offset(), batch.header().partition_leader_epoch));
             self.consumed_bytes += batch.size() as u64;
@@ -321,9 +339,9 @@ pub(super) fn raw_record(
 
 pub(super) fn headers(headers: klamm_client::Headers<'_>) -> Headers {
     headers
-        .map(|it| Header {
-            name: it.key_str().into_owned(),
-            value: it.value.map(<[u8]>::to_vec),
+        .map(|header| Header {
+            name: header.key_str().into_owned(),
+            value: header.value.map(<[u8]>::to_vec),
         })
         .collect()
 }

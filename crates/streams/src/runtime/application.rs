@@ -52,11 +52,11 @@ pub(super) struct Application {
     pub config: Arc<StreamsConfig>,
     pub environment: Arc<dyn Environment>,
     pub dir: Arc<StateDir>,
-    /// Made by the first thread, so that all tell the group of the same topics.
+    /// Made by the first thread, so that all threads announce the same topics to the group.
     pub plan: OnceLock<Arc<Plan>>,
     /// The runtime for heartbeats, so that a busy stream thread stays in its group.
     pub background: OnceLock<Handle>,
-    /// Tells this start of the process from earlier ones on the same state directory.
+    /// Distinguishes this start of the process from earlier ones on the same state directory.
     pub start_id: Uuid,
     pub is_paused: AtomicBool,
     /// Whether the threads are to hand their tasks over.
@@ -66,6 +66,7 @@ pub(super) struct Application {
     board: Mutex<Board>,
 }
 
+/// The part of the shared state that is behind the lock.
 #[derive(Default)]
 pub(super) struct Board {
     pub threads: BTreeMap<usize, ThreadLink>,
@@ -95,9 +96,11 @@ impl Application {
                 TopologyError::InvalidArgument("the topology reads no topic".to_owned()).into(),
             );
         }
-        topology
-            .store_specs()
-            .try_for_each(|store| check_name("a store's name", &store.name))?;
+
+        for store in topology.store_specs() {
+            check_name("a store's name", &store.name)?;
+        }
+
         let has_no_folder =
             |store: &&StoreBuilder| store.in_memory || config.state_dir.as_os_str().is_empty();
         if let Some(store) = topology
@@ -111,6 +114,7 @@ impl Application {
             );
             return Err(TopologyError::InvalidArgument(reason).into());
         }
+
         config.check_clients()?;
         Ok(Arc::new(Self {
             dir: Arc::new(StateDir::open(&config, Uuid(environment.random()))?),
@@ -178,20 +182,22 @@ impl Application {
         let result = change(&mut board);
         self.thread_count
             .store(board.threads.len(), Ordering::Relaxed);
+
         let state = board.state();
         if state.has_ended() {
             self.dir.unlock();
         }
-        if self
+        let has_changed = self
             .state
-            .send_if_modified(|known| std::mem::replace(known, state) != state)
-        {
+            .send_if_modified(|known| std::mem::replace(known, state) != state);
+        if has_changed {
             tracing::info!(
                 application = self.config.application_id,
                 ?state,
                 "the state has changed"
             );
         }
+
         result
     }
 
@@ -208,32 +214,33 @@ impl Application {
 impl Board {
     /// Makes room for a thread under the lowest free number; `None` if the instance is closing.
     pub(super) fn enlist(&mut self) -> Option<Orders> {
+        if self.is_closing {
+            return None;
+        }
+
         let number =
             (1..=self.threads.len() + 1).find(|number| !self.threads.contains_key(number))?;
         let (questions, asked) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
-        (!self.is_closing).then(|| {
-            self.threads.insert(
-                number,
-                ThreadLink {
-                    questions,
-                    stop: Some(stop),
-                    report: Report::default(),
-                },
-            );
-            Orders {
-                number,
-                questions: asked,
-                stop: stopped,
-            }
+        let link = ThreadLink {
+            questions,
+            stop: Some(stop),
+            report: Report::default(),
+        };
+        self.threads.insert(number, link);
+
+        Some(Orders {
+            number,
+            questions: asked,
+            stop: stopped,
         })
     }
 
     pub(super) fn close(&mut self, patience: Duration) {
         self.is_closing = true;
-        self.threads
-            .values_mut()
-            .for_each(|thread| thread.stop(patience));
+        for thread in self.threads.values_mut() {
+            thread.stop(patience);
+        }
     }
 
     /// Removes a thread that has ended. Its error ends the instance.
@@ -262,7 +269,9 @@ impl Board {
 
 impl ThreadLink {
     pub(super) fn stop(&mut self, patience: Duration) {
-        // A thread that has just ended no longer listens.
-        let _ = self.stop.take().map(|stop| stop.send(patience));
+        if let Some(stop) = self.stop.take() {
+            // A thread that has just ended no longer listens.
+            let _ = stop.send(patience);
+        }
     }
 }

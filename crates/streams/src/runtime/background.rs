@@ -21,6 +21,7 @@ pub(super) fn start(application: &Arc<Application>) -> Result<Option<SocketAddr>
         .transpose()
         .map_err(StreamsError::MetricsListener)?
         .unzip();
+
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build()
@@ -28,9 +29,10 @@ pub(super) fn start(application: &Arc<Application>) -> Result<Option<SocketAddr>
     application
         .background
         .get_or_init(|| runtime.handle().clone());
-    listener
-        .into_iter()
-        .for_each(|listener| drop(runtime.spawn(serve(listener, application.clone()))));
+    if let Some(listener) = listener {
+        runtime.spawn(serve(listener, application.clone()));
+    }
+
     let application = application.clone();
     let thread = std::thread::Builder::new().name("StreamsHeartbeat".to_owned());
     thread
@@ -58,6 +60,7 @@ async fn serve(
         &Vec::from_iter(addresses.map(|(host, _)| host.clone())),
         &[],
     );
+
     let handler: Handler = Arc::new(move |request| {
         Box::pin(std::future::ready(answer(
             &application,
@@ -76,6 +79,7 @@ fn answer(application: &Application, guard: &Guard, request: &Parts) -> Response
         )
             .into_response();
     }
+
     match request.uri.path() {
         "/metrics" | "/health" | "/ready"
             if !matches!(request.method, Method::GET | Method::HEAD) =>

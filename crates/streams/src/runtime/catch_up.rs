@@ -10,7 +10,8 @@ struct Goal {
 }
 
 impl CatchUp {
-    /// Takes the store's offset and the changelog's end. Returns a time whose records the store has gained.
+    /// Takes the store's offset and the changelog's end. Returns a time up to which the store now
+    /// has all records, if it has reached its goal.
     pub(super) fn note(&mut self, offset: i64, end: i64, now_ms: i64) -> Option<i64> {
         if offset >= end {
             self.0 = None;

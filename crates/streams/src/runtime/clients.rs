@@ -16,7 +16,8 @@ const PREFIXES: &[&str] = &[
     "producer.",
 ];
 
-/// Beginnings of the settings of Kafka Streams that have no meaning here: accepted with a warning.
+/// Prefixes of the settings of Kafka Streams that have no meaning here. They are accepted with a
+/// warning.
 const WITHOUT_EFFECT: &[&str] = &[
     "acceptable.recovery.lag",
     "admin.",
@@ -48,9 +49,11 @@ impl StreamsConfig {
                 ProducerConfig::default().set(name, value)?;
             }
         }
-        ["main", "restore", "global"]
-            .iter()
-            .try_for_each(|role| self.consumer("", role)?.validate())?;
+
+        for role in ["main", "restore", "global"] {
+            self.consumer("", role)?.validate()?;
+        }
+
         let producer = self.producer("", "id")?;
         if self.is_exactly_once()
             && self.commit_every().as_millis() > producer.transaction_timeout_ms as u128
@@ -73,12 +76,9 @@ impl StreamsConfig {
     }
 
     pub(super) fn commit_every(&self) -> Duration {
+        let default_ms = if self.is_exactly_once() { 100 } else { 30_000 };
         self.commit_interval
-            .unwrap_or(Duration::from_millis(if self.is_exactly_once() {
-                100
-            } else {
-                30_000
-            }))
+            .unwrap_or(Duration::from_millis(default_ms))
     }
 
     /// Gives a client the plain settings that it knows, then those under each prefix.
@@ -99,10 +99,12 @@ impl StreamsConfig {
                 Err(error) => return Err(error),
             }
         }
+
         for prefix in prefixes {
             for (name, value) in &self.client_settings {
-                name.strip_prefix(prefix)
-                    .map_or(Ok(()), |name| set(name, value))?;
+                if let Some(name) = name.strip_prefix(prefix) {
+                    set(name, value)?;
+                }
             }
         }
         Ok(())
@@ -116,6 +118,7 @@ impl StreamsConfig {
         config.fetch_max_wait_ms = 100;
         config.max_partition_fetch_bytes = 256 << 10;
         config.client.default_api_timeout_ms = self.task_timeout.as_millis() as u64;
+
         self.apply(
             &["consumer.", &format!("{role}.consumer.")],
             |name, value| config.set(name, value),
@@ -131,9 +134,13 @@ impl StreamsConfig {
         } else {
             format!("{thread}-{role}-consumer")
         };
-        (config.group_id, config.group_instance_id) = (None, None);
-        (config.enable_auto_commit, config.allow_auto_create_topics) = (false, false);
-        (config.enable_partition_eof, config.auto_offset_reset) = (true, AutoOffsetReset::None);
+        config.group_id = None;
+        config.group_instance_id = None;
+        config.enable_auto_commit = false;
+        config.allow_auto_create_topics = false;
+        config.enable_partition_eof = true;
+        config.auto_offset_reset = AutoOffsetReset::None;
+
         // A task asks the leaders for the ends that it restores up to. A global store relies on the consumer's.
         config.set(
             "enable.follower.eof",
@@ -151,10 +158,13 @@ impl StreamsConfig {
         transactional_id: &str,
     ) -> Result<ProducerConfig, ConfigError> {
         let mut config = ProducerConfig::new(&self.bootstrap_servers)?;
-        (config.linger_ms, config.batch_size, config.buffer_memory) = (100, 64 << 10, 2 << 20);
+        config.linger_ms = 100;
+        config.batch_size = 64 << 10;
+        config.buffer_memory = 2 << 20;
         config.transaction_timeout_ms = 10_000;
         let patience_ms = i32::try_from(self.task_timeout.as_millis()).unwrap_or(i32::MAX);
         config.delivery_timeout_ms = config.delivery_timeout_ms.max(patience_ms.into());
+
         self.apply(&["producer."], |name, value| config.set(name, value))?;
         config.client.client_id = format!("{thread}-producer");
         config.transactional_id = self.is_exactly_once().then(|| transactional_id.to_owned());

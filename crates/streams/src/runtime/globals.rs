@@ -27,7 +27,7 @@ pub(super) struct Globals {
     loading: BTreeSet<TopicPartition>,
     /// The topics by name, with the partitions that are read.
     topics: BTreeMap<Arc<str>, Arc<Topic>>,
-    /// At most one.
+    /// The look-up that is under way; there is at most one.
     lookup: JoinSet<Result<Vec<Arc<Topic>>, AdminError>>,
     /// `None` if a look-up is due at once.
     lookup_due: Option<Instant>,
@@ -51,14 +51,16 @@ impl Globals {
         if stores.is_empty() {
             return Ok(Self::default());
         }
+
         for store in &stores {
             let folder = application
                 .dir
                 .folder(format!("global-{thread}"), store, config);
-            folder.map_or(Ok(()), |folder| {
-                store.attach(folder, None, environment.now_ms())
-            })?;
+            if let Some(folder) = folder {
+                store.attach(folder, None, environment.now_ms())?;
+            }
         }
+
         let consumer =
             environment.consumer(config.consumer(&application.thread_name(thread), "global")?)?;
         let mut loading = BTreeSet::new();
@@ -87,6 +89,7 @@ impl Globals {
                 .iter()
                 .map(|partition| (partition.clone(), StartAt::Earliest)),
         )?;
+
         let graph = TaskGraph::new(
             TaskId::GLOBAL,
             config,
@@ -115,6 +118,7 @@ impl Globals {
         let Some((consumer, _)) = &self.reading else {
             return Ok(());
         };
+
         for topic in found {
             let Some(known) = self.topics.get_mut(&topic.name) else {
                 continue;
@@ -128,6 +132,7 @@ impl Globals {
                 *known = topic.clone();
             }
         }
+
         if self.lookup.is_empty() && self.lookup_due.is_none_or(|due| Instant::now() >= due) {
             self.unanswered_since.get_or_insert_with(Instant::now);
             self.lookup.spawn(describe(
@@ -143,7 +148,8 @@ impl Globals {
         match self.lookup.try_join_next().and_then(Result::ok) {
             None => Vec::new(),
             Some(Ok(topics)) => {
-                (self.unanswered_since, self.lookup_due) = (None, Some(Instant::now() + interval));
+                self.unanswered_since = None;
+                self.lookup_due = Some(Instant::now() + interval);
                 topics
             }
             Some(Err(error)) => {
@@ -198,7 +204,9 @@ impl Globals {
                 // Every thread would send the same dead letters, so none does, as in Kafka.
                 task.take_outputs();
             }
-            Ok(Event::EndOfPartition { partition, .. }) => drop(self.loading.remove(&partition)),
+            Ok(Event::EndOfPartition { partition, .. }) => {
+                self.loading.remove(&partition);
+            }
             Ok(_) => {}
             Err(ConsumeError::NoOffset { partition }) => {
                 check_id(

@@ -28,6 +28,7 @@ impl InputRows<'_> {
         if let Err(error) = self.reader.rewrite(&mut record, &self.store.spec) {
             return Ok(self.skip(&record, error.into())?);
         }
+
         let Some(key) = &record.key else {
             return Ok(());
         };
@@ -58,9 +59,13 @@ impl InputRows<'_> {
             }),
             cause,
         };
+
+        // A serde that gave up waiting for its service says nothing about the record, so no handler
+        // may skip it.
         if let Some(failure) = outage::take_failure() {
             return Err(failed(failure.into()));
         }
+
         let context = ErrorContext {
             node: self.store.spec.name(),
             task: self.task.to_string(),
@@ -75,12 +80,11 @@ impl InputRows<'_> {
             source_key: record.key.as_deref(),
             source_value: record.value.as_deref(),
         };
-        match self
+        let (decision, _) = self
             .config
             .deserialization_handler()
-            .handle(&context, &error)
-            .0
-        {
+            .handle(&context, &error);
+        match decision {
             Decision::Resume => Ok(()),
             Decision::Fail => Err(failed(error)),
         }

@@ -31,7 +31,7 @@ pub(super) struct Lookup {
     pub tasks: BTreeMap<TaskId, Role>,
     /// The tasks that were left out, since only a newer version of the topology has inputs for them.
     pub without_input: BTreeSet<TaskId>,
-    /// With the topics that matched its patterns. Only its inputs are among `committed`.
+    /// The plan with the topics that matched its patterns. Only its inputs are among `committed`.
     pub plan: Arc<Plan>,
     pub counts: Arc<PartitionCounts>,
     pub topic_ids: BTreeMap<Arc<str>, Uuid>,
@@ -54,7 +54,7 @@ impl Lookup {
             counts: Arc::new(
                 topics
                     .iter()
-                    .map(|it| (it.name.to_string(), it.partitions.len() as i32))
+                    .map(|topic| (topic.name.to_string(), topic.partitions.len() as i32))
                     .collect(),
             ),
             topic_ids: topics
@@ -64,6 +64,7 @@ impl Lookup {
             tasks,
             ..Self::default()
         };
+
         let plan = plan.following(&lookup.counts)?;
         lookup.plan = plan.clone();
         if is_stale {
@@ -73,6 +74,7 @@ impl Lookup {
             lookup.without_input = idle.map(|(task, _)| task).collect();
         }
         lookup.check_topics(&plan)?;
+
         let mut inputs = Vec::new();
         let mut changelogs = BTreeMap::new();
         for (task, role) in &lookup.tasks {
@@ -92,6 +94,7 @@ impl Lookup {
                 );
             }
         }
+
         // The coordinator is asked even without inputs. A broker that has lost its cluster still lists topics, and
         // an idle thread would look ready.
         lookup.committed = admin.list_group_offsets_as(&member, &inputs).await?;
@@ -104,19 +107,24 @@ impl Lookup {
                     what: partition.to_string(),
                     refusal,
                 })?;
-                lookup.ends.extend(end.offset.map(|end| (partition, end)));
+                if let Some(end) = end.offset {
+                    lookup.ends.insert(partition, end);
+                }
             }
             lookup.tombstone_ms = tombstone_times(&admin, changelogs.keys()).await?;
         }
+
         let unanswered = changelogs
             .keys()
             .find(|partition| !lookup.ends.contains_key(partition));
-        unanswered.map_or(Ok(lookup), |partition| {
-            Err(unknown(partition.to_string()).into())
-        })
+        if let Some(partition) = unanswered {
+            return Err(unknown(partition.to_string()).into());
+        }
+        Ok(lookup)
     }
 
-    /// The broker that was asked may not have heard of new topics or partitions yet.
+    /// Fails if a topic or a task's input is missing. The broker that was asked may not have heard
+    /// of new topics or partitions yet.
     fn check_topics(&self, plan: &Plan) -> Result<(), AdminError> {
         let mut needed = BTreeSet::new();
         for part in plan.0.values() {
@@ -128,19 +136,22 @@ impl Lookup {
                     .map(|topic| topic.name.as_str()),
             );
         }
+
         if let Some(topic) = needed
             .iter()
             .find(|topic| self.counts.get(**topic).is_none_or(|count| *count == 0))
         {
             return Err(unknown(format!("topic `{topic}`")));
         }
+
         let idle = self
             .tasks
             .keys()
             .find(|task| plan.inputs(**task, &self.counts).is_empty());
-        idle.map_or(Ok(()), |task| {
-            Err(unknown(format!("the input of task {task}")))
-        })
+        match idle {
+            Some(task) => Err(unknown(format!("the input of task {task}"))),
+            None => Ok(()),
+        }
     }
 
     /// Returns the partition that a store is restored from, and the offset up to which. An input topic
@@ -185,6 +196,7 @@ impl Lookup {
     }
 }
 
+/// Returns how long each topic keeps tombstones. Topics whose settings cannot be read are left out.
 async fn tombstone_times(
     admin: &Admin,
     partitions: impl Iterator<Item = &TopicPartition>,

@@ -42,7 +42,7 @@ pub struct TaskMetadata {
     pub thread: String,
     /// Its state.
     pub state: TaskState,
-    /// Changelog offsets that its stores are behind; `None` until that is known.
+    /// The number of changelog offsets that its stores are behind; `None` until that is known.
     pub lag: Option<i64>,
 }
 
@@ -138,6 +138,7 @@ impl StreamThread {
             tags: vec![("thread-id", self.name.clone())],
         };
         self.measure_thread(&mut thread);
+
         for (&id, role) in self
             .assigned
             .iter()
@@ -152,11 +153,14 @@ impl StreamThread {
                 TaskState::Standby
             };
             if let Some(active) = self.active.get(&id) {
-                (state, lag) = (TaskState::Running, Some(0));
+                state = TaskState::Running;
+                lag = Some(0);
                 self.measure_task(&mut task, active);
             }
-            lag.into_iter()
-                .for_each(|lag| task.gauge(TASK, "restore-remaining-records-total", lag as f64));
+            if let Some(lag) = lag {
+                task.gauge(TASK, "restore-remaining-records-total", lag as f64);
+            }
+
             report.tasks.push(TaskMetadata {
                 id,
                 thread: self.name.clone(),
@@ -175,6 +179,7 @@ impl StreamThread {
         thread.counter(THREAD, "commit-total", totals.commits as f64);
         thread.counter(THREAD, "task-created-total", totals.tasks_created as f64);
         thread.counter(THREAD, "task-closed-total", totals.tasks_closed as f64);
+
         thread.counter(
             OWN,
             "process-seconds-total",
@@ -184,6 +189,7 @@ impl StreamThread {
         thread.counter(OWN, "rollbacks-total", totals.rollbacks as f64);
         thread.counter(OWN, "offset-resets-total", totals.offset_resets as f64);
         thread.counter(OWN, "restored-records-total", self.restorer.restored as f64);
+
         for (topic, (records, bytes)) in &self.sender.produced {
             let mut topic = thread.with("topic", topic);
             topic.counter(TOPIC, "records-produced-total", *records as f64);
@@ -201,6 +207,7 @@ impl StreamThread {
         );
         task.gauge(TASK, "active-buffer-count", active.task.buffered() as f64);
         task.gauge(TASK, "cache-size-bytes-total", active.cached_bytes() as f64);
+
         task.counter(
             OWN,
             "lateness-seconds-total",
@@ -217,6 +224,7 @@ impl StreamThread {
             graph.key_schemas.borrow().others as f64,
         );
         task.gauge(OWN, "stream-time-ms", graph.stream_time.get() as f64);
+
         for node in graph.nodes.iter().filter(|node| node.processed.get() > 0) {
             let mut scope = task.with("processor-node-id", &node.name);
             scope.counter(NODE, "process-total", node.processed.get() as f64);
@@ -237,18 +245,20 @@ impl StreamThread {
                 topic.gauge(OWN, "records-lag", (end - position).max(0) as f64);
             }
         }
-        graph
-            .stores
-            .iter()
-            .for_each(|store| measure_store(&mut task.with("state-id", &store.spec.name), store));
+
+        for store in &graph.stores {
+            measure_store(&mut task.with("state-id", &store.spec.name), store);
+        }
     }
 }
 
 fn measure_store(scope: &mut Scope<'_>, store: &Rc<StoreSlot>) {
     if let Contents::Changes(buffer) = &*store.contents.borrow() {
         scope.gauge(OWN, "suppression-buffer-count", buffer.len() as f64);
-        return scope.gauge(OWN, "suppression-buffer-size", buffer.weight as f64);
+        scope.gauge(OWN, "suppression-buffer-size", buffer.weight as f64);
+        return;
     }
+
     scope.counter(OWN, "store-gets-total", store.gets.get() as f64);
     scope.counter(OWN, "store-puts-total", store.puts.get() as f64);
     scope.gauge(STATE, "estimate-num-keys", store.approximate_len() as f64);
@@ -268,17 +278,17 @@ impl Application {
     pub(super) fn exposition(&self) -> String {
         let mut page = Page::default();
         let mut family = None;
-        for (
-            kind,
-            Metric {
+        for (kind, metric) in self.typed_metrics() {
+            let Metric {
                 group,
                 name,
                 tags,
                 value,
-            },
-        ) in self.typed_metrics()
-        {
-            if family.replace((group, name)) != Some((group, name)) {
+            } = metric;
+
+            // The metrics are sorted, so those of one family follow each other.
+            if family != Some((group, name)) {
+                family = Some((group, name));
                 let prefix = if group == OWN { "" } else { "kafka-streams-" };
                 page.family(
                     &format!("{prefix}{group}-{name}").replace('-', "_"),
@@ -286,6 +296,7 @@ impl Application {
                     "",
                 );
             }
+
             let names = Vec::from_iter(tags.iter().map(|(tag, _)| tag.replace('-', "_")));
             let labels = names
                 .iter()
@@ -322,6 +333,7 @@ impl Application {
                     .flat_map(|thread| thread.report.metrics.iter().cloned()),
             );
         });
+
         metrics.sort_by_key(|(_, metric)| (metric.group, metric.name));
         metrics
     }

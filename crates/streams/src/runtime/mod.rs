@@ -74,12 +74,11 @@ impl Streams {
     /// Starts an instance and waits until it is [`State::Running`].
     pub async fn start(topology: Topology, config: StreamsConfig) -> Result<Self, StreamsError> {
         let streams = Self::spawn(topology, config)?;
-        if streams
+        let state = streams
             .application
             .wait_for(|state| state == State::Running)
-            .await
-            .has_ended()
-        {
+            .await;
+        if state.has_ended() {
             streams.wait().await?;
         }
         Ok(streams)
@@ -135,6 +134,7 @@ impl Streams {
         let fail = move |application: &Application, error| {
             application.change(|board| board.dismiss(number, Err(StreamsError::Thread(error))));
         };
+
         let work = move || match tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -146,12 +146,14 @@ impl Streams {
             }
             Err(error) => fail(&application, error),
         };
+
         let spawned = std::thread::Builder::new()
             .name(format!("StreamThread-{number}"))
             .spawn(work);
-        spawned
-            .map_err(|error| fail(&self.application, error))
-            .ok()?;
+        if let Err(error) = spawned {
+            fail(&self.application, error);
+            return None;
+        }
         Some(self.application.thread_name(number))
     }
 
@@ -215,7 +217,7 @@ impl Streams {
             board
                 .threads
                 .values()
-                .flat_map(|it| it.report.tasks.clone())
+                .flat_map(|thread| thread.report.tasks.clone())
                 .collect()
         })
     }
@@ -253,6 +255,7 @@ impl Streams {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
         }
+
         // A static member comes back for its tasks.
         if self
             .application
@@ -288,6 +291,7 @@ impl Streams {
                 tokio::time::sleep(IDLE_MAX).await;
             }
         };
+
         let is_in_time = tokio::time::timeout(patience, handed_over).await.is_ok();
         if !is_in_time {
             tracing::warn!(

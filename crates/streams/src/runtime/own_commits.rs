@@ -1,4 +1,4 @@
-//! The offsets that a thread has committed, as a floor for those that a coordinator tells it later.
+//! The offsets that a thread has committed, as a floor for those that a coordinator reports later.
 //!
 //! Stores are restored to the end of their changelogs. A task that read its input from a lower offset than
 //! its last commit would therefore process records twice.
@@ -31,7 +31,7 @@ impl OwnCommits {
         self.offsets.extend(
             offsets
                 .into_iter()
-                .map(|(partition, it)| (partition, it.offset)),
+                .map(|(partition, committed)| (partition, committed.offset)),
         );
         self.has_rejoined = false;
     }
@@ -48,7 +48,8 @@ impl OwnCommits {
         self.topic_ids.clone_from(ids);
     }
 
-    /// Returns the first of the inputs for which the coordinator has told too low an offset, or none.
+    /// Returns the first input for which the coordinator has reported a lower offset than the
+    /// thread has committed, or no offset.
     pub(super) fn behind(
         &self,
         mut inputs: impl Iterator<Item = TopicPartition>,

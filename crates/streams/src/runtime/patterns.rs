@@ -35,10 +35,16 @@ impl Plan {
         if !self.has_patterns() {
             return Ok(self);
         }
+
         let is_own = |topic: &str| {
             let mut parts = self.0.values();
             parts.any(|part| {
-                part.is_announced(topic) || part.topics.changelogs.iter().any(|it| it.name == topic)
+                part.is_announced(topic)
+                    || part
+                        .topics
+                        .changelogs
+                        .iter()
+                        .any(|changelog| changelog.name == topic)
             })
         };
         let others: Vec<_> = counts
@@ -46,6 +52,7 @@ impl Plan {
             .filter(|topic| !is_own(topic))
             .cloned()
             .collect();
+
         let mut parts = self.0.clone();
         let mut taken = Vec::new();
         for part in parts.values_mut() {
@@ -54,6 +61,7 @@ impl Plan {
             let Some(tasks) = part.task_count(counts) else {
                 continue;
             };
+
             for source in &part.patterns {
                 for topic in matching(&source.pattern, &others)? {
                     if taken.contains(&topic) {
@@ -89,10 +97,10 @@ impl Part {
                 .topics
                 .repartition_sources
                 .iter()
-                .any(|it| it.name == topic)
+                .any(|source| source.name == topic)
     }
 
-    /// Returns the topics that it reads and that its group does not know of.
+    /// Returns the topics that it reads although its group does not know of them.
     pub(super) fn later_inputs(&self) -> impl Iterator<Item = &Arc<str>> {
         self.inputs.keys().filter(|topic| !self.is_announced(topic))
     }

@@ -50,13 +50,16 @@ impl Plan {
                 configs: topic.settings,
                 ..NewTopic::new(topic.name)
             });
+
         let mut matched = BTreeMap::new();
         for (topics, _) in topology.sources() {
             if let Topics::Pattern(pattern) = topics {
                 let compiled = Arc::new(whole_name(pattern)?);
-                matched.insert(pattern.as_str(), (matching(&compiled, existing)?, compiled));
+                let topics = matching(&compiled, existing)?;
+                matched.insert(pattern.as_str(), MatchedPattern { compiled, topics });
             }
         }
+
         let planner = Planner {
             topology,
             config,
@@ -90,12 +93,14 @@ impl Plan {
             };
             known.iter().find(shares_input)?.id.parse::<i32>().ok()
         };
+
         let ids: Vec<_> = self.0.values().map(known_id).collect();
         let distinct: BTreeSet<_> = ids.iter().flatten().collect();
         // A sub-topology was split, which the group refuses under any numbers.
         if distinct.is_empty() || distinct.len() < ids.iter().flatten().count() {
             return self;
         }
+
         let mut last_id = known
             .iter()
             .filter_map(|part| part.id.parse::<i32>().ok())
@@ -139,7 +144,7 @@ impl Plan {
         })
     }
 
-    /// Returns the partition of the task's number from each of its topics that has so many.
+    /// Returns the task's partition of each input topic that has that partition.
     pub(super) fn inputs(&self, task: TaskId, counts: &PartitionCounts) -> Vec<TopicPartition> {
         let topics = self.part(task).inputs.keys();
         let topics = topics.filter(|topic| {
@@ -179,11 +184,17 @@ impl Part {
     }
 }
 
+/// A source's pattern, and the existing topics that it matches.
+struct MatchedPattern<'p> {
+    compiled: Arc<Pattern>,
+    topics: Vec<&'p String>,
+}
+
 struct Planner<'p> {
     topology: &'p Topology,
     config: &'p StreamsConfig,
-    /// The existing topics that each pattern matches.
-    matched: BTreeMap<&'p str, (Vec<&'p String>, Arc<Pattern>)>,
+    /// By the text of the pattern.
+    matched: BTreeMap<&'p str, MatchedPattern<'p>>,
     /// Sorted by name.
     internal: Vec<NewTopic>,
 }
@@ -202,8 +213,8 @@ impl Planner<'_> {
                             .copartitioned
                             .iter()
                             .flatten()
-                            .any(|it| *it == node.name);
-                        let pattern = self.matched[pattern.as_str()].1.clone();
+                            .any(|source| *source == node.name);
+                        let pattern = self.matched[pattern.as_str()].compiled.clone();
                         patterns.push(PatternSource {
                             pattern,
                             reset: *reset,
@@ -229,12 +240,13 @@ impl Planner<'_> {
                 NodeKind::Processor { .. } => {}
             }
         }
+
         let stores = self.topology.make_stores(&members, self.config);
         let topics = Subtopology {
             id: id.to_string(),
             source_topics: inputs
                 .keys()
-                .filter(|it| !self.is_internal(it))
+                .filter(|topic| !self.is_internal(topic))
                 .map(ToString::to_string)
                 .collect(),
             repartition_sources: self.internal(|topic| inputs.contains_key(topic)),
@@ -245,10 +257,11 @@ impl Planner<'_> {
             changelogs: self.internal(|topic| {
                 stores
                     .iter()
-                    .any(|it| it.changelog.as_deref() == Some(topic))
+                    .any(|store| store.changelog.as_deref() == Some(topic))
             }),
             copartitioned: self.copartitioned(|topic| inputs.contains_key(topic)),
         };
+
         let mirrors = stores.iter().filter(|store| store.changelog.is_none());
         let restored_inputs = mirrors
             .filter_map(|store| store.restored_from.clone())
@@ -289,9 +302,9 @@ impl Planner<'_> {
                 topics: Topics::Pattern(pattern),
                 ..
             } => {
-                let matched = self.matched[pattern.as_str()].0.iter().copied();
+                let matched = self.matched[pattern.as_str()].topics.iter().copied();
                 matched
-                    .filter(|it| !self.is_internal(it))
+                    .filter(|topic| !self.is_internal(topic))
                     .cloned()
                     .collect()
             }
@@ -308,14 +321,17 @@ impl Planner<'_> {
                 .filter_map(|source| self.topology.node(source));
             let mut set: BTreeSet<_> = nodes
                 .flat_map(|node| self.read_by(node))
-                .filter(|it| is_read(it))
+                .filter(|topic| is_read(topic))
                 .collect();
             let overlapping: Vec<_> = sets
                 .extract_if(.., |other| !other.is_disjoint(&set))
                 .collect();
             set.extend(overlapping.into_iter().flatten());
-            sets.extend((!set.is_empty()).then_some(set));
+            if !set.is_empty() {
+                sets.push(set);
+            }
         }
+
         let ordered = sets
             .iter()
             .map(|set| hash_order(set.iter().map(String::as_str)));

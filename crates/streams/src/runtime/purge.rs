@@ -27,6 +27,7 @@ pub(super) async fn purge(admin: Admin, processed: Vec<Processed>) {
             return tracing::warn!(%error, "could not look up repartition topics; their processed records stay");
         }
     };
+
     let offsets: BTreeMap<_, _> = processed
         .into_iter()
         .filter(|records| ids.get(&*records.partition.topic) == Some(&records.topic_id))

@@ -58,21 +58,44 @@ const AVERAGES: &[(Name, Name, Name)] = &[
     ),
 ];
 
-/// The values at the starts of the last two samples, the older first.
-pub(super) struct Rates([(Instant, Values); 2]);
+/// The values at the start of a sample.
+struct Sample {
+    started_at: Instant,
+    values: Values,
+}
+
+/// The last two samples.
+pub(super) struct Rates {
+    older: Sample,
+    newer: Sample,
+}
 
 impl Rates {
     pub(super) fn new(now: Instant) -> Self {
-        Self([(now, Values::new()), (now, Values::new())])
+        let empty = || Sample {
+            started_at: now,
+            values: Values::new(),
+        };
+        Self {
+            older: empty(),
+            newer: empty(),
+        }
     }
 
     /// Adds the derived metrics to the totals.
     pub(super) fn derive(&mut self, metrics: &mut Vec<(Kind, Metric)>, now: Instant) {
         let values: Values = metrics
             .iter()
-            .map(|(_, it)| (((it.group, it.name), it.tags.clone()), it.value))
+            .map(|(_, metric)| {
+                (
+                    ((metric.group, metric.name), metric.tags.clone()),
+                    metric.value,
+                )
+            })
             .collect();
-        let (since, before) = &self.0[0];
+
+        let since = self.older.started_at;
+        let before = &self.older.values;
         for (total, tags) in values.keys() {
             let growth = |name: Name| {
                 let key = (name, tags.clone());
@@ -95,18 +118,21 @@ impl Rates {
                     },
                 ))
             };
+
             for (rate, _) in RATES.iter().filter(|(_, source)| source == total) {
-                add(
-                    *rate,
-                    growth(*total) / (now - *since).as_secs_f64().max(1.0),
-                );
+                add(*rate, growth(*total) / (now - since).as_secs_f64().max(1.0));
             }
             for (average, _, events) in AVERAGES.iter().filter(|(_, source, _)| source == total) {
                 add(*average, 1000.0 * growth(*total) / growth(*events).max(1.0));
             }
         }
-        if now - self.0[1].0 >= METRICS_SAMPLE {
-            self.0[0] = std::mem::replace(&mut self.0[1], (now, values));
+
+        if now - self.newer.started_at >= METRICS_SAMPLE {
+            let newest = Sample {
+                started_at: now,
+                values,
+            };
+            self.older = std::mem::replace(&mut self.newer, newest);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Reads changelogs into stores: of active tasks until they have caught up, of standbys for ever.
+//! Reads changelogs into stores: for active tasks until they have caught up, and for standbys
+//! without end.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -79,6 +80,7 @@ impl Restorer {
                 restored: 0,
                 catch_up: CatchUp::default(),
             };
+
             if !reading.is_done() {
                 let offset = store.offset.get();
                 let start = if offset == 0 {
@@ -91,6 +93,7 @@ impl Restorer {
             reading.tell(&self.config, RestoreStage::Started);
             self.readings.insert(partition, reading);
         }
+
         self.followers.insert(
             task,
             Follower {
@@ -127,7 +130,8 @@ impl Restorer {
         let task =
             tasks.find(|task| self.role(*task) == Some(Role::Active) && self.lag(*task) == 0)?;
         let Follower { stores, goal } = self.remove(task, RestoreStage::Ended)?;
-        Some((task, stores, goal?.1))
+        let (_, lookup) = goal?;
+        Some((task, stores, lookup))
     }
 
     /// Returns the number of changelog offsets that a task's stores are behind.
@@ -150,20 +154,14 @@ impl Restorer {
 
     /// Notes how far the standbys are up to date.
     pub(super) fn note_time(&mut self, now_ms: i64) {
-        for Reading {
-            store,
-            end,
-            catch_up,
-            ..
-        } in self
-            .readings
-            .values_mut()
-            .filter(|reading| reading.role == Role::Standby)
-        {
-            catch_up
-                .note(store.offset.get(), *end, now_ms)
-                .into_iter()
-                .for_each(|at_ms| store.current_at_ms.set(at_ms));
+        for reading in self.readings.values_mut() {
+            if reading.role != Role::Standby {
+                continue;
+            }
+            let offset = reading.store.offset.get();
+            if let Some(at_ms) = reading.catch_up.note(offset, reading.end, now_ms) {
+                reading.store.current_at_ms.set(at_ms);
+            }
         }
     }
 
@@ -176,8 +174,9 @@ impl Restorer {
             .filter(|(_, follower)| follower.stores.slots.iter().any(is_outdated));
         for task in outdated.map(|(task, _)| *task).collect::<Vec<_>>() {
             tracing::warn!(%task, absence_ms, "the task's stores may have missed deletes that compaction has removed; restoring them from the start");
-            self.remove(task, RestoreStage::Suspended)
-                .map_or(Ok(()), |follower| follower.stores.wipe())?;
+            if let Some(follower) = self.remove(task, RestoreStage::Suspended) {
+                follower.stores.wipe()?;
+            }
         }
         Ok(())
     }
@@ -197,13 +196,19 @@ impl Restorer {
             Err(ConsumeError::NoOffset { partition }) => {
                 tracing::warn!(%partition, "the changelog no longer has a store's offset; restoring from its start");
                 let task = self.readings.get(&partition).map(|reading| reading.task);
-                let follower = task.and_then(|task| self.remove(task, RestoreStage::Suspended));
-                Ok(follower.map_or(Ok(()), |follower| follower.stores.wipe())?)
+                if let Some(task) = task
+                    && let Some(follower) = self.remove(task, RestoreStage::Suspended)
+                {
+                    follower.stores.wipe()?;
+                }
+                Ok(())
             }
             Err(error) => Err(error.into()),
         }
     }
 
+    /// Restores the records that lie before the reading's end, and moves the store's offset to
+    /// `next`, at most to that end.
     fn advance(
         &mut self,
         partition: &TopicPartition,
@@ -216,6 +221,7 @@ impl Restorer {
         if reading.is_endless() {
             reading.end = next.max(self.consumer.high_watermark(partition).unwrap_or(0));
         }
+
         for record in records.into_iter().flatten() {
             let record = record?;
             if let Some(key) = record.key.filter(|_| record.offset < reading.end) {
@@ -241,6 +247,7 @@ impl Restorer {
                 self.restored += 1;
             }
         }
+
         reading.store.offset.set(next.min(reading.end));
         if records.is_some() {
             reading.tell(&self.config, RestoreStage::Batch);
@@ -268,6 +275,7 @@ impl Reading {
             restored,
             ..
         } = *self;
+
         let store = self.store.spec.name();
         let offset = self.store.offset.get();
         let is_standby = self.role == Role::Standby;

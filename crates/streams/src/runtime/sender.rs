@@ -111,9 +111,10 @@ impl Sender {
             }
             _ => None,
         };
-        let headers = output.headers.iter().map(|it| Header {
-            key: it.name.as_bytes(),
-            value: it.value.as_deref(),
+
+        let headers = output.headers.iter().map(|header| Header {
+            key: header.name.as_bytes(),
+            value: header.value.as_deref(),
         });
         let headers = headers.collect::<Vec<_>>();
         let timestamp_ms = output.timestamp.or(Some(now_ms));
@@ -125,15 +126,22 @@ impl Sender {
             value,
             headers: &headers,
         };
+
         let delivery = match self.producer.try_send(&record)? {
             Some(delivery) => delivery,
             None => Box::pin(self.wait_for_room(record)).await?,
         };
+
         let size = (key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len)) as u64;
         self.produced_bytes += size;
         match self.produced.get_mut(topic) {
-            Some((records, bytes)) => (*records, *bytes) = (*records + 1, *bytes + size),
-            None => drop(self.produced.insert(topic.clone(), (1, size))),
+            Some((records, bytes)) => {
+                *records += 1;
+                *bytes += size;
+            }
+            None => {
+                self.produced.insert(topic.clone(), (1, size));
+            }
         }
         Ok(delivery)
     }
@@ -154,17 +162,16 @@ impl Sender {
             .front()
             .and_then(|(delivery, _)| delivery.try_get())
         {
-            match (
-                result.map_err(StreamsError::from),
-                self.unsettled.pop_front().map(|(_, purpose)| purpose),
-            ) {
+            let purpose = self.unsettled.pop_front().map(|(_, purpose)| purpose);
+            match (result.map_err(StreamsError::from), purpose) {
                 (Ok(delivered), Some(Purpose::Changelog(store))) => {
                     if let (Some(store), Some(offset)) = (store.upgrade(), delivered.offset) {
                         store.offset.set(offset + 1);
                     }
                 }
                 (Ok(_), _) => {}
-                // A broker's refusal spoils a transaction, so there no handler can skip the record.
+                // A broker's refusal spoils a transaction, so within one no handler can skip the
+                // record.
                 (Err(error), Some(Purpose::Handled(task, cause)))
                     if self.transaction == Transaction::Never
                         && !error.is_recoverable()
@@ -195,8 +202,9 @@ impl Sender {
         }
     }
 
-    /// Commits offsets whose outputs are flushed; with exactly-once, together with those. Returns the partitions
-    /// whose topics were created again, with the new ids. Unless there is none, the commit is not done.
+    /// Commits offsets whose outputs are flushed; with exactly-once, together with those outputs.
+    /// Returns the partitions whose topics were created again, with the new ids. The commit is done
+    /// only if there is none.
     pub(super) async fn commit(
         &mut self,
         consumer: &Consumer,
@@ -207,6 +215,7 @@ impl Sender {
         if self.transaction == Transaction::Never {
             return Ok(consumer.commit_by_id_as(member, offsets, read_from).await?);
         }
+
         self.begin()?;
         let replaced = self
             .producer
@@ -230,6 +239,7 @@ impl Sender {
             ),
             Transaction::Uninitialized | Transaction::Ready => {}
         }
+
         let errors = self
             .unsettled
             .drain(..)
@@ -253,7 +263,7 @@ fn purpose(task: &Task, output: &Output<'_>, cause: Option<Box<Cause>>) -> Purpo
         store
             .changelog
             .as_ref()
-            .is_some_and(|it| Arc::ptr_eq(it, output.topic))
+            .is_some_and(|changelog| Arc::ptr_eq(changelog, output.topic))
     };
     match (cause, task.graph.stores.iter().find(logs_there)) {
         (Some(cause), _) => Purpose::Handled(task.id(), cause),

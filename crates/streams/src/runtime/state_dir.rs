@@ -70,6 +70,7 @@ impl StateDir {
         if config.state_dir.as_os_str().is_empty() {
             return Ok(dir);
         }
+
         let root = Folder::new(
             config.state_dir.join(&config.application_id),
             config.block_cache_bytes,
@@ -80,11 +81,13 @@ impl StateDir {
             Err(TryLockError::WouldBlock) => return Err(StreamsError::StateDirLocked(root.path)),
             Err(TryLockError::Error(error)) => return Err(root.error(error).into()),
         }
+
         dir.process_id = keep_process_id(&mut file, new_id).map_err(|error| root.error(error))?;
-        (dir.root, dir.lock) = (Some(root), Mutex::new(Some(file)));
-        config
-            .folder_age_max
-            .map_or(Ok(()), |age| dir.remove_stores_older_than(age))?;
+        dir.root = Some(root);
+        dir.lock = Mutex::new(Some(file));
+        if let Some(age) = config.folder_age_max {
+            dir.remove_stores_older_than(age)?;
+        }
         Ok(dir)
     }
 
@@ -121,6 +124,7 @@ impl StateDir {
         if !self.uses.lock().claimed.insert(task) {
             return Ok(None);
         }
+
         let stores = TaskStores {
             slots,
             task,
@@ -128,8 +132,9 @@ impl StateDir {
         };
         for store in &stores.slots {
             let source = lookup.restore_source(task, store);
-            self.folder(task, store, config)
-                .map_or(Ok(()), |folder| store.attach(folder, source, now_ms))?;
+            if let Some(folder) = self.folder(task, store, config) {
+                store.attach(folder, source, now_ms)?;
+            }
         }
         Ok(Some(stores))
     }
@@ -167,13 +172,11 @@ impl StateDir {
             unused_since,
         } = &mut *self.uses.lock();
         for (task, folder) in self.task_folders() {
-            if !claimed.contains(&task)
-                && unused_since
-                    .entry(task)
-                    .or_insert_with(Instant::now)
-                    .elapsed()
-                    >= delay
-            {
+            if claimed.contains(&task) {
+                continue;
+            }
+            let since = unused_since.entry(task).or_insert_with(Instant::now);
+            if since.elapsed() >= delay {
                 tracing::info!(%task, "deleting the stores of a task that no longer runs here");
                 folder.remove()?;
             }
@@ -198,7 +201,9 @@ impl StateDir {
 }
 
 fn open_process_file(root: &Folder) -> std::io::Result<File> {
-    root.path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    if let Some(parent) = root.path.parent() {
+        std::fs::create_dir_all(parent)?;
+    }
     std::fs::DirBuilder::new()
         .recursive(true)
         .mode(0o750)
@@ -210,24 +215,30 @@ fn open_process_file(root: &Folder) -> std::io::Result<File> {
         .open(root.path.join(PROCESS_FILE))
 }
 
+/// Returns the process id in the file. If there is no valid one, writes and returns `new_id`.
 fn keep_process_id(file: &mut File, new_id: Uuid) -> std::io::Result<Uuid> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
-    String::from_utf8_lossy(&bytes).trim().parse().or_else(|_| {
-        file.set_len(0)?;
-        writeln!(file, "{new_id}").map(|()| new_id)
-    })
+    if let Ok(id) = String::from_utf8_lossy(&bytes).trim().parse::<Uuid>() {
+        return Ok(id);
+    }
+
+    file.set_len(0)?;
+    writeln!(file, "{new_id}")?;
+    Ok(new_id)
 }
 
 impl TaskStores {
     /// Saves the stores, whose changes must all be committed, and gives up their folder.
     pub(super) fn close(self) -> Result<(), TableError> {
-        self.slots
-            .iter()
-            .try_for_each(|store| match store.save(Compaction::Lazy) {
-                Err(_) if store.damage().is_some() => Ok(()),
-                saved => saved,
-            })
+        for store in &self.slots {
+            if let Err(error) = store.save(Compaction::Lazy)
+                && store.damage().is_none()
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -237,18 +248,18 @@ impl TaskStores {
     /// Deletes the stores with their files.
     pub(super) fn wipe(mut self) -> Result<(), TableError> {
         self.slots.clear();
-        self.dir
-            .root
-            .as_ref()
-            .map_or(Ok(()), |root| root.join(self.task).remove())
+        match &self.dir.root {
+            Some(root) => root.join(self.task).remove(),
+            None => Ok(()),
+        }
     }
 }
 
 impl Drop for TaskStores {
     fn drop(&mut self) {
-        self.slots
-            .drain(..)
-            .for_each(|store| store.disown_damaged_files());
+        for store in self.slots.drain(..) {
+            store.disown_damaged_files();
+        }
         let mut uses = self.dir.uses.lock();
         uses.claimed.remove(&self.task);
         uses.unused_since.insert(self.task, Instant::now());

@@ -42,7 +42,7 @@ impl TransactionSize {
         }
     }
 
-    /// Returns the bytes that each of so many tasks may add in one round.
+    /// Returns the bytes that each task may add in one round, given the number of tasks.
     pub(super) fn share(&self, tasks: usize) -> usize {
         self.bytes_max.map_or(usize::MAX, |bytes_max| {
             (bytes_max as usize / tasks.max(1)).max(1)
@@ -54,7 +54,7 @@ impl TransactionSize {
             .is_some_and(|bytes_max| self.bytes >= bytes_max)
     }
 
-    /// The open transaction has been committed or given up.
+    /// Notes that the open transaction has been committed or given up.
     pub(super) fn end(&mut self, is_committed: bool) {
         if let Some((began, timeout)) = self.began.take().zip(self.timeout) {
             if !is_committed && began.elapsed() >= timeout {

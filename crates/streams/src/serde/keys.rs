@@ -39,11 +39,13 @@ impl<K> Serde<K> for CheckedKeys<K> {
     fn serialize(&self, key: &K, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
         let start = bytes.len();
         self.serde.serialize(key, bytes)?;
+
         if self.checked.load(Ordering::Relaxed) < KEYS_CHECKED {
             self.checked.fetch_add(1, Ordering::Relaxed);
             self.has_failed
                 .fetch_or(self.differs(&bytes[start..]), Ordering::Relaxed);
         }
+
         if self.has_failed.load(Ordering::Relaxed) {
             return Err(SerdeError::Unwritable(format!(
                 "the key serde of store {} writes equal keys as different bytes, so they would count as \

@@ -64,11 +64,12 @@ impl<T> Serde<Vec<T>> for List<T> {
             None => write_list(elements.iter().map(|element| Some(&element[..])), bytes),
             Some(_) => {
                 bytes.push(FIXED);
+                // The number of nulls, of which a `Vec<T>` has none.
                 bytes.extend_from_slice(&0_i32.to_be_bytes());
                 bytes.extend_from_slice(&(elements.len() as i32).to_be_bytes());
-                elements
-                    .iter()
-                    .for_each(|element| bytes.extend_from_slice(element));
+                for element in &elements {
+                    bytes.extend_from_slice(element);
+                }
             }
         }
         Ok(())
@@ -87,7 +88,7 @@ impl<T> Serde<Vec<T>> for List<T> {
     }
 }
 
-/// Elements of own lengths.
+/// Writes a list in the format in which each element follows its length.
 pub(crate) fn write_list<'e>(
     elements: impl ExactSizeIterator<Item = Option<&'e [u8]>>,
     bytes: &mut Vec<u8>,
@@ -122,7 +123,7 @@ pub(crate) fn read_list(bytes: &[u8]) -> Option<Vec<&[u8]>> {
 fn read_fixed(bytes: &[u8], size: usize) -> Option<Vec<&[u8]>> {
     let rest = bytes.strip_prefix(&[FIXED])?;
     let (nulls, rest) = read_i32(rest)?;
-    let rest = rest.get(usize::try_from(nulls).ok()?.checked_mul(4)?..)?;
+    let rest = rest.get(usize::try_from(nulls).ok()?.checked_mul(size_of::<i32>())?..)?;
     let (_, rest) = read_i32(rest)?;
     rest.len()
         .is_multiple_of(size)

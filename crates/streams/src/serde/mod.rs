@@ -53,8 +53,8 @@ pub trait Serde<T>: Send + Sync {
         self.deserialize(bytes)
     }
 
-    /// Number of leading bytes that choose the partition; `None`: all of them. A windowed key is
-    /// placed by its key alone, so that all windows of a key are on one partition.
+    /// Returns the number of leading bytes that choose the partition; `None` if all of them do. A
+    /// windowed key is placed by its key alone, so that all windows of a key are on one partition.
     fn partition_prefix(&self, _bytes: &[u8]) -> Option<usize> {
         None
     }
@@ -66,7 +66,7 @@ pub trait Serde<T>: Send + Sync {
     }
 }
 
-/// A serde that is shared by all who use it.
+/// A serde that several operators and stores can share.
 pub type SharedSerde<T> = Arc<dyn Serde<T>>;
 
 /// A type with a usual format.
@@ -112,7 +112,7 @@ macro_rules! has_own_serde {
 }
 pub(crate) use has_own_serde;
 
-/// The bytes of a value in a vector of their own.
+/// Returns the bytes of a value in a new vector.
 pub(crate) fn to_bytes<T>(serde: &dyn Serde<T>, value: &T) -> Result<Vec<u8>, SerdeError> {
     let mut bytes = Vec::new();
     serde.serialize(value, &mut bytes)?;

@@ -58,16 +58,18 @@ impl Outage {
             if !may_pass {
                 return Err(give_up(reason));
             }
+
             let waited = began.get_or_insert_with(Instant::now).elapsed();
-            if !WATCHER.with(|watcher| {
-                watcher
-                    .get()
-                    .map_or(waited < OUTAGE_PATIENCE, |goes_on| goes_on())
-            }) {
+            let goes_on = WATCHER.with(|watcher| match watcher.get() {
+                Some(goes_on) => goes_on(),
+                None => waited < OUTAGE_PATIENCE,
+            });
+            if !goes_on {
                 return Err(give_up(format!(
                     "stopped waiting after {waited:.1?}: {reason}"
                 )));
             }
+
             if warned.is_none_or(|at| at.elapsed() >= OUTAGE_WARNING_INTERVAL) {
                 warned = Some(Instant::now());
                 tracing::warn!(?waited, "a serde waits for its service: {reason}");

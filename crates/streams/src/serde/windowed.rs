@@ -1,7 +1,7 @@
 //! Windowed keys: the key, then the window.
 //!
-//! On a topic, a time window is its start (the size is known to who reads it), and a session its
-//! end and its start.
+//! On a topic, a time window is its start, and the reader must know its size. A session is its end
+//! and its start.
 
 use std::sync::Arc;
 
@@ -157,8 +157,8 @@ fn split_i64(bytes: &[u8]) -> Result<(&[u8], i64), SerdeError> {
     Ok((rest, i64::from_be_bytes(*number)))
 }
 
-/// Time windows; a reader of such keys who needs the window's end gives [`TimeWindowed`] with the
-/// size instead.
+/// The serde of time windows. A reader that needs the window's end must use [`TimeWindowed`] with
+/// the size instead.
 impl<K: HasSerde> HasSerde for Windowed<K> {
     fn serde() -> SharedSerde<Self> {
         Arc::new(TimeWindowed::new(K::serde(), i64::MAX))

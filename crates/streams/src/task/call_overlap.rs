@@ -26,6 +26,7 @@ impl CallOverlap {
         if !kinds.any(|kind| matches!(kind, StoreKind::Window(_) | StoreKind::Session { .. })) {
             return Self::Free;
         }
+
         let below = reached(graph, operator, None);
         let leads_around = |node: usize| {
             let beside = reached(graph, node, Some(operator));
@@ -49,14 +50,13 @@ fn reached(graph: &TaskGraph, start: usize, barrier: Option<usize>) -> BTreeSet<
     let mut found = BTreeSet::new();
     let mut parents = vec![start];
     while let Some(parent) = parents.pop() {
-        if Some(parent) != barrier {
-            parents.extend(
-                graph.nodes[parent]
-                    .children
-                    .iter()
-                    .copied()
-                    .filter(|child| found.insert(*child)),
-            );
+        if Some(parent) == barrier {
+            continue;
+        }
+        for &child in &graph.nodes[parent].children {
+            if found.insert(child) {
+                parents.push(child);
+            }
         }
     }
     found

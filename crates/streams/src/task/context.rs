@@ -18,7 +18,7 @@ pub(crate) struct Context<'t> {
     pub graph: &'t TaskGraph,
     /// Index of the operator.
     pub node: usize,
-    /// The record's timestamp: what changelogs and dead letters get.
+    /// The record's timestamp, which changelogs and dead letters get.
     pub timestamp: i64,
     pub headers: &'t Headers,
 }
@@ -26,7 +26,7 @@ pub(crate) struct Context<'t> {
 impl<'t> Context<'t> {
     /// The node of a caller that is no operator; it sees all stores.
     pub(crate) const OUTSIDE: usize = usize::MAX;
-    /// The same for one that must not change them.
+    /// The node of a caller that is no operator and must not change the stores.
     pub(crate) const READER: usize = usize::MAX - 1;
 
     /// Gives the record to all children, one after the other.
@@ -53,7 +53,7 @@ impl<'t> Context<'t> {
         self.graph.process(found, flow)
     }
 
-    /// A caller that is no operator has none.
+    /// Returns the operator's children. A caller that is no operator has none.
     fn children(&self) -> &'t [usize] {
         self.graph
             .nodes
@@ -85,6 +85,7 @@ impl<'t> Context<'t> {
                 .iter()
                 .find(|store| store.spec.name == name)
         });
+
         found.ok_or_else(|| OperatorError::StoreNotConnected {
             node: self.node_name().to_owned(),
             store: name.to_owned(),
@@ -123,14 +124,11 @@ impl<'t> Context<'t> {
     /// Warns of a dropped record, unless the operator has just done so for the same reason.
     pub(crate) fn warn_of_drop(&self, reason: &'static str) {
         let Self { graph, node, .. } = *self;
-        let Some(total) =
-            graph
-                .drop_warnings
-                .borrow_mut()
-                .note(node, reason, graph.wall_clock.get())
-        else {
+        let now_ms = graph.wall_clock.get();
+        let Some(total) = graph.drop_warnings.borrow_mut().note(node, reason, now_ms) else {
             return;
         };
+
         let source = graph.source.borrow();
         tracing::warn!(
             task = %graph.id,
@@ -176,7 +174,7 @@ impl<'t> Context<'t> {
             .schedule(self.node, kind, first, interval_ms, true)
     }
 
-    /// The same context for what was stored with a record that came earlier.
+    /// Returns this context with the timestamp and headers of an earlier record.
     pub(crate) fn at<'n>(self, timestamp: i64, headers: &'n Headers) -> Context<'n>
     where
         't: 'n,

@@ -1,4 +1,4 @@
-//! Errors of user code and of operators: who is asked, and where dead letters go.
+//! Errors of user code and of operators: which handler is asked, and where dead letters go.
 //!
 //! An error below an operator reaches the nearest operator above that has not handled it. The
 //! handler decides: resume skips this branch alone, the operators above go on with the rest; fail
@@ -43,6 +43,7 @@ pub(crate) fn handle(
             error,
         ));
     }
+
     let (key, value) = match failed {
         Failed::Record(flow) => (flow.key, flow.value),
         Failed::Punctuation => (None, None),
@@ -65,6 +66,7 @@ pub(crate) fn ask(
         // Every record would fail like this one.
         return Err(graph.fatal(context.node, source, Box::new(failure)));
     }
+
     let (decision, letters) = handler.handle(
         &ErrorContext {
             node: context.node_name(),
@@ -86,7 +88,10 @@ pub(crate) fn ask(
         },
         &error,
     );
-    letters.iter().for_each(|letter| send(context, letter));
+
+    for letter in &letters {
+        send(context, letter);
+    }
     match decision {
         Decision::Resume => {
             context.drop_record("it failed, and the error handler skips it");

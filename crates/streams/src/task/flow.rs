@@ -13,7 +13,7 @@ use crate::record::{Headers, Record};
 pub(crate) struct Flow<'r> {
     pub key: Option<&'r dyn Any>,
     pub value: Option<&'r dyn Any>,
-    /// The value that a table had before, where an operator below asked for it.
+    /// The value that a table had before, if an operator below asked for it.
     pub old: Option<&'r dyn Any>,
     /// Whether this is the key's newest update; false for late updates of versioned tables.
     pub is_latest: bool,
@@ -95,7 +95,7 @@ impl<'r> Flow<'r> {
         }
     }
 
-    /// A table's change.
+    /// Returns the flow with a table's change: its new and its old value.
     pub(crate) fn with_change<'n, V: 'static>(
         self,
         new: Option<&'n V>,

@@ -49,7 +49,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// What punctuators see.
+    /// Returns the source that punctuators see, which names no record.
     pub(crate) fn none() -> Self {
         Self {
             partition: -1,
@@ -87,7 +87,8 @@ pub(crate) struct TaskGraph {
     pub key_schemas: RefCell<KeySchemas>,
     /// A processor has asked for a commit. The thread makes it between two records.
     pub commit_requested: Cell<bool>,
-    /// A run ends when its outputs have so many bytes, which keeps the transaction small enough to be sent in time.
+    /// A run ends when its outputs have this many bytes, which keeps the transaction small enough
+    /// to be sent in time.
     pub output_bytes_max: usize,
     /// What the two sides of each stream-stream join share, by the join's name.
     pub join_clocks: RefCell<BTreeMap<String, Rc<JoinClock>>>,
@@ -98,7 +99,7 @@ pub(crate) struct TaskGraph {
     pub punctuated: Cell<u64>,
     /// Async operators that have all their calls in flight. A further record would block the whole thread.
     pub full_operators: Cell<usize>,
-    /// The least that any of its async operators allows.
+    /// The least overlap that any of its async operators allows.
     pub call_overlap: Cell<CallOverlap>,
 }
 
@@ -198,7 +199,7 @@ impl TaskGraph {
         }
     }
 
-    /// An error that ends the task without a handler being asked.
+    /// Returns an error that ends the task without a handler being asked.
     pub(crate) fn fatal(&self, node: usize, source: Source, cause: BoxError) -> ProcessError {
         ProcessError::fatal(TaskError {
             task: self.id.to_string(),
@@ -223,7 +224,10 @@ impl TaskGraph {
 
     /// Writes all changes that stores hold back, in the order of the stores.
     pub(crate) fn flush_stores(&self) -> ProcessResult {
-        self.stores.iter().try_for_each(|store| store.flush(self))
+        for store in &self.stores {
+            store.flush(self)?;
+        }
+        Ok(())
     }
 
     /// Sends a record.
@@ -251,7 +255,7 @@ impl TaskGraph {
         });
     }
 
-    /// A topic's full name: internal ones start with the application's id.
+    /// Returns a topic's full name: internal ones start with the application's id.
     pub(crate) fn full_topic(&self, topic: &str) -> Arc<str> {
         if self
             .internal_topics

@@ -1,4 +1,4 @@
-//! Which partition is next: the one whose first record has the smallest timestamp.
+//! Chooses the next partition: the one whose first record has the smallest timestamp.
 //!
 //! For equal timestamps the order is that of a binary heap as the JVM has it, so that results are
 //! equal to Kafka Streams' there too.
@@ -47,6 +47,7 @@ impl Heads {
             return Some(last.queue);
         };
         let queue = std::mem::replace(first, last).queue;
+
         let mut position = 0;
         loop {
             let left = 2 * position + 1;
@@ -60,6 +61,7 @@ impl Heads {
                 .get(right)
                 .is_some_and(|right_head| left_head.timestamp > right_head.timestamp);
             let child = if goes_right { right } else { left };
+
             if self.0[position].timestamp <= self.0[child].timestamp {
                 break;
             }

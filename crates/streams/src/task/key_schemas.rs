@@ -19,7 +19,8 @@ pub(crate) struct KeySchemas {
 }
 
 impl KeySchemas {
-    /// Watches these sources as one group, with all that one of them is grouped with already.
+    /// Watches these sources as one group. The groups that they already belong to are merged into
+    /// it.
     pub(crate) fn join(&mut self, sources: &[usize]) {
         let Some(&group) = sources.first() else {
             return;
@@ -27,10 +28,11 @@ impl KeySchemas {
         let group = self.groups.get(&group).copied().unwrap_or(group);
         for &source in sources {
             if let Some(former) = self.groups.insert(source, group) {
-                self.groups
-                    .values_mut()
-                    .filter(|other| **other == former)
-                    .for_each(|other| *other = group);
+                for other in self.groups.values_mut() {
+                    if *other == former {
+                        *other = group;
+                    }
+                }
             }
         }
     }
@@ -51,6 +53,7 @@ impl KeySchemas {
         if first == prefix {
             return None;
         }
+
         self.others += 1;
         if self
             .warned_at_ms

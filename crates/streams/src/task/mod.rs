@@ -4,7 +4,7 @@
 //!
 //! - [`Task::add`], then [`Task::process`] once for each record;
 //! - [`Task::punctuate`] with the time of the wall clock;
-//! - [`Task::prepare_commit`] lets go of what caches hold back. What [`Task::take_outputs`] returns
+//! - [`Task::prepare_commit`] flushes what caches hold back. What [`Task::take_outputs`] returns
 //!   then must be stored before the input's offsets are committed.
 
 mod call_overlap;
@@ -67,7 +67,7 @@ pub(crate) struct Task {
     readers: Vec<(usize, SourceTopics, Arc<dyn Reader>)>,
     /// The index in `queues` of each topic and partition.
     inputs: BTreeMap<(Arc<str>, i32), usize>,
-    /// It only grows, so callers may keep an index.
+    /// The queues. The list only grows, so callers may keep an index.
     queues: Vec<Input>,
     /// Between two calls, each queue with a readable record is in here exactly once.
     heads: Heads,
@@ -97,6 +97,7 @@ impl Task {
             lateness_ms: 0.0,
             age_ms: 0.0,
         };
+
         for node in 0..task.graph.nodes.len() {
             let context = task.graph.context(node, 0, Headers::NONE);
             let result = task.graph.nodes[node].node.borrow_mut().init(&context);
@@ -129,8 +130,10 @@ impl Task {
 
     /// Adds a record to its partition's queue.
     pub(crate) fn add(&mut self, record: RawRecord) -> Result<(), TaskError> {
-        self.queue_of(&record.topic, record.partition)
-            .map_or(Ok(()), |queue| self.add_to(queue, record))
+        match self.queue_of(&record.topic, record.partition) {
+            Some(queue) => self.add_to(queue, record),
+            None => Ok(()),
+        }
     }
 
     /// Returns the number of a partition's queue; `None` if no source reads the topic.
@@ -139,6 +142,7 @@ impl Task {
         if let Some(queue) = self.inputs.get(&partition) {
             return Some(*queue);
         }
+
         let (node, _, reader) = self.readers.iter().find(|(_, topics, _)| topics(topic))?;
         self.queues.push(Input {
             node: *node,
@@ -185,6 +189,7 @@ impl Task {
         else {
             return;
         };
+
         self.queues[queue].queue.resume(partition_time);
         self.graph
             .stream_time
@@ -231,6 +236,7 @@ impl Task {
         let (Some(store), Some(key)) = (stores.iter().find(is_restored), &record.key) else {
             return Ok(());
         };
+
         let result = store.restore(
             key,
             record.value.as_deref(),
@@ -257,11 +263,13 @@ impl Task {
         let Some(queue) = self.heads.pop() else {
             return Ok(false);
         };
+
         let node = self.queues[queue].node;
         let has_other_source = std::mem::replace(&mut self.last_source, node) != node;
         if self.graph.call_overlap.get().waits(has_other_source) {
             while self.finish_calls()? {}
         }
+
         let input = &mut self.queues[queue].queue;
         // `rank` has read this record already, so the call cannot fail.
         let timestamp = input.head(&self.graph, node).ok().flatten().unwrap_or(-1);
@@ -272,6 +280,7 @@ impl Task {
             .set(self.graph.stream_time.get().max(timestamp));
         self.lateness_ms += (self.graph.stream_time.get() - timestamp) as f64;
         self.age_ms += now.saturating_sub(timestamp).max(0) as f64;
+
         let result = input.process(&self.graph, node);
         result.map_err(|error| self.error(node, error))?;
         self.rank(queue)?;
@@ -293,7 +302,9 @@ impl Task {
                 return Ok(());
             };
             // A punctuator by stream time expects all records up to that time.
-            while kind == PunctuationType::StreamTime && self.finish_calls()? {}
+            if kind == PunctuationType::StreamTime {
+                while self.finish_calls()? {}
+            }
             self.graph
                 .punctuate(node, id, now)
                 .map_err(|error| self.error(node, error))?;
@@ -319,8 +330,12 @@ impl Task {
         while self.finish_calls()? {
             self.flush_caches()?;
         }
+
         // A processor may have ignored a serde that gave up, and gone on without a row.
-        outage::take_failure().map_or(Ok(()), |failure| Err(self.error(NO_NODE, failure.into())))
+        if let Some(failure) = outage::take_failure() {
+            return Err(self.error(NO_NODE, failure.into()));
+        }
+        Ok(())
     }
 
     /// Waits for the async calls in flight, and forwards their results. Returns whether there were any.
@@ -363,19 +378,17 @@ impl Task {
 
     /// Ends all processors.
     pub(crate) fn close(self) {
-        self.graph
-            .nodes
-            .iter()
-            .for_each(|slot| slot.node.borrow_mut().close());
+        for slot in &self.graph.nodes {
+            slot.node.borrow_mut().close();
+        }
     }
 }
 
 impl Drop for Task {
     /// Breaks the cycle between stores and the operators that listen to them.
     fn drop(&mut self) {
-        self.graph
-            .stores
-            .iter()
-            .for_each(|store| store.forget_listener());
+        for store in &self.graph.stores {
+            store.forget_listener();
+        }
     }
 }

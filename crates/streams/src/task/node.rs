@@ -58,26 +58,31 @@ where
 }
 
 /// An operator whose records pass through the application's interceptor.
-pub(crate) struct Intercepted(pub Box<dyn Node>, pub Interceptor);
+pub(crate) struct Intercepted {
+    pub node: Box<dyn Node>,
+    pub interceptor: Interceptor,
+}
 
 impl Node for Intercepted {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
-        self.0.init(context)
+        self.node.init(context)
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        (self.1)(context.node_name(), &mut || self.0.process(context, flow))
+        (self.interceptor)(context.node_name(), &mut || {
+            self.node.process(context, flow)
+        })
     }
 
     fn punctuate(&mut self, context: &Context<'_>, id: u64, timestamp: i64) -> ProcessResult {
-        self.0.punctuate(context, id, timestamp)
+        self.node.punctuate(context, id, timestamp)
     }
 
     fn finish(&mut self, context: &Context<'_>) -> ProcessResult<bool> {
-        self.0.finish(context)
+        self.node.finish(context)
     }
 
     fn close(&mut self) {
-        self.0.close();
+        self.node.close();
     }
 }

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use super::graph::Source;
 use crate::record::Headers;
 
-/// Who chooses the partition of a record.
+/// How the partition of a record is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Partitioning {
-    /// The producer, by the record's key.
+    /// The producer chooses it by the record's key.
     Producer,
-    /// The hash of these leading bytes of the key.
+    /// The hash of this many leading bytes of the key chooses it.
     KeyPrefix(usize),
-    /// The topology did.
+    /// The topology has chosen it.
     Exact(i32),
 }
 
@@ -30,14 +30,15 @@ pub(crate) struct Output<'o> {
     pub key: Option<&'o [u8]>,
     /// The value.
     pub value: Option<&'o [u8]>,
-    /// The timestamp; `None`: when it is sent.
+    /// The timestamp; `None` stands for the time of sending.
     pub timestamp: Option<i64>,
     /// The headers.
     pub headers: &'o Headers,
 }
 
+/// A record whose key and value are ranges of the shared buffer.
 #[derive(Debug)]
-struct Entry {
+struct BufferedOutput {
     topic: Arc<str>,
     partitioning: Partitioning,
     key: Option<Range<usize>>,
@@ -60,7 +61,7 @@ pub(crate) struct Cause {
 #[derive(Debug, Default)]
 pub(crate) struct Outputs {
     bytes: Vec<u8>,
-    entries: Vec<Entry>,
+    entries: Vec<BufferedOutput>,
 }
 
 impl Outputs {
@@ -109,7 +110,7 @@ impl Outputs {
     pub(crate) fn push(&mut self, output: Output<'_>, cause: Option<Box<Cause>>) {
         let key = output.key.map(|key| self.append(key));
         let value = output.value.map(|value| self.append(value));
-        self.entries.push(Entry {
+        self.entries.push(BufferedOutput {
             topic: output.topic.clone(),
             partitioning: output.partitioning.clone(),
             key,

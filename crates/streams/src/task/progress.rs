@@ -38,7 +38,10 @@ impl Progress {
         let [1 | VERSION, rest @ ..] = &bytes[..] else {
             return None;
         };
+
         let (time, rest) = rest.split_first_chunk()?;
+
+        // The number of entries is missing in version 1, and if there are none.
         let (count, mut rest) = rest.split_first_chunk().unwrap_or((&[0; 4], &[]));
         let mut emitted = BTreeMap::new();
         for _ in 0..u32::from_be_bytes(*count) {
@@ -51,6 +54,7 @@ impl Progress {
             );
             rest = after;
         }
+
         Some(Self {
             partition_time: i64::from_be_bytes(*time),
             emitted,

@@ -1,7 +1,7 @@
 //! Calls that processors have scheduled, by stream time or by the wall clock.
 //!
-//! Calls stand on a grid: start, start + interval, … A jump in time gives one call, and the next
-//! one is on the grid again.
+//! Calls lie on a grid: start, start + interval, and so on. A jump in time gives one call, and the
+//! next one is on the grid again.
 
 use std::time::Duration;
 
@@ -84,6 +84,7 @@ impl Punctuations {
                 schedule.next = schedule.next.min(now.saturating_add(schedule.interval));
             }
         }
+
         // A schedule stays at the end of time once it is there, and would be due for ever.
         let due = self
             .schedules
@@ -104,7 +105,7 @@ impl Punctuations {
     }
 }
 
-/// The first time after now on the grid that starts at `start`.
+/// Returns the first time after `now` on the grid that starts at `start`.
 pub(crate) fn next_on_grid(start: i64, interval: i64, now: i64) -> i64 {
     let passed = (now - start) / interval;
     start.saturating_add(passed.saturating_add(1).saturating_mul(interval))

@@ -81,9 +81,11 @@ fn write_part<T>(
     part: Option<&T>,
     bytes: &mut Vec<u8>,
 ) -> Result<bool, SerdeError> {
-    part.map(|part| serde.serialize_in(context, part, bytes))
-        .transpose()
-        .map(|written| written.is_some())
+    let Some(part) = part else {
+        return Ok(false);
+    };
+    serde.serialize_in(context, part, bytes)?;
+    Ok(true)
 }
 
 pub(crate) struct SinkNode<K, V> {
@@ -155,17 +157,17 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
             (SinkTopic::Named(_), Some(topic)) => topic,
             (SinkTopic::Named(topic), None) => &topic.as_str().into(),
         };
+
         self.key_bytes.clear();
         self.value_bytes.clear();
         let mut target = SerdeContext::of_key(topic, flow.headers);
         let written = write_part(&*self.key, &mut target, flow.key(), &mut self.key_bytes)
             .and_then(|has_key| {
                 target.turn_to_value();
-                Ok((
-                    has_key,
-                    self.value
-                        .write(&mut target, &flow, &mut self.value_bytes)?,
-                ))
+                let has_value = self
+                    .value
+                    .write(&mut target, &flow, &mut self.value_bytes)?;
+                Ok((has_key, has_value))
             });
         let (has_key, has_value) = match written {
             Ok(parts) => parts,
@@ -181,6 +183,7 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
             }
             Err(error) => return Err(error.into()),
         };
+
         let chosen = match &self.partitioner {
             Some(choose) => choose(&record, graph.partition_count(topic)?),
             None => None,
@@ -193,6 +196,7 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
             timestamp: Some(flow.timestamp),
             headers: target.headers(),
         };
+
         let Some(choose) = &self.multicast else {
             send(context, output);
             return Ok(());

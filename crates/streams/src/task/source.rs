@@ -88,7 +88,8 @@ impl<K, V> TimestampExtractor<K, V> {
 pub(crate) trait Reader: Send + Sync {
     fn queue(&self) -> Box<dyn Queue>;
 
-    /// Gives a record the key and value that a store has for it. They stay as they are for a store of other types.
+    /// Rewrites a record's key and value with a store's serdes. They stay as they are for a store
+    /// of other types.
     fn rewrite(&self, record: &mut RawRecord, store: &StoreBuilder) -> Result<(), SerdeError>;
 }
 
@@ -190,13 +191,12 @@ impl<K: 'static, V: 'static> Reader for TypedReader<K, V> {
         ) else {
             return Ok(());
         };
+
         let (key, value) = self.read(record)?;
         let key = key.map(|key| to_bytes(&**keys, &key)).transpose()?;
         let value = value.map(|value| to_bytes(&**values, &value)).transpose()?;
-        (record.key, record.value) = (
-            key.as_deref().map(Blob::from),
-            value.as_deref().map(Blob::from),
-        );
+        record.key = key.as_deref().map(Blob::from);
+        record.value = value.as_deref().map(Blob::from);
         Ok(())
     }
 }
@@ -224,6 +224,7 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
             Ok(parts) => parts,
             Err(error) => return unreadable(graph, node, &raw, Box::new(error)),
         };
+
         let timestamp = raw.timestamp;
         let headers = &raw.headers;
         let context = SerdeContext::of_key(&raw.topic, headers);
@@ -234,6 +235,7 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
         {
             graph.note_key_schema(node, &raw.topic, prefix);
         }
+
         let record = Record {
             key: key.as_ref(),
             value: value.as_ref(),
@@ -248,6 +250,7 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
             Ok(timestamp) => timestamp,
             Err(error) => return Err(graph.fatal(node, source_of(&raw), Box::new(error))),
         };
+
         if timestamp < 0 {
             let before = graph.source.replace(source_of(&raw));
             graph
@@ -322,6 +325,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             return Ok(());
         };
         self.partition_time = self.partition_time.max(timestamp);
+
         let RawRecord {
             topic,
             partition,
@@ -338,6 +342,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             key: raw_key,
             value: raw_value,
         });
+
         let record = Record {
             key: key.as_ref(),
             value: value.as_ref(),

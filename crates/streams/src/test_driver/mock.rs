@@ -126,6 +126,7 @@ impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
                     timestamp,
                     headers,
                 };
+
                 forwarded
                     .borrow_mut()
                     .push((context.node_name().to_owned(), record));

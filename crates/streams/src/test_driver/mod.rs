@@ -65,6 +65,7 @@ impl TopologyTestDriver {
         let stores: Vec<Rc<StoreSlot>> = topology.make_global_stores(&config);
         let global = TaskGraph::new(TaskId::GLOBAL, &config, &[], &stores, now);
         let global = topology.make_task(&topology.global_members(), global)?;
+
         let members: Vec<_> = topology
             .subtopologies()
             .into_iter()
@@ -76,6 +77,7 @@ impl TopologyTestDriver {
         };
         let own = topology.make_stores(&members, &config);
         let task = topology.make_task(&members, TaskGraph::new(id, &config, &own, &stores, now))?;
+
         Ok(Self {
             task,
             global,
@@ -107,16 +109,18 @@ impl TopologyTestDriver {
         topic: &str,
         records: impl IntoIterator<Item = TestRecord<K, V>>,
     ) -> Result<(), TaskError> {
-        records
-            .into_iter()
-            .try_for_each(|record| self.pipe(topic, record))
+        for record in records {
+            self.pipe(topic, record)?;
+        }
+        Ok(())
     }
 
-    /// Puts records of changelogs into the stores, as happens when an application starts anew.
+    /// Puts records of changelogs into the stores, as happens when an application starts again.
     pub fn restore(&mut self, records: &[ProducedRecord]) -> Result<(), TaskError> {
-        records
-            .iter()
-            .try_for_each(|record| self.task.restore(&record.to_raw(self.now)))
+        for record in records {
+            self.task.restore(&record.to_raw(self.now))?;
+        }
+        Ok(())
     }
 
     fn error(&self, cause: BoxError) -> TaskError {
@@ -142,6 +146,7 @@ impl TopologyTestDriver {
         let offset = self.offsets.entry(record.topic.to_string()).or_insert(0);
         record.offset = *offset;
         *offset += 1;
+
         if self.global.reads(&record.topic) {
             self.global.add(record.clone())?;
             while self.global.process(self.now)? {}
@@ -160,7 +165,7 @@ impl TopologyTestDriver {
         while self.task.has_records() {
             let processed = self.task.process(self.now);
             let committed = processed.and_then(|_| self.task.prepare_commit());
-            // What was sent before an error is there to be looked at.
+            // The test can still read what was sent before an error.
             self.collect()?;
             committed?;
         }
@@ -199,7 +204,7 @@ impl TopologyTestDriver {
         std::mem::take(&mut self.produced)
     }
 
-    /// Number of records that operators dropped.
+    /// Returns the number of records that operators dropped.
     pub fn dropped_records(&self) -> u64 {
         self.task.dropped_records() + self.global.dropped_records()
     }
@@ -246,7 +251,7 @@ impl TopologyTestDriver {
         self.context().session_store(name)
     }
 
-    /// Names of all stores, in order.
+    /// Returns the names of all stores, in order.
     pub fn store_names(&self) -> Vec<&str> {
         let graph = &self.task.graph;
         let stores = graph.stores.iter().chain(&graph.global_stores);
@@ -255,7 +260,7 @@ impl TopologyTestDriver {
         names
     }
 
-    /// All entries of a store of any kind, in bytes.
+    /// Returns all entries of a store of any kind, in bytes.
     pub fn store_entries(&self, name: &str) -> Result<Vec<StoreEntry>, OperatorError> {
         self.context().entries(name)
     }

@@ -86,7 +86,7 @@ pub struct ProducedRecord {
     pub key: Option<Vec<u8>>,
     /// The value.
     pub value: Option<Vec<u8>>,
-    /// The timestamp; `None`: when it is sent.
+    /// The timestamp; `None` stands for the time of sending.
     pub timestamp: Option<i64>,
     /// The headers.
     pub headers: Headers,

@@ -67,6 +67,7 @@ impl Topology {
             .enumerate()
             .map(|(i, name)| (*name, i))
             .collect();
+
         let new = |name: &&str| Ranked {
             node: self.node(name).expect("a member of the group"),
             size: 1,
@@ -79,6 +80,7 @@ impl Topology {
                 connect(&mut ranked, index[parent.as_str()], i);
             }
         }
+
         let mut order: Vec<_> = (0..ranked.len()).collect();
         order.sort_by(|&a, &b| rank(&ranked, a).cmp(&rank(&ranked, b)));
         let is_global = members.iter().any(|&member| self.is_global(member));
@@ -107,7 +109,7 @@ fn connect(ranked: &mut [Ranked<'_>], parent: usize, child: usize) {
     grow(ranked, parent, size);
 }
 
-/// Counts what came below a node, for it and all above it.
+/// Adds to the size of a node and of all nodes above it.
 fn grow(ranked: &mut [Ranked<'_>], i: usize, by: usize) {
     ranked[i].size += by;
     for parent in ranked[i].predecessors.items() {
@@ -123,6 +125,7 @@ fn described(ranked: &[Ranked<'_>], i: usize) -> DescribedNode {
             .collect()
     };
     let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
+
     let node = ranked[i].node;
     let what = match &node.kind {
         NodeKind::Source {
@@ -141,6 +144,7 @@ fn described(ranked: &[Ranked<'_>], i: usize) -> DescribedNode {
         )))),
         NodeKind::Sink { topic, .. } => What::Sink(topic.clone()),
     };
+
     DescribedNode {
         name: node.name.clone(),
         what,
@@ -180,6 +184,7 @@ impl fmt::Display for DescribedNode {
                 write!(f, "Sink: {name} (extractor class: chosen for each record)")?
             }
         }
+
         if !matches!(what, What::Sink(_)) {
             write!(f, "\n      --> {}", joined(successors))?;
         }
@@ -200,10 +205,9 @@ impl fmt::Display for TopologyDescription {
                 ""
             };
             writeln!(f, "  Sub-topology: {id}{global}")?;
-            subtopology
-                .nodes
-                .iter()
-                .try_for_each(|node| writeln!(f, "    {node}"))?;
+            for node in &subtopology.nodes {
+                writeln!(f, "    {node}")?;
+            }
             if !subtopology.is_global {
                 writeln!(f)?;
             }
@@ -213,7 +217,8 @@ impl fmt::Display for TopologyDescription {
 }
 
 impl TopologyDescription {
-    /// The topology as a Mermaid flowchart, for READMEs and wikis: topics, nodes and stores.
+    /// Returns the topology as a Mermaid flowchart of topics, nodes and stores, for READMEs and
+    /// wikis.
     pub fn mermaid(&self) -> String {
         let mut chart = "flowchart TD\n".to_owned();
         for (id, subtopology) in self.subtopologies.iter().enumerate() {
@@ -222,10 +227,9 @@ impl TopologyDescription {
                 let _ = writeln!(chart, "    {0}[\"{0}\"]", node.name);
             }
             chart.push_str("  end\n");
-            subtopology
-                .nodes
-                .iter()
-                .for_each(|node| node.draw_edges(&mut chart));
+            for node in &subtopology.nodes {
+                node.draw_edges(&mut chart);
+            }
         }
         chart
     }
@@ -237,27 +241,29 @@ impl DescribedNode {
         let mut edge = |edge: String| {
             let _ = writeln!(chart, "  {edge}");
         };
+
         match &self.what {
             What::Source(pattern, topics) if topics.is_empty() => {
                 edge(format!("t_{name}([\"{pattern}\"]) --> {name}"));
             }
             What::Source(_, topics) => {
-                topics
-                    .iter()
-                    .for_each(|topic| edge(format!("{topic}([\"{topic}\"]) --> {name}")));
+                for topic in topics {
+                    edge(format!("{topic}([\"{topic}\"]) --> {name}"));
+                }
             }
             What::Processor(stores) => {
-                stores
-                    .iter()
-                    .for_each(|store| edge(format!("{name} --- {store}[(\"{store}\")]")));
+                for store in stores {
+                    edge(format!("{name} --- {store}[(\"{store}\")]"));
+                }
             }
             What::Sink(topic) => {
                 let topic = topic.as_deref().unwrap_or("chosen-for-each-record");
                 edge(format!("{name} --> {topic}([\"{topic}\"])"));
             }
         }
-        self.successors
-            .iter()
-            .for_each(|successor| edge(format!("{name} --> {successor}")));
+
+        for successor in &self.successors {
+            edge(format!("{name} --> {successor}"));
+        }
     }
 }

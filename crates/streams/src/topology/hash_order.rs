@@ -18,6 +18,7 @@ fn hash(name: &str) -> u32 {
 pub(crate) fn hash_order<'n>(names: impl IntoIterator<Item = &'n str>) -> Vec<&'n str> {
     let mut names: Vec<_> = names.into_iter().collect();
     let mut capacity = CAPACITY_MIN;
+    // Java's table doubles when it is more than three quarters full.
     while names.len() * 4 > capacity * 3 {
         capacity *= 2;
     }
@@ -63,6 +64,7 @@ impl ShapedSet {
             parent = next;
             next = self.links[current].children[side];
         }
+
         let added = self.links.len();
         self.links.push(Link {
             item,
@@ -98,6 +100,7 @@ impl ShapedSet {
                 link = grandparent;
                 continue;
             }
+
             let mut top = parent;
             if self.links[parent].children[1 - side] == Some(link) {
                 self.rotate(parent, side);
@@ -107,6 +110,7 @@ impl ShapedSet {
             self.links[grandparent].is_red = true;
             self.rotate(grandparent, 1 - side);
         }
+
         if let Some(root) = self.root {
             self.links[root].is_red = false;
         }
@@ -122,6 +126,7 @@ impl ShapedSet {
         if let Some(inner) = inner {
             self.links[inner].parent = Some(link);
         }
+
         let parent = self.links[link].parent;
         self.links[up].parent = parent;
         match parent {
@@ -131,6 +136,7 @@ impl ShapedSet {
             }
             None => self.root = Some(up),
         }
+
         self.links[up].children[side] = Some(link);
         self.links[link].parent = Some(up);
     }

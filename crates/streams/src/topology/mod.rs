@@ -156,7 +156,7 @@ impl Topology {
         self.nodes.iter().find(|node| node.name == name)
     }
 
-    /// What the topology reads, and where it starts without a committed offset.
+    /// Returns what the topology reads, and where it starts without a committed offset.
     pub fn sources(&self) -> impl Iterator<Item = (&Topics, Option<OffsetReset>)> {
         self.nodes.iter().filter_map(|node| match &node.kind {
             NodeKind::Source { topics, reset, .. } => Some((topics, *reset)),
@@ -185,20 +185,20 @@ impl Topology {
     pub(crate) fn groups(&self) -> Vec<Vec<usize>> {
         let mut groups = Groups::new(self.nodes.len());
         for (i, node) in self.nodes.iter().enumerate() {
-            node.parents
-                .iter()
-                .filter_map(|parent| self.index(parent))
-                .for_each(|parent| groups.unite(parent, i));
+            for parent in node.parents.iter().filter_map(|parent| self.index(parent)) {
+                groups.unite(parent, i);
+            }
         }
+
         for store in &self.stores {
             let users: Vec<_> = store
                 .processors
                 .iter()
                 .filter_map(|name| self.index(name))
                 .collect();
-            users
-                .windows(2)
-                .for_each(|pair| groups.unite(pair[0], pair[1]));
+            for pair in users.windows(2) {
+                groups.unite(pair[0], pair[1]);
+            }
         }
         groups.members()
     }
@@ -218,6 +218,7 @@ impl Topology {
                 topics: Topics::Names(names),
                 ..
             } => names.len(),
+            // A pattern may match several topics.
             NodeKind::Source {
                 topics: Topics::Pattern(_),
                 ..
@@ -238,7 +239,7 @@ impl Topology {
             .collect()
     }
 
-    /// Repartition topics and changelogs of the application, by name.
+    /// Returns the repartition topics and changelogs of the application, sorted by name.
     pub fn internal_topics(&self, config: &StreamsConfig) -> Vec<InternalTopic> {
         let full = |name: &str| format!("{}-{name}", config.application_id);
         let read = |topic: &str| {
@@ -256,6 +257,7 @@ impl Topology {
                 .chain(config.topic_settings.clone())
                 .collect(),
         });
+
         let logged = self.stores.iter().filter(|store| {
             store.spec.logged && store.source_topic.is_none() && !store.processors.is_empty()
         });
@@ -264,6 +266,7 @@ impl Topology {
             partitions: None,
             settings: create_time(store.spec.changelog_settings(config)),
         });
+
         let mut topics: Vec<_> = repartition.chain(changelogs).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics
@@ -279,13 +282,8 @@ impl Topology {
 
     /// How much history a versioned store keeps.
     pub(crate) fn history_ms(&self, store: &str) -> Option<i64> {
-        match self
-            .stores
-            .iter()
-            .find(|entry| entry.spec.name == store)?
-            .spec
-            .kind
-        {
+        let entry = self.stores.iter().find(|entry| entry.spec.name == store)?;
+        match entry.spec.kind {
             StoreKind::Versioned { retention_ms } => Some(retention_ms),
             _ => None,
         }
@@ -315,6 +313,7 @@ impl Topology {
             let topics: BTreeSet<_> = topics.flatten().collect();
             let given = |topic: &&String| self.internal_topics.get(*topic).copied().flatten();
             let counts: Vec<_> = topics.iter().map(given).collect();
+
             if counts.iter().all(Option::is_some)
                 && counts.windows(2).any(|pair| pair[0] != pair[1])
             {

@@ -103,9 +103,9 @@ impl Topology {
     ) -> Result<&mut Self, TopologyError> {
         let name = store.name.clone();
         self.insert_store(Arc::new(store))?;
-        processors
-            .iter()
-            .try_for_each(|processor| self.connect(processor, &name))?;
+        for processor in processors {
+            self.connect(processor, &name)?;
+        }
         Ok(self)
     }
 
@@ -115,9 +115,9 @@ impl Topology {
         processor: &str,
         stores: &[&str],
     ) -> Result<&mut Self, TopologyError> {
-        stores
-            .iter()
-            .try_for_each(|store| self.connect(processor, store))?;
+        for store in stores {
+            self.connect(processor, store)?;
+        }
         Ok(self)
     }
 
@@ -144,8 +144,8 @@ impl Topology {
         Ok(self)
     }
 
-    /// Adds a store that every instance has whole. The processor gets each record of the topic and
-    /// fills the store; all other processors can read it.
+    /// Adds a store of which every instance holds a full copy. The processor gets each record of
+    /// the topic and fills the store; all other processors can read it.
     pub fn add_global_store<K, V, P>(
         &mut self,
         store: StoreBuilder,
@@ -214,6 +214,7 @@ impl Topology {
         if parents.is_empty() {
             return bad("nobody", "is not a node");
         }
+
         for parent in parents {
             match self.node(parent).map(|node| &node.kind) {
                 None => return bad(parent, "is not added"),
@@ -262,6 +263,7 @@ impl Topology {
             whole_name(pattern)?;
         }
         self.check_topics(&topics)?;
+
         let kind = NodeKind::Source {
             topics,
             reader,
@@ -352,6 +354,7 @@ impl Topology {
         if names.any(|name| *name == spec.name) {
             return Err(TopologyError::StoreTaken(spec.name.clone()));
         }
+
         self.insert_source(source, topic.into(), reader, None, None)?;
         self.insert_processor(processor, supplier, vec![source.to_owned()], None)?;
         if let Some(TopologyNode {
@@ -384,6 +387,7 @@ impl Topology {
         else {
             return Err(TopologyError::UnknownProcessor(processor.to_owned()));
         };
+
         if !stores.iter().any(|known| known == store) {
             stores.push(store.to_owned());
             entry.processors.push(processor.to_owned());

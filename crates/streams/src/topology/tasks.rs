@@ -50,15 +50,16 @@ impl Topology {
                     .map(|(index, _)| index),
             )
         };
+
         let schemas = graph.key_schemas.get_mut();
         if !graph.stores.is_empty() {
-            sources(&|_| true)
-                .into_iter()
-                .for_each(|source| schemas.join(&[source]));
+            for source in sources(&|_| true) {
+                schemas.join(&[source]);
+            }
         }
-        self.copartitioned
-            .iter()
-            .for_each(|joined| schemas.join(&sources(&|name| joined.contains(name))));
+        for joined in &self.copartitioned {
+            schemas.join(&sources(&|name| joined.contains(name)));
+        }
     }
 
     fn make_nodes(&self, members: &[usize], config: &StreamsConfig) -> Vec<NodeSlot> {
@@ -67,6 +68,7 @@ impl Topology {
             .enumerate()
             .map(|(i, &member)| (&*self.nodes[member].name, i))
             .collect();
+
         let new = |&member: &usize| {
             let node = &self.nodes[member];
             let (made, stores, handles_errors) = match &node.kind {
@@ -79,7 +81,10 @@ impl Topology {
                 NodeKind::Sink { supplier, .. } => (supplier(), Vec::new(), false),
             };
             let made = match config.interceptor.clone().filter(|_| handles_errors) {
-                Some(interceptor) => Box::new(Intercepted(made, interceptor)),
+                Some(interceptor) => Box::new(Intercepted {
+                    node: made,
+                    interceptor,
+                }),
                 None => made,
             };
             NodeSlot {
@@ -91,6 +96,7 @@ impl Topology {
                 node: RefCell::new(made),
             }
         };
+
         let mut nodes: Vec<_> = members.iter().map(new).collect();
         for (i, &member) in members.iter().enumerate() {
             for parent in &self.nodes[member].parents {
@@ -114,27 +120,22 @@ impl Topology {
                 continue;
             };
             for name in hash_order(stores.iter().map(String::as_str)) {
-                let is_open = opened.iter().any(|slot| slot.spec.name == name);
-                let entry = self
-                    .stores
-                    .iter()
-                    .find(|entry| entry.spec.name == name && !is_open);
-                if let Some(entry) = entry {
-                    let source = entry
-                        .source_topic
-                        .as_ref()
-                        .map(|topic| self.full_topic(topic, config).into());
-                    let mut slot = StoreSlot::new(
-                        entry.spec.clone(),
-                        (entry.changelog(config), source),
-                        config,
-                    );
-                    slot.source = entry
-                        .source_topic
-                        .as_ref()
-                        .and_then(|topic| self.reader_of(topic));
-                    opened.push(Rc::new(slot));
+                if opened.iter().any(|slot| slot.spec.name == name) {
+                    continue;
                 }
+                let Some(entry) = self.stores.iter().find(|entry| entry.spec.name == name) else {
+                    continue;
+                };
+
+                let source_topic = entry.source_topic.as_ref();
+                let source = source_topic.map(|topic| self.full_topic(topic, config).into());
+                let mut slot = StoreSlot::new(
+                    entry.spec.clone(),
+                    (entry.changelog(config), source),
+                    config,
+                );
+                slot.source = source_topic.and_then(|topic| self.reader_of(topic));
+                opened.push(Rc::new(slot));
             }
         }
         opened
@@ -183,7 +184,7 @@ impl Topology {
         }
     }
 
-    /// A topic's name with the application's id in front if it is internal.
+    /// Returns a topic's name, with the application's id in front if it is internal.
     pub(crate) fn full_topic(&self, topic: &str, config: &StreamsConfig) -> String {
         if self.internal_topics.contains_key(topic) {
             format!("{}-{topic}", config.application_id)

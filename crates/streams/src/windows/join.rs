@@ -30,9 +30,9 @@ impl JoinWindows {
         }
     }
 
-    /// What Kafka's deprecated `JoinWindows.of` does: left and outer joins send a result without
-    /// partner at once, and another one when the partner comes. For applications that have to go on
-    /// as they were.
+    /// The windows of Kafka's deprecated `JoinWindows.of`, for applications that must keep their
+    /// behaviour. Left and outer joins send a result without a partner at once, and another one
+    /// when the partner comes.
     pub fn eager(difference: Duration) -> Self {
         let windows = Self::of_difference(difference);
         Self {

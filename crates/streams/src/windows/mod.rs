@@ -13,8 +13,8 @@ pub use self::session::SessionWindows;
 pub use self::sliding::SlidingWindows;
 pub use self::time::{TimeWindows, UnlimitedWindows};
 
-/// A span of time in milliseconds. Whether its end belongs to it depends on the kind of window: not
-/// for time windows, but for sliding ones and sessions.
+/// A span of time in milliseconds. The end belongs to sliding windows and sessions, but not to time
+/// windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Window {
     /// Its start.
@@ -81,7 +81,7 @@ pub enum EmitStrategy {
     OnWindowClose,
 }
 
-/// Milliseconds of a duration; those beyond `i64` are as good as for ever.
+/// Returns the milliseconds of a duration, at most `i64::MAX`.
 pub(crate) fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }

@@ -33,7 +33,7 @@ pub(crate) struct SourceSpec {
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub store: Arc<StoreBuilder>,
-    /// Whether it is needed, as far as later calls decide that.
+    /// Whether the store is needed. Later calls of the DSL may still turn this on.
     pub is_needed: Switch,
 }
 
@@ -51,9 +51,9 @@ pub(crate) struct ProcessorSpec {
     pub supplier: Supplier,
     /// Stores that are added with it.
     pub stores: Vec<Connection>,
-    /// Names of others' stores that it uses.
+    /// Names of other operators' stores that it uses.
     pub uses: Vec<String>,
-    /// How much history those must keep.
+    /// How much history the stores in `uses` must keep.
     pub needs_history_ms: Option<i64>,
 }
 
@@ -107,7 +107,7 @@ pub(crate) struct Repartition {
     pub sink_supplier: Supplier,
     pub source: String,
     pub reader: Arc<dyn Reader>,
-    /// Whether several of one stream may share a topic.
+    /// Whether it may share its topic with other repartitions of the same stream.
     pub can_share: bool,
     pub keeps_null_keys: bool,
 }
@@ -118,7 +118,7 @@ pub(crate) struct StreamJoin {
     pub this: ProcessorSpec,
     pub other: ProcessorSpec,
     pub merge: ProcessorSpec,
-    /// Instead of all three, for a stream that is joined with itself.
+    /// Replaces `this`, `other` and `merge` if a stream is joined with itself.
     pub self_join: ProcessorSpec,
     pub is_self_join: bool,
 }

@@ -1,4 +1,4 @@
-//! What the DSL's calls leave behind: a graph of operators, in the order of the calls.
+//! The graph of operators that the DSL's calls build, in the order of the calls.
 //!
 //! Names are numbered when an operator is called, edges may still change afterwards (topics that
 //! two operators share, optimisations), and `write` turns it all into a topology. The numbers, the
@@ -26,17 +26,17 @@ pub(crate) struct GraphNode {
     pub traits: Traits,
     children: Vec<GraphId>,
     parents: Vec<GraphId>,
-    /// Nodes are written in this order, as far as their parents are written.
+    /// Nodes are written in this order, but never before their parents.
     priority: usize,
 }
 
-/// What optimisations and checks want to know of an operator.
+/// The properties of an operator that optimisations and checks need.
 #[derive(Clone, Default)]
 pub(crate) struct Traits {
     pub changes_key: bool,
     pub changes_value: bool,
     pub merges: bool,
-    /// Whether its table is versioned; `None`: as its parents' are.
+    /// Whether its table is versioned; `None` if it inherits that from its parents.
     pub versioned: Option<bool>,
     /// How long after a window's end its results can still change.
     pub grace_ms: Option<i64>,
@@ -58,9 +58,9 @@ pub(crate) struct Graph {
     pub copartitioned: Vec<std::collections::BTreeSet<String>>,
     /// Topics of foreign-key joins; repartition topics have nodes of their own.
     pub internal_topics: Vec<String>,
-    /// Names of stores and topics that nobody has chosen.
+    /// Names of stores and topics that the user has not chosen.
     pub generated_names: Vec<String>,
-    /// The first call that cannot be: `build` returns it.
+    /// The error of the first invalid call, which `build` returns.
     error: Option<TopologyError>,
 }
 
@@ -89,7 +89,7 @@ impl Graph {
         }
     }
 
-    /// Takes the next number.
+    /// Returns `prefix` followed by the next number.
     pub(crate) fn generate(&mut self, prefix: &str) -> String {
         self.next_name += 1;
         format!("{prefix}{:010}", self.next_name - 1)
@@ -99,19 +99,19 @@ impl Graph {
         self.generate(&format!("{prefix}STATE-STORE-"))
     }
 
-    /// Uses the chosen name; a number is taken all the same.
+    /// Returns the chosen name, or else a generated one. Either case uses up a number.
     pub(crate) fn name_or_generate(&mut self, chosen: Option<&str>, prefix: &str) -> String {
         let generated = self.generate(prefix);
         chosen.map_or(generated, str::to_owned)
     }
 
-    /// The same, with something behind a chosen name.
+    /// Like [`Self::name_or_generate`], but appends `suffix` to a chosen name.
     pub(crate) fn suffixed(&mut self, chosen: Option<&str>, suffix: &str, prefix: &str) -> String {
         let generated = self.generate(prefix);
         chosen.map_or(generated, |name| format!("{name}{suffix}"))
     }
 
-    /// Notes a call that cannot be; the first one counts.
+    /// Notes an invalid call. Only the first error is kept.
     pub(crate) fn fail(&mut self, error: TopologyError) {
         self.error.get_or_insert(error);
     }
@@ -139,11 +139,14 @@ impl Graph {
             parents: Vec::new(),
             priority: 0,
         });
-        parents.iter().for_each(|&parent| self.attach(parent, id));
+
+        for &parent in parents {
+            self.attach(parent, id);
+        }
         id
     }
 
-    /// Puts an operator below one more parent, and gives it its place in the order anew.
+    /// Puts an operator below one more parent, and moves it to the end of the order.
     pub(crate) fn attach(&mut self, parent: GraphId, child: GraphId) {
         self.link(parent, child);
         self.nodes[child].priority = self.next_priority;
@@ -179,7 +182,9 @@ impl Graph {
                 .key_changers
                 .iter_mut()
                 .find(|(known, _)| *known == changer);
-            if let Some((_, repartitions)) = entry.filter(|(_, known)| !known.contains(&id)) {
+            if let Some((_, repartitions)) = entry
+                && !repartitions.contains(&id)
+            {
                 repartitions.push(id);
             }
         } else if node.traits.merges && !self.merges.contains(&id) {
@@ -187,7 +192,7 @@ impl Graph {
         }
     }
 
-    /// The operator above that changes keys, unless values change in between.
+    /// Returns the operator above that changes keys; `None` if values change in between.
     fn key_changer_of(&self, id: GraphId) -> Option<GraphId> {
         let changes = |node: GraphId| self.nodes[node].traits.changes_key;
         let either = |node: GraphId| changes(node) || self.nodes[node].traits.changes_value;
@@ -195,7 +200,7 @@ impl Graph {
         (self.find_above(id, &either) == Some(changer)).then_some(changer)
     }
 
-    /// The first match among the operator and all above it, depth first.
+    /// Returns the first match among the operator and all above it, depth first.
     fn find_above(&self, id: GraphId, matches: &dyn Fn(GraphId) -> bool) -> Option<GraphId> {
         if matches(id) {
             return Some(id);
@@ -206,7 +211,8 @@ impl Graph {
             .find_map(|&parent| self.find_above(parent, matches))
     }
 
-    /// How long results of the windows above can still change; `None` if there are none.
+    /// Returns how long results of the windows above can still change; `None` if there are no
+    /// windows.
     pub(crate) fn window_grace_ms(&self, id: GraphId) -> Option<i64> {
         let node = &self.nodes[id];
         if node.traits.grace_ms.is_some() {
@@ -240,7 +246,7 @@ impl Graph {
         self.generated_names.push(name);
     }
 
-    /// The chosen name of a store, or a generated one, and whether it was chosen.
+    /// Returns the chosen name of a store, or a generated one, and whether it was chosen.
     pub(crate) fn store_name(&mut self, chosen: Option<&str>, prefix: &str) -> (String, bool) {
         if let Some(name) = chosen {
             return (name.to_owned(), true);

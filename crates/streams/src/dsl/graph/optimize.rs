@@ -27,6 +27,7 @@ impl Graph {
             let Kind::Source(source) = &self.nodes[id].kind else {
                 continue;
             };
+
             let topics = source.topics.clone();
             let overlaps = |(other, _): &&(Topics, GraphId)| match (other, &topics) {
                 (Topics::Names(known), Topics::Names(new)) => {
@@ -39,6 +40,7 @@ impl Graph {
                 known.push((topics, id));
                 continue;
             };
+
             if same_set(first_topics, &topics) {
                 let first = *first;
                 self.take_children(first, id);
@@ -91,6 +93,7 @@ impl Graph {
             let Kind::StreamJoin(join) = &mut self.nodes[id].kind else {
                 continue;
             };
+
             join.is_self_join = true;
             let name = join.other_windowed.clone();
             let other = self.nodes[parent]
@@ -151,6 +154,7 @@ impl Graph {
             super::Traits::default(),
         );
         self.nodes[shared].priority = self.nodes[changer].priority;
+
         for &replaced in repartitions {
             let below = |node: GraphId| self.nodes[node].parents.contains(&changer);
             let Some(child) = self.find_above(replaced, &below) else {
@@ -158,22 +162,26 @@ impl Graph {
             };
             self.link(shared, child);
             self.unlink(changer, child);
+
             let parents = self.nodes[replaced].parents.clone();
             for child in self.nodes[replaced].children.clone() {
-                parents.iter().for_each(|&parent| self.link(parent, child));
+                for &parent in &parents {
+                    self.link(parent, child);
+                }
             }
-            parents
-                .iter()
-                .for_each(|&parent| self.unlink(parent, replaced));
+            for &parent in &parents {
+                self.unlink(parent, replaced);
+            }
             for child in self.nodes[replaced].children.clone() {
                 self.unlink(replaced, child);
             }
             self.rename_copartitioned(replaced, &shared_name);
         }
+
         self.link(changer, shared);
     }
 
-    /// The topic's nodes under new names: Kafka takes three more numbers for them.
+    /// Returns the topic's nodes under new names, for which Kafka takes three more numbers.
     fn shared(&mut self, first: GraphId) -> Option<(String, Repartition)> {
         let Kind::Repartition(first) = &self.nodes[first].kind else {
             return None;
@@ -205,8 +213,8 @@ fn same_set(a: &Topics, b: &Topics) -> bool {
 }
 
 impl Graph {
-    /// A topic between two sub-topologies. Its nodes are named after it, unless nobody has named it
-    /// either: then they have numbers.
+    /// Describes a topic between two sub-topologies. Its nodes are named after the topic, unless
+    /// the topic's name is generated: then they get numbered names.
     pub(crate) fn repartition(
         &mut self,
         prefix: &str,
@@ -221,6 +229,7 @@ impl Graph {
                 format!("{topic}-{part}")
             }
         };
+
         let sink = self.generate("KSTREAM-SINK-");
         let filter = self.generate("KSTREAM-FILTER-");
         let source = self.generate("KSTREAM-SOURCE-");
@@ -248,7 +257,7 @@ pub(crate) fn repartition_topic(prefix: &str) -> String {
     }
 }
 
-/// Whether a name is that of an operator or store of a stream that nobody has named.
+/// Returns whether a name was generated for a stream's operator or store.
 fn is_generated(name: &str) -> bool {
     let number = name
         .strip_prefix("KSTREAM")

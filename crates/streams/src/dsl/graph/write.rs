@@ -15,9 +15,11 @@ impl Graph {
         if let Some(error) = self.error.take() {
             return Err(error);
         }
+
         self.merge_sources()?;
         self.optimize(config.optimization);
         self.enable_versioned_semantics()?;
+
         let mut topology = Topology::new();
         topology
             .internal_topics
@@ -26,6 +28,7 @@ impl Graph {
             self.write(id, config, &mut topology)?;
         }
         topology.copartitioned = std::mem::take(&mut self.copartitioned);
+
         topology.check_copartitioning()?;
         if config.explicit_names && !self.generated_names.is_empty() {
             return Err(TopologyError::GeneratedNames(
@@ -61,11 +64,13 @@ impl Graph {
                 .filter(|&&parent| self.is_versioned(parent))
             {
                 let name = &self.nodes[parent].name;
-                let switches = node.traits.versioned_semantics.iter();
-                let matching = switches
-                    .filter(|(wanted, _)| wanted.as_ref().is_none_or(|wanted| wanted == name));
-                matching.for_each(|(_, switch)| switch.set());
+                for (wanted, switch) in &node.traits.versioned_semantics {
+                    if wanted.as_ref().is_none_or(|wanted| wanted == name) {
+                        switch.set();
+                    }
+                }
             }
+
             if node.traits.suppresses && self.is_versioned_above(id) {
                 return Err(TopologyError::VersionedSuppress);
             }
@@ -130,6 +135,7 @@ fn write_processor(
         topology.insert_store(connection.store.clone())?;
         topology.connect(&processor.name, &connection.store.name)?;
     }
+
     let needed = processor.needs_history_ms;
     for store in &processor.uses {
         topology.connect(&processor.name, store)?;
@@ -156,6 +162,7 @@ fn write_table(
         spec,
         processor,
     } = table;
+
     topology.insert_source(
         source,
         spec.topics.clone(),
@@ -164,6 +171,7 @@ fn write_table(
         None,
     )?;
     write_processor(processor, vec![source.clone()], topology)?;
+
     if config.optimization.reuse_source_topics {
         for connection in processor
             .stores
@@ -192,6 +200,7 @@ fn write_repartition(
         ..
     } = repartition;
     topology.internal_topics.insert(topic.clone(), *partitions);
+
     let mut parents = parents;
     if let Some(filter) = filter {
         let supplier = if repartition.keeps_null_keys {
@@ -202,6 +211,7 @@ fn write_repartition(
         topology.insert_processor(filter, supplier, parents, None)?;
         parents = vec![filter.clone()];
     }
+
     topology.insert_sink(sink, Some(topic.clone()), sink_supplier.clone(), parents)?;
     topology.insert_source(source, topic.as_str().into(), reader.clone(), None, None)
 }
@@ -210,6 +220,7 @@ fn write_stream_join(join: &StreamJoin, topology: &mut Topology) -> Result<(), T
     if join.is_self_join {
         return write_processor(&join.self_join, vec![join.this_windowed.clone()], topology);
     }
+
     write_processor(&join.this, vec![join.this_windowed.clone()], topology)?;
     write_processor(&join.other, vec![join.other_windowed.clone()], topology)?;
     write_processor(
@@ -237,10 +248,11 @@ fn write_table_join(join: &TableJoin, topology: &mut Topology) -> Result<(), Top
         vec![join.this.name.clone(), join.other.name.clone()],
         topology,
     )?;
+
     for side in [&join.this, &join.other] {
-        side.uses
-            .iter()
-            .try_for_each(|store| topology.connect(&side.name, store))?;
+        for store in &side.uses {
+            topology.connect(&side.name, store)?;
+        }
     }
     Ok(())
 }

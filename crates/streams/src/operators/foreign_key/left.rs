@@ -87,12 +87,14 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
         let Some(key) = flow.key::<K>() else {
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
+
         let value = flow.value::<V>();
         let old = self.foreign_key(key, flow.old())?;
         let new = self.foreign_key(key, value)?;
         let hash = self.hash(value)?;
         let row = (key, &hash);
         let quietly = Instruction::DeleteQuietly;
+
         if self.is_left {
             if value.is_none() && flow.old::<V>().is_none() {
                 return Ok(());
@@ -109,6 +111,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
                 (new.as_ref(), Instruction::AnswerAlways),
             );
         }
+
         if value.is_some() && new.is_none() {
             context.drop_record("its value has no foreign key");
         }
@@ -156,20 +159,20 @@ impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node
             headers: &headers,
             ..flow
         };
+
         let current = self
             .table
             .get_forwarded(context, key)?
             .value
             .map(|(value, _)| value);
+
+        // A response is superseded only if neither its hash nor its foreign key fits the row as it
+        // is now. See `origin` for why the hash alone does not suffice.
         let hash = self.subscribe.hash(current.as_ref())?;
         if hash != response.hash {
             let foreign_key = self.subscribe.foreign_key(key, current.as_ref())?;
-            if origin
-                != Some(Origin::of(
-                    &self.subscribe.foreign_key,
-                    foreign_key.as_ref(),
-                )?)
-            {
+            let current_origin = Origin::of(&self.subscribe.foreign_key, foreign_key.as_ref())?;
+            if origin != Some(current_origin) {
                 context.skip_superseded();
                 if origin == Some(Origin::NoForeignKey) && !self.subscribe.is_left {
                     // This response was to delete the joined row. The row's new subscription is answered
@@ -185,6 +188,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node
                 return Ok(());
             }
         }
+
         let is_deleted = response.value.is_none() && !(self.subscribe.is_left && current.is_some());
         let joined = if is_deleted {
             None

@@ -18,7 +18,7 @@ fn finish(mut h: u64) -> u64 {
     h ^ (h >> 33)
 }
 
-/// Up to 8 bytes, the first being the lowest.
+/// Reads up to 8 bytes as a little-endian number.
 fn little_endian(bytes: &[u8]) -> u64 {
     bytes
         .iter()
@@ -26,7 +26,7 @@ fn little_endian(bytes: &[u8]) -> u64 {
         .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// The hash as 16 bytes.
+/// Returns the hash as 16 bytes.
 pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
     let mut h1 = SEED;
     let mut h2 = SEED;
@@ -45,10 +45,12 @@ pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
             .wrapping_mul(5)
             .wrapping_add(0x3849_5ab5);
     }
+
     let rest = blocks.remainder();
     let (low, high) = rest.split_at(rest.len().min(8));
     h1 ^= mix_first(little_endian(low));
     h2 ^= mix_second(little_endian(high));
+
     h1 ^= data.len() as u64;
     h2 ^= data.len() as u64;
     h1 = h1.wrapping_add(h2);
@@ -56,6 +58,7 @@ pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
     (h1, h2) = (finish(h1), finish(h2));
     h1 = h1.wrapping_add(h2);
     h2 = h2.wrapping_add(h1);
+
     let mut hash = [0; 16];
     hash[..8].copy_from_slice(&h1.to_be_bytes());
     hash[8..].copy_from_slice(&h2.to_be_bytes());

@@ -37,6 +37,7 @@ impl<K: 'static, F: 'static> Node for Receive<K, F> {
         else {
             return Ok(());
         };
+
         match flow.key::<F>() {
             Some(foreign_key) => {
                 let mut row = prefix(&self.foreign_key, foreign_key)?;
@@ -71,6 +72,7 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
         let Some(subscription) = flow.value::<Subscription<K>>() else {
             return Ok(());
         };
+
         let found = flow
             .key::<F>()
             .map(|key| self.table.get_forwarded(context, key))
@@ -79,6 +81,7 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
         let timestamp = found.as_ref().map_or(flow.timestamp, |(_, timestamp)| {
             flow.timestamp.max(*timestamp)
         });
+
         let value = match subscription.instruction {
             Instruction::DeleteQuietly => return Ok(()),
             Instruction::AnswerIfFound if found.is_none() => return Ok(()),
@@ -90,6 +93,7 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
             value,
             partition: subscription.partition,
         };
+
         let subscribed = flow
             .key::<F>()
             .filter(|_| !subscription.instruction.deletes());
@@ -106,7 +110,7 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
     }
 }
 
-/// Sends each change of the right table to all who have subscribed.
+/// Sends each change of the right table to all subscribers of its key.
 pub(crate) struct Announce<K, F, U> {
     pub store: String,
     pub foreign_key: SharedSerde<F>,
@@ -124,6 +128,7 @@ impl<K: 'static, F: 'static, U: Clone + 'static> Node for Announce<K, F, U> {
             context.drop_record("it is older than the key's latest update");
             return Ok(());
         }
+
         let fits = |kind| matches!(kind, StoreKind::KeyValue { .. });
         let store = Handle::open(*context, &self.store, "subscription store", fits)?;
         let store = KeyValueStore::<Vec<u8>, Subscription<K>>(store);
@@ -132,6 +137,7 @@ impl<K: 'static, F: 'static, U: Clone + 'static> Node for Announce<K, F, U> {
             headers: &headers,
             ..flow
         };
+
         for entry in store.prefix_scan(&prefix(&self.foreign_key, foreign_key)?) {
             let (_, subscription) = entry?;
             let Subscription {

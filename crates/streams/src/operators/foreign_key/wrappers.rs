@@ -1,4 +1,4 @@
-//! What goes to the right table and what comes back, as bytes.
+//! The byte formats of subscriptions and responses.
 //!
 //! The first byte is the version, with its highest bit set if there is no hash, that is: if the
 //! left row is deleted.
@@ -43,7 +43,7 @@ impl Instruction {
     }
 }
 
-/// A left row's wish to know of a right value.
+/// A left row's request for a right value and its later changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Subscription<K> {
     pub hash: Hash,
@@ -82,6 +82,7 @@ impl<K> SubscriptionSerde<K> {
         let (instruction, rest) = rest.split_first()?;
         let instruction = Instruction::from_byte(*instruction)?;
         let (hash, rest) = read_hash(*head, rest)?;
+
         let (key, partition) = match head & !NO_HASH {
             0 => (rest, None),
             SUBSCRIPTION_VERSION => {
@@ -133,7 +134,7 @@ impl<K> Serde<Subscription<K>> for SubscriptionSerde<K> {
 pub(crate) struct Response<V> {
     pub hash: Hash,
     pub value: Option<V>,
-    /// Partition of the left row; not on the topic.
+    /// Partition of the left row. It is not serialized.
     pub partition: Option<i32>,
 }
 
@@ -143,10 +144,10 @@ impl<V> Serde<Response<V>> for ResponseSerde<V> {
     fn serialize(&self, response: &Response<V>, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
         write_head(RESPONSE_VERSION, &response.hash, bytes);
         bytes.extend(response.hash.iter().flatten());
-        response
-            .value
-            .as_ref()
-            .map_or(Ok(()), |value| self.0.serialize(value, bytes))
+        if let Some(value) = &response.value {
+            self.0.serialize(value, bytes)?;
+        }
+        Ok(())
     }
 
     fn deserialize(&self, bytes: &[u8]) -> Result<Response<V>, SerdeError> {
@@ -155,6 +156,7 @@ impl<V> Serde<Response<V>> for ResponseSerde<V> {
         if head & !NO_HASH != RESPONSE_VERSION {
             return Err(damaged());
         }
+
         let value = if value.is_empty() {
             None
         } else {

@@ -83,24 +83,19 @@ impl StreamThread {
             } else {
                 Err(QueryError::NotActive(0))
             };
-            return Some(
-                [(
-                    0,
-                    value.map(|value| Answer {
-                        value,
-                        position: Position::new(),
-                    }),
-                )]
-                .into(),
-            );
+            let answer = value.map(|value| Answer {
+                value,
+                position: Position::new(),
+            });
+            return Some([(0, answer)].into());
         }
+
         let mut answers = Answers::new();
         for (&task, &role) in self.assigned.as_ref()? {
-            let is_wanted = terms
-                .partition
-                .map_or(role == Role::Active || terms.allows_stale, |it| {
-                    it == task.partition
-                });
+            let is_wanted = match terms.partition {
+                Some(partition) => partition == task.partition,
+                None => role == Role::Active || terms.allows_stale,
+            };
             if is_wanted && self.plan.part(task).stores.contains(&terms.store) {
                 answers.insert(task.partition, self.answer_for(task, terms, read));
             }
@@ -115,18 +110,18 @@ impl StreamThread {
         read: Read<'_, T>,
     ) -> Result<Answer<T>, QueryError> {
         let mut position = Position::new();
-        let stores =
-            match (self.active.get(&task), self.restorer.followers.get(&task)) {
-                (Some(active), _) => {
-                    let inputs = active.inputs.iter();
-                    position.extend(inputs.filter_map(|it| {
-                        Some((it.partition.clone(), it.position(&active.task)? - 1))
-                    }));
-                    &active.stores
-                }
-                (None, Some(follower)) if terms.allows_stale => &follower.stores,
-                (None, _) => return Err(QueryError::NotActive(task.partition)),
-            };
+        let stores = match (self.active.get(&task), self.restorer.followers.get(&task)) {
+            (Some(active), _) => {
+                let inputs = active.inputs.iter();
+                position.extend(inputs.filter_map(|input| {
+                    Some((input.partition.clone(), input.position(&active.task)? - 1))
+                }));
+                &active.stores
+            }
+            (None, Some(follower)) if terms.allows_stale => &follower.stores,
+            (None, _) => return Err(QueryError::NotActive(task.partition)),
+        };
+
         for (partition, offset) in &terms.bound {
             if self.plan.reader_of(partition) == Some(task)
                 && position.get(partition).unwrap_or(&-1) < offset
@@ -134,6 +129,7 @@ impl StreamThread {
                 return Err(QueryError::NotUpToBound(partition.clone()));
             }
         }
+
         Ok(Answer {
             value: self.read(task, &stores.slots, read)?,
             position,

@@ -203,10 +203,11 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
             let Some(part) = part else { return vec![0] };
             partitions
                 .iter()
-                .filter(|it| part.inputs.contains_key(&it.topic))
-                .map(|it| it.partition)
+                .filter(|input| part.inputs.contains_key(&input.topic))
+                .map(|input| input.partition)
                 .collect()
         };
+
         let mut instances = BTreeMap::new();
         for thread in self.application.read(|board| board.endpoints.clone()) {
             let new = Instance {
@@ -215,13 +216,15 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
             };
             let instance = instances.entry(thread.address).or_insert(new);
             instance.active.extend(own(&thread.active));
-            instance
-                .standby
-                .extend(part.into_iter().flat_map(|_| own(&thread.standby)));
+            // A global store has no standbys.
+            if part.is_some() {
+                instance.standby.extend(own(&thread.standby));
+            }
         }
+
         Ok(instances
             .into_values()
-            .filter(|it| !it.active.is_empty() || !it.standby.is_empty())
+            .filter(|instance| !instance.active.is_empty() || !instance.standby.is_empty())
             .collect())
     }
 
@@ -231,15 +234,15 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         let instances = self.instances()?;
         let active = instances
             .iter()
-            .find(|it| it.active.contains(&partition))
-            .map(|it| it.address.clone());
+            .find(|instance| instance.active.contains(&partition))
+            .map(|instance| instance.address.clone());
         let standbys = instances
             .into_iter()
-            .filter(|it| it.standby.contains(&partition));
+            .filter(|instance| instance.standby.contains(&partition));
         Ok(KeyMetadata {
             partition,
             active,
-            standbys: standbys.map(|it| it.address).collect(),
+            standbys: standbys.map(|instance| instance.address).collect(),
         })
     }
 
@@ -266,6 +269,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         let Some(part) = self.part()? else {
             return Ok(0);
         };
+
         let count = self
             .application
             .read(|board| part.task_count(&board.counts))
@@ -279,6 +283,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
                 let wanted = std::any::type_name::<(K, V)>();
                 QueryError::Store(OperatorError::StoreHoldsOther { store, wanted }.into())
             })?;
+
         let mut bytes = to_bytes(&**serde, key).map_err(|error| QueryError::Store(error.into()))?;
         bytes.truncate(serde.partition_prefix(&bytes).unwrap_or(usize::MAX));
         Ok(self
@@ -316,7 +321,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
             answer => answers
                 .into_values()
                 .flatten()
-                .find(|it| is_found(&it.value))
+                .find(|other| is_found(&other.value))
                 .map_or(answer, Ok),
         }
     }
@@ -325,18 +330,20 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         &self,
         read: impl Fn(&StoreReader<'_>, &str) -> ProcessResult<T> + Send + Sync + 'static,
     ) -> Result<Answers<T>, QueryError> {
+        // Every thread has all global stores, so one of them answers for those.
         let asked_max = if self.part()?.is_some() {
             usize::MAX
         } else {
             1
         };
+
         let query = Arc::new((self.terms.clone(), read));
         let (reply, mut replies) = mpsc::unbounded_channel();
         let asked = self.application.read(move |board| {
             for thread in board.threads.values().take(asked_max) {
                 let query = query.clone();
                 let reply = reply.clone();
-                let needs_commit = query.0.needs_commit;
+                let needs_commit = self.terms.needs_commit;
                 // A thread that has ended drops the question, and a caller that has gone drops the answer.
                 let mut question: Question = Box::new(move |thread| {
                     let (terms, read) = &*query;
@@ -350,6 +357,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
             }
             board.threads.len().min(asked_max)
         });
+
         let mut answers = Answers::new();
         for _ in 0..asked.max(1) {
             answers.extend(
@@ -360,6 +368,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
                     .ok_or(QueryError::NotRunning)?,
             );
         }
+
         match self.terms.partition {
             Some(partition) if answers.is_empty() => Err(QueryError::NotPresent(partition)),
             _ => Ok(answers),

@@ -1,4 +1,4 @@
-//! The way of a task through a thread: assigned, looked up, restored, running, and given up.
+//! The life of a task in a thread: assigned, looked up, restored, running, and given up.
 //!
 //! Stores stay open when a task changes between active and standby.
 
@@ -38,6 +38,7 @@ impl StreamThread {
             .filter_map(|(task, role)| Some((self.plan.task_id(task)?, role)))
             .collect();
         tracing::info!(thread = self.name, active = ?tasks.active, standby = ?tasks.standby, warmup = ?tasks.warmup, "tasks are assigned");
+
         if self
             .active
             .keys()
@@ -62,12 +63,16 @@ impl StreamThread {
                 self.application.call_out(|| active.close(&self.consumer)),
             );
         }
+
         self.suspend_followers(|task, role| kept.get(&task) != Some(&role));
-        let mut gone = self
+        let gone = self
             .restorer
             .followers
             .extract_if(.., |task, _| !kept.contains_key(task));
-        Ok(gone.try_for_each(|(_, follower)| follower.stores.close())?)
+        for (_, follower) in gone {
+            follower.stores.close()?;
+        }
+        Ok(())
     }
 
     /// Makes these followers wait for a new look-up, and drops the look-up that is under way.
@@ -82,7 +87,10 @@ impl StreamThread {
                 self.restorer.keep(task, follower.stores);
             }
         }
-        (self.lookup, self.last.lookup, self.last.report) = (JoinSet::new(), None, None);
+
+        self.lookup = JoinSet::new();
+        self.last.lookup = None;
+        self.last.report = None;
     }
 
     /// Takes the result of a look-up, and starts the next one if tasks need it.
@@ -93,6 +101,7 @@ impl StreamThread {
         let Some(assigned) = self.assigned.as_ref().filter(|_| self.lookup.is_empty()) else {
             return Ok(());
         };
+
         let since = self.last.lookup.map_or(Duration::MAX, |at| at.elapsed());
         let interval = if self.knows_topics && self.unanswered_since.is_none() {
             self.lookup_interval
@@ -100,7 +109,8 @@ impl StreamThread {
             RETRY_PAUSE
         };
         let is_due = since >= interval && self.obstacle.is_none();
-        let needs_it = |task: TaskId| match self.restorer.role(task) {
+
+        let needs_lookup = |task: TaskId| match self.restorer.role(task) {
             // The topics of this version may gain partitions, too.
             None if self.lacks_input_of(task) => is_due,
             None => !self.active.contains_key(&task),
@@ -109,7 +119,8 @@ impl StreamThread {
             }
         };
         let tasks = assigned.iter().map(|(task, role)| (*task, *role));
-        let tasks: BTreeMap<_, _> = tasks.filter(|(task, _)| needs_it(*task)).collect();
+        let tasks: BTreeMap<_, _> = tasks.filter(|(task, _)| needs_lookup(*task)).collect();
+
         if (is_due || (!tasks.is_empty() && since >= RETRY_PAUSE))
             && let Some(member) = self.member.as_ref().and_then(StreamsMember::group_metadata)
         {
@@ -126,11 +137,14 @@ impl StreamThread {
         Ok(())
     }
 
+    /// Applies the result of a look-up: its tasks begin to restore, and running tasks learn of
+    /// changed inputs.
     pub(super) fn looked_up(
         &mut self,
         found: Result<Result<Lookup, StreamsError>, JoinError>,
     ) -> Result<(), StreamsError> {
-        (self.last.lookup, self.last.report) = (Some(Instant::now()), None);
+        self.last.lookup = Some(Instant::now());
+        self.last.report = None;
         let found = found.map_err(|error| StreamsError::Panicked(error.to_string()))?;
         let lookup = match found {
             Err(error) if error.is_recoverable() => {
@@ -139,6 +153,7 @@ impl StreamThread {
             }
             found => Rc::new(found?),
         };
+
         self.unanswered_since = None;
         self.check_store_topics(&lookup)?;
         self.plan = lookup.plan.clone();
@@ -149,6 +164,7 @@ impl StreamThread {
         if !self.believes(&lookup)? {
             return Ok(());
         }
+
         let now_ms = self.now_ms();
         self.note_current_stores(now_ms)?;
         let Application {
@@ -160,6 +176,7 @@ impl StreamThread {
         self.knows_topics = true;
         self.application
             .change(|board| board.counts = lookup.counts.clone());
+
         for (&task, &role) in &lookup.tasks {
             let stores = match self.restorer.remove(task, RestoreStage::Suspended) {
                 Some(follower) => Some(follower.stores),
@@ -171,10 +188,12 @@ impl StreamThread {
                     now_ms,
                 )?,
             };
-            stores
-                .into_iter()
-                .for_each(|stores| self.restorer.follow(task, stores, role, &lookup));
+            // If another thread still has the task's folder, a later look-up tries again.
+            if let Some(stores) = stores {
+                self.restorer.follow(task, stores, role, &lookup);
+            }
         }
+
         for (task, active) in &mut self.active {
             active.task.graph.partition_counts = Some(lookup.counts.clone());
             let inputs = self.plan.inputs(*task, &lookup.counts);
@@ -217,9 +236,11 @@ impl StreamThread {
             // The running tasks have probably been fenced, and the thread has yet to hear of it.
             return self.restorer.wipe_outdated(absence_ms);
         }
+
         self.restorer.note_time(now_ms);
-        let running = self.active.values().flat_map(|active| &active.stores.slots);
-        running.for_each(|store| store.current_at_ms.set(now_ms));
+        for store in self.active.values().flat_map(|active| &active.stores.slots) {
+            store.current_at_ms.set(now_ms);
+        }
         Ok(())
     }
 
@@ -247,8 +268,9 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Compares the offsets with the thread's own commits. A coordinator with lower ones may be deposed, so
-    /// the thread joins its group again before it takes a commit for lost.
+    /// Returns whether the look-up's offsets can be used, by comparing them with the thread's own
+    /// commits. A coordinator with lower ones may be deposed, so the thread joins its group again
+    /// before it considers a commit lost.
     fn believes(&mut self, lookup: &Lookup) -> Result<bool, StreamsError> {
         self.own_commits.note_topics(&lookup.topic_ids);
         let active = lookup
@@ -257,6 +279,7 @@ impl StreamThread {
             .filter(|(_, role)| **role == Role::Active);
         let inputs = active.flat_map(|(task, _)| self.plan.inputs(*task, &lookup.counts));
         let behind = self.own_commits.behind(inputs, &lookup.committed);
+
         let Some(Behind {
             partition,
             committed,
@@ -265,9 +288,12 @@ impl StreamThread {
         else {
             return Ok(true);
         };
+
         tracing::warn!(thread = self.name, %partition, committed, found, "the group's offset is below this thread's last commit");
         if !self.own_commits.has_rejoined {
-            self.member.iter().for_each(StreamsMember::resign);
+            if let Some(member) = &self.member {
+                member.resign();
+            }
             return Ok(false);
         }
         if self.application.config.is_exactly_once() {
@@ -302,6 +328,7 @@ impl StreamThread {
         let task = self
             .application
             .call_out(|| topology.make_task(&self.plan.part(id).members, graph))?;
+
         let mut active = Active::new(task, stores);
         for partition in lookup.plan.inputs(id, &lookup.counts) {
             let committed = lookup.committed.get(&partition);
@@ -322,12 +349,11 @@ impl StreamThread {
             active.has_new_inputs |= self.plan.reader_of(&partition).is_none();
             active.add_input(partition, committed, topic_id, is_later);
         }
+
         self.warn_of_lost_offsets(&active);
-        active
-            .stores
-            .slots
-            .iter()
-            .for_each(|store| store.current_at_ms.set(self.now_ms()));
+        for store in &active.stores.slots {
+            store.current_at_ms.set(self.now_ms());
+        }
         self.active.insert(id, active);
         self.totals.tasks_created += 1;
         self.last.report = None;
@@ -352,7 +378,8 @@ impl StreamThread {
         self.first_ids.get(topic).is_none_or(|first| *first == id)
     }
 
-    /// The offsets of a stopped application expire, and its changelogs do not.
+    /// Warns of a task that has state but no offsets. The offsets of a stopped application expire,
+    /// and its changelogs do not.
     fn warn_of_lost_offsets(&mut self, active: &Active) {
         let has_rows =
             |store: &&Rc<StoreSlot>| store.changelog.is_some() && store.approximate_len() > 0;
@@ -376,13 +403,14 @@ impl StreamThread {
             .reader_of(partition)
             .and_then(|task| self.plan.part(task).inputs[&partition.topic]);
         let ago = |ms: i64| Ok(StartAt::Timestamp((self.now_ms() - ms).max(0)));
-        match (
-            own,
-            self.application
-                .config
-                .chosen_consumer("main")?
-                .auto_offset_reset,
-        ) {
+        let configured = self
+            .application
+            .config
+            .chosen_consumer("main")?
+            .auto_offset_reset;
+
+        // The source's own policy overrides the consumer's setting.
+        match (own, configured) {
             (Some(OffsetReset::Earliest), _) | (None, AutoOffsetReset::Earliest) => {
                 Ok(StartAt::Earliest)
             }

@@ -1,4 +1,4 @@
-//! Commits, the housekeeping that must follow one, and the way back to the last one.
+//! Commits, the housekeeping that must follow one, and rolling back to the last one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +49,7 @@ async fn deletion(
         let Ok(topics) = consumer.admin().list_topics(false).await else {
             continue;
         };
+
         let counts: BTreeMap<_, _> = topics
             .iter()
             .map(|topic| (&topic.name, topic.partitions.len()))
@@ -83,6 +84,7 @@ impl StreamThread {
         {
             return Ok(());
         }
+
         self.commit().await?;
         if is_full {
             self.save_largest_stores(share / 2)?;
@@ -96,6 +98,7 @@ impl StreamThread {
                 self.application.call_out(|| active.close(&self.consumer)),
             );
         }
+
         if self.last.housekeeping.elapsed() >= HOUSEKEEPING_INTERVAL.min(config.cleanup_delay) {
             self.keep_house()?;
         }
@@ -111,19 +114,23 @@ impl StreamThread {
         self.application
             .call_out(|| tasks.try_for_each(|active| active.task.prepare_commit()))?;
         // A processor may have ignored a read that failed, and gone on with a wrong state.
-        self.damage().map_or(Ok(()), Err)?;
+        if let Some(error) = self.damage() {
+            return Err(error.into());
+        }
         self.sender.flush(&mut self.active).await?;
+
         // Each repeat has at least one more input that begins again at offset 0.
         loop {
             let mut offsets: BTreeMap<_, _> = self
                 .active
                 .values()
-                .flat_map(|it| it.offsets(&self.consumer))
+                .flat_map(|active| active.offsets(&self.consumer))
                 .collect();
             self.leave_out_deleted_topics(&mut offsets)?;
             if offsets.is_empty() && !self.active.values().any(|active| active.has_sent) {
                 break;
             }
+
             let replaced = self.commit_offsets(&offsets).await?;
             if replaced.is_empty() {
                 self.note_commit(offsets, began);
@@ -135,16 +142,16 @@ impl StreamThread {
                 }
             }
         }
+
         self.last.commit = Instant::now();
-        self.after_commit
-            .take()
-            .into_iter()
-            .for_each(|question| self.take_question(question));
+        for question in self.after_commit.take() {
+            self.take_question(question);
+        }
         Ok(())
     }
 
-    /// Commits offsets for the topics that they were read from. Returns the partitions whose topics were created
-    /// again; the commit is not done unless there is none.
+    /// Commits offsets for the topics that they were read from. Returns the partitions whose topics
+    /// were created again; the commit is done only if there is none.
     async fn commit_offsets(
         &mut self,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
@@ -155,6 +162,7 @@ impl StreamThread {
         let read_from = inputs
             .map(|input| (input.partition.clone(), input.topic_id))
             .collect();
+
         let member = self
             .member
             .as_ref()
@@ -165,17 +173,23 @@ impl StreamThread {
             committed = self.sender.commit(&self.consumer, &member, offsets, &read_from) => committed,
             error = deletion(&self.consumer, offsets) => Err(error),
         };
-        if committed.as_ref().is_err_and(StreamsError::is_recoverable) {
-            // The group may have gone on without this member, or the commit may count after all. Only a
-            // new membership proves that the next offsets come from a coordinator that knows.
-            self.member.iter().for_each(StreamsMember::resign);
+
+        // After a recoverable error the group may have gone on without this member, or the commit may
+        // count after all. Only a new membership proves that the next offsets come from a coordinator
+        // that knows.
+        if committed.as_ref().is_err_and(StreamsError::is_recoverable)
+            && let Some(member) = &self.member
+        {
+            member.resign();
         }
         committed
     }
 
     fn note_commit(&mut self, offsets: BTreeMap<TopicPartition, GroupOffset>, began: Instant) {
         self.own_commits.note(offsets);
-        self.active.values_mut().for_each(Active::note_committed);
+        for active in self.active.values_mut() {
+            active.note_committed();
+        }
         self.retry_pause = Duration::ZERO;
         self.transaction_size.note_sent(self.sender.produced_bytes);
         self.transaction_size.end(true);
@@ -183,8 +197,9 @@ impl StreamThread {
         self.totals.committing += began.elapsed();
     }
 
-    /// Fails with exactly-once instead: a topic that one broker does not list may be there after all, and
-    /// results without their offsets would then be made again.
+    /// Removes the offsets of topics that the plan no longer has. With exactly-once it fails
+    /// instead: a topic that one broker does not list may exist after all, and results without
+    /// their offsets would then be made again.
     fn leave_out_deleted_topics(
         &self,
         offsets: &mut BTreeMap<TopicPartition, GroupOffset>,
@@ -198,7 +213,7 @@ impl StreamThread {
         }
     }
 
-    /// Leaves the thread without uncommitted work, one way or the other.
+    /// Leaves the thread without uncommitted work: commits it, or else rolls it back.
     pub(super) async fn commit_or_roll_back(&mut self) -> Result<(), StreamsError> {
         let mut committed = self.commit().await;
         if committed.is_ok() && self.finds_new_topics().await {
@@ -229,6 +244,7 @@ impl StreamThread {
         if names.is_empty() {
             return BTreeMap::new();
         }
+
         let admin = self.consumer.admin();
         let Ok(Ok(topics)) = timeout(FAREWELL_PATIENCE, admin.describe_topics(names)).await else {
             return BTreeMap::new();
@@ -239,7 +255,7 @@ impl StreamThread {
             .collect()
     }
 
-    /// Rolls back after an error that this can cure, and returns all others.
+    /// Rolls back after a recoverable error or damage to a store. Returns all other errors.
     pub(super) async fn recover(
         &mut self,
         result: Result<(), StreamsError>,
@@ -257,6 +273,7 @@ impl StreamThread {
             }
             (None, result) => return result,
         }
+
         self.roll_back().await?;
         self.retry_pause = (2 * self.retry_pause).clamp(RETRY_PAUSE, RETRY_PAUSE_MAX);
         sleep(self.retry_pause).await;
@@ -276,7 +293,7 @@ impl StreamThread {
             .find_map(|store| store.damage())
     }
 
-    /// The next look-up opens their stores again.
+    /// Drops the followers that have a damaged store. The next look-up opens their stores again.
     fn drop_damaged_followers(&mut self) {
         let damaged = self
             .restorer
@@ -294,10 +311,12 @@ impl StreamThread {
         self.transaction_size.note_sent(self.sender.produced_bytes);
         self.transaction_size.end(false);
         self.drop_active_tasks();
-        match self.sender.abandon().await {
-            Err(error) if !self.application.config.wants_retry(&error) => return Err(error),
-            _ => {}
+        if let Err(error) = self.sender.abandon().await
+            && !self.application.config.wants_retry(&error)
+        {
+            return Err(error);
         }
+
         let former = std::mem::replace(
             &mut self.sender,
             new_sender(&self.application, self.number, &self.consumer)?,
@@ -315,6 +334,7 @@ impl StreamThread {
             // The failed record's dead letter is among the outputs.
             let _ = timeout(FAREWELL_PATIENCE, self.sender.flush(&mut self.active)).await;
         }
+
         let _ = self.sender.abandon().await;
         self.assigned = None;
         self.drop_active_tasks();
@@ -330,31 +350,27 @@ impl StreamThread {
         self.publish();
     }
 
+    /// Returns all stores of the thread. Those that may be read now are compacted eagerly.
     fn stores(&self) -> impl Iterator<Item = (&Rc<StoreSlot>, Compaction)> {
         let active = self
             .active
             .values()
             .map(|active| (&active.stores.slots, true));
-        let followers = self.restorer.followers.iter();
-        let followers = followers.map(|(task, it)| {
-            (
-                &it.stores.slots,
-                self.restorer.role(*task) == Some(Role::Standby),
-            )
+        let followers = self.restorer.followers.iter().map(|(task, follower)| {
+            let is_standby = self.restorer.role(*task) == Some(Role::Standby);
+            (&follower.stores.slots, is_standby)
         });
-        let all = active
-            .chain(followers)
-            .chain([(&self.globals.stores, self.globals.is_loaded())]);
+        let globals = [(&self.globals.stores, self.globals.is_loaded())];
+
+        let all = active.chain(followers).chain(globals);
         all.flat_map(|(stores, is_read)| {
             stores.iter().map(move |store| {
-                (
-                    store,
-                    if is_read {
-                        Compaction::Eager
-                    } else {
-                        Compaction::Lazy
-                    },
-                )
+                let compaction = if is_read {
+                    Compaction::Eager
+                } else {
+                    Compaction::Lazy
+                };
+                (store, compaction)
             })
         })
     }
@@ -366,10 +382,13 @@ impl StreamThread {
     fn save_largest_stores(&self, remaining_bytes_max: usize) -> Result<(), StreamsError> {
         let mut stores: Vec<_> = self.stores().collect();
         stores.sort_by_key(|(store, _)| Reverse(store.unsaved_bytes()));
-        let mut largest = stores
-            .into_iter()
-            .take_while(|_| self.unsaved_bytes() > remaining_bytes_max);
-        Ok(largest.try_for_each(|(store, compaction)| store.save(compaction))?)
+        for (store, compaction) in stores {
+            if self.unsaved_bytes() <= remaining_bytes_max {
+                break;
+            }
+            store.save(compaction)?;
+        }
+        Ok(())
     }
 
     fn keep_house(&mut self) -> Result<(), StreamsError> {
@@ -382,6 +401,7 @@ impl StreamThread {
                 store.compact(compaction)?;
             }
         }
+
         // During a rebalance the tasks of unused folders may be about to come back.
         if *self.application.state.borrow() == State::Running
             && let Err(error) = self
@@ -391,10 +411,12 @@ impl StreamThread {
         {
             tracing::warn!(%error, "could not delete the stores of a former task");
         }
+
         // The coordinator expires offsets of topics that the group does not know, unless they are committed again.
-        self.active
-            .values_mut()
-            .for_each(|active| active.renews_offsets = true);
+        for active in self.active.values_mut() {
+            active.renews_offsets = true;
+        }
+
         self.deployment.saved_offsets = self.task_offsets();
         self.report_offsets();
         self.last.housekeeping = Instant::now();
@@ -404,7 +426,9 @@ impl StreamThread {
     /// Deletes the committed records of repartition topics, which have no retention of their own.
     fn purge_repartition_topics(&mut self) {
         self.last.purge = Instant::now();
+        // A purge that has ended is removed, so that the next one can start.
         self.purge.try_join_next();
+
         let mut processed = Vec::new();
         for (task, active) in &self.active {
             let topics = &self.plan.part(*task).topics.repartition_sources;
@@ -421,6 +445,7 @@ impl StreamThread {
                 }
             }
         }
+
         if self.purge.is_empty() && !processed.is_empty() {
             self.purge.spawn(purge(self.consumer.admin(), processed));
         }

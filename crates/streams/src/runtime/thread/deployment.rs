@@ -83,6 +83,7 @@ impl StreamThread {
                 config.allows_older_topology.then(|| true.to_string()),
             ),
         ];
+
         let own = own
             .into_iter()
             .filter_map(|(key, value)| Some((key.to_owned(), value?)));
@@ -111,18 +112,20 @@ impl StreamThread {
                 ),
             }
         }
+
         self.deployment.statuses = conditions.iter().map(|(status, _)| *status).collect();
         self.last.report = None;
     }
 
-    /// The thread has an assignment, so it is a member.
+    /// Notes that the thread has an assignment, and so is a member.
     pub(super) fn note_membership(&mut self) {
         if std::mem::replace(&mut self.deployment.has_joined, true) {
             return;
         }
-        self.member
-            .iter()
-            .for_each(|member| member.add_tag(REJOINS, "true"));
+
+        if let Some(member) = &self.member {
+            member.add_tag(REJOINS, "true");
+        }
         if !self.deployment.has(HELPS) && self.number == 1 {
             tracing::info!(
                 "the group's coordinator is not Klamm's, or is older than 0.2: a changed topology needs all \
@@ -135,12 +138,16 @@ impl StreamThread {
     /// Tells the coordinator that the instance is about to close, and how far the thread's copies are.
     pub(super) fn inform_coordinator(&mut self) {
         if !self.deployment.is_leaving && self.application.is_leaving.load(Ordering::Relaxed) {
-            (self.deployment.is_leaving, self.last.report) = (true, None);
-            if let Some(member) = self.member.as_ref().filter(|_| self.deployment.has(HELPS)) {
+            self.deployment.is_leaving = true;
+            self.last.report = None;
+            if let Some(member) = &self.member
+                && self.deployment.has(HELPS)
+            {
                 member.add_tag(LEAVING, "true");
                 member.announce_tags();
             }
         }
+
         let is_due = self
             .deployment
             .reported_at

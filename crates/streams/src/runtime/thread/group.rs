@@ -31,6 +31,7 @@ pub(super) async fn prepare(
     if let Some(plan) = plan.get() {
         return Ok(plan.clone());
     }
+
     let has_patterns = topology
         .sources()
         .any(|(topics, _)| matches!(topics, Topics::Pattern(_)));
@@ -40,6 +41,7 @@ pub(super) async fn prepare(
         // Joining runs into the same refusal, and explains it.
         Err(_) => Vec::new(),
     };
+
     // Patterns are matched against the topics that the group was created with, since it would refuse others.
     let mut existing: Vec<_> = known
         .iter()
@@ -53,6 +55,7 @@ pub(super) async fn prepare(
             .map(|topic| topic.name.to_string())
             .collect();
     }
+
     if let Some(count) = config.standby_replicas {
         ask_for_standbys(admin, &config.application_id, count).await;
     }
@@ -83,7 +86,8 @@ async fn topology_of_group(admin: &Admin, group: &str) -> Result<Vec<Subtopology
     }
 }
 
-/// A version with longer windows finds the changelogs of the former one, whose settings nobody changes.
+/// Warns of changelogs that keep less than the stores need. A version with longer windows finds the
+/// changelogs of the former version, whose settings are never changed.
 async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
     for topic in plan.0.values().flat_map(|part| &part.topics.changelogs) {
         for name in ["retention.ms", "min.compaction.lag.ms"] {
@@ -94,6 +98,7 @@ async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
             else {
                 continue;
             };
+
             // The topic may not exist yet, or its settings may be hidden from the application.
             let described = admin
                 .describe_configs(&[ConfigResource::topic(&topic.name)], false)
@@ -105,6 +110,7 @@ async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
             let actual_ms = entries
                 .filter(|entry| entry.name == name)
                 .find_map(|entry| entry.value?.parse::<u64>().ok());
+
             if let Some(actual_ms) = actual_ms.filter(|actual_ms| *actual_ms < needed_ms) {
                 tracing::warn!(
                     topic = topic.name,
@@ -115,7 +121,8 @@ async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
     }
 }
 
-/// The number of standbys is a setting of the group, which the application may not be allowed to change.
+/// Sets the number of standbys. It is a setting of the group, which the application may not be
+/// allowed to change.
 async fn ask_for_standbys(admin: &Admin, group: &str, count: u16) {
     let name = "streams.num.standby.replicas";
     let change = AlterConfig {
@@ -131,6 +138,7 @@ async fn ask_for_standbys(admin: &Admin, group: &str, count: u16) {
             .find_map(|(_, outcome)| Some(outcome.err()?.to_string())),
         Err(error) => Some(error.to_string()),
     };
+
     if let Some(error) = error {
         tracing::warn!(
             group,
@@ -147,14 +155,15 @@ impl StreamThread {
             self.deployment.saved_offsets = self.task_offsets();
             self.member = Some(self.join()?);
         }
+
         while let Some(news) = self.member.as_ref().and_then(StreamsMember::poll) {
             match news {
                 StreamsNews::Assigned(tasks) => {
                     self.note_membership();
                     self.assign(&tasks).await?;
-                    self.member
-                        .iter()
-                        .for_each(|member| member.acknowledge(&tasks));
+                    if let Some(member) = &self.member {
+                        member.acknowledge(&tasks);
+                    }
                 }
                 StreamsNews::Fenced => {
                     tracing::warn!(
@@ -164,7 +173,9 @@ impl StreamThread {
                     self.own_commits.has_rejoined = true;
                     self.assigned = None;
                     self.roll_back().await?;
-                    self.member.iter().for_each(StreamsMember::rejoin);
+                    if let Some(member) = &self.member {
+                        member.rejoin();
+                    }
                 }
                 StreamsNews::Status(conditions) => self.note_conditions(conditions)?,
                 StreamsNews::Endpoints(endpoints) => {
@@ -175,10 +186,12 @@ impl StreamThread {
                 }
             }
         }
+
         self.check_obstacle()
     }
 
-    /// Adds to the refusal of a changed topology which stores the advised reset would abandon.
+    /// Extends the refusal of a changed topology by the stores that the advised reset would
+    /// abandon.
     async fn explain(&self, mut error: AdminError) -> AdminError {
         let AdminError::Refused { refusal, .. } = &mut error else {
             return error;
@@ -186,6 +199,7 @@ impl StreamThread {
         if refusal.code != ErrorCode::INVALID_REQUEST {
             return error;
         }
+
         let admin = self.consumer.admin();
         let group = &self.application.config.application_id;
         let remark = match timeout(FAREWELL_PATIENCE, admin.describe_streams_application(group)).await {
@@ -206,6 +220,7 @@ impl StreamThread {
             _ => "A reset abandons the state of every store that this topology has renamed or removed"
                 .to_owned(),
         };
+
         refusal.message = Some(match refusal.message.take() {
             Some(reason) => format!("{}. {remark}", reason.trim_end_matches('.')),
             None => remark,
@@ -240,6 +255,7 @@ impl StreamThread {
                 .collect(),
             task_offsets: self.deployment.saved_offsets.clone(),
         };
+
         // The member gets connections of its own, which the background runtime drives.
         let _entered = background.get().map(Handle::enter);
         let connections = environment.consumer(config.consumer(&self.name, "main")?)?;
@@ -264,6 +280,7 @@ impl StreamThread {
     ) -> Result<(), StreamsError> {
         let before = self.obstacle.take();
         self.note_statuses(&conditions);
+
         for (status, detail) in conditions {
             match status {
                 StreamsStatus::ShutdownApplication => {
@@ -275,12 +292,12 @@ impl StreamThread {
                 StreamsStatus::Other(_) => {}
                 StreamsStatus::AssignmentDelayed if self.obstacle.is_some() => {}
                 _ => {
-                    let same = before.as_ref().filter(|(earlier, ..)| *earlier == status);
-                    self.obstacle = Some((
-                        status,
-                        detail,
-                        same.map_or_else(Instant::now, |(.., since)| *since),
-                    ));
+                    // An obstacle that lasts keeps the time at which it was first reported.
+                    let since = match &before {
+                        Some((earlier, _, since)) if *earlier == status => *since,
+                        _ => Instant::now(),
+                    };
+                    self.obstacle = Some((status, detail, since));
                 }
             }
         }

@@ -44,12 +44,14 @@ pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Order
         questions: &mut questions,
         stopping: &stopping,
     };
+
     let deadline = async {
         let patience = stop.await.unwrap_or_default();
         let _ = stopping.set(());
         sleep(patience).await;
         StreamsError::CloseTimedOut(patience)
     };
+
     let result = tokio::select! {
         biased;
         result = Box::pin(without_panics(life.live())) => result,
@@ -70,6 +72,7 @@ impl Life<'_> {
             thread.deployment.has_joined = has_joined;
             let result = without_panics(self.work(&mut thread)).await;
             has_joined = thread.deployment.has_joined;
+
             let response = result.as_ref().err().map(|error| self.decide(error));
             if let Err(error) = &result {
                 thread.give_up(error).await;
@@ -79,6 +82,7 @@ impl Life<'_> {
                 // A member that could not leave is removed when its session ends.
                 let _ = timeout(FAREWELL_PATIENCE, leaving).await;
             }
+
             if response != Some(FailureResponse::ReplaceThread) || self.stopping.initialized() {
                 return result;
             }
@@ -98,11 +102,11 @@ impl Life<'_> {
     async fn turn(&mut self, thread: &mut StreamThread) -> Result<(), StreamsError> {
         let is_busy = self.watched_round(thread).await?;
         for _ in 0..self.questions.len() {
-            self.questions
-                .try_recv()
-                .into_iter()
-                .for_each(|question| thread.take_question(question));
+            if let Ok(question) = self.questions.try_recv() {
+                thread.take_question(question);
+            }
         }
+
         if is_busy {
             // The clients' own tasks run on this thread, too.
             tokio::task::yield_now().await;
@@ -128,6 +132,8 @@ impl Life<'_> {
         round.await
     }
 
+    /// Counts and logs a failure, and asks the failure handler what follows. A shutdown that
+    /// another instance has requested bypasses the handler.
     fn decide(&self, error: &StreamsError) -> FailureResponse {
         self.application.change(|board| board.failed_threads += 1);
         let handler = self.application.config.failure_handler.as_ref();

@@ -66,11 +66,12 @@ pub(super) struct StreamThread {
     /// Queries that wait for the next commit.
     pub after_commit: RefCell<Vec<Question>>,
     number: usize,
-    /// `None` until the global stores are loaded, and for ever if there is nothing but those.
+    /// `None` until the global stores are loaded, and always if the topology has nothing but those.
     member: Option<StreamsMember>,
     /// The condition that holds up the assignment, and since when.
     obstacle: Option<(StreamsStatus, String, Instant)>,
-    /// At most one; it is dropped when the assignment changes.
+    /// The look-up that is under way. There is at most one, and it is dropped when the assignment
+    /// changes.
     lookup: JoinSet<Result<Lookup, StreamsError>>,
     lookup_interval: Duration,
     /// When the first look-up since the last successful one began.
@@ -85,7 +86,7 @@ pub(super) struct StreamThread {
     next_turn: Option<TaskId>,
     own_commits: OwnCommits,
     deployment: Deployment,
-    /// At most one.
+    /// The purge that is under way; there is at most one.
     purge: JoinSet<()>,
     last: Times,
     was_running: bool,
@@ -126,6 +127,7 @@ impl StreamThread {
             main.set("enable.follower.eof", "false")?;
         }
         let consumer = environment.consumer(main)?;
+
         let client = config.chosen_consumer("main")?.client;
         let lookup_interval = Duration::from_millis(client.metadata_max_age_ms as u64)
             .clamp(RETRY_PAUSE, LOOKUP_INTERVAL);
@@ -183,11 +185,13 @@ impl StreamThread {
         let now_ms = self.now_ms();
         self.application.call_out(|| self.globals.update(now_ms))?;
         self.globals.follow_topics(self.lookup_interval)?;
+
         self.hear_group().await?;
         self.sender.initialize().await?;
         self.look_up()?;
         let has_restored = self.restore()?;
         let mut has_processed = self.process().await?;
+
         // Taking records only when all are processed keeps at most one fetch here and one in the consumer. But one
         // task's backlog must not keep records from the others.
         let is_starved = self.last.intake.elapsed() >= ROUND_TIME_MAX
@@ -199,6 +203,7 @@ impl StreamThread {
                 has_processed = true;
             }
         }
+
         self.commit_if_due().await?;
         self.inform_coordinator();
         self.publish();
@@ -226,6 +231,7 @@ impl StreamThread {
         {
             self.application.call_out(|| self.restorer.handle(event))?;
         }
+
         while let Some((task, stores, lookup)) = self.restorer.take_restored() {
             self.start_task(task, stores, &lookup)?;
         }
@@ -242,11 +248,13 @@ impl StreamThread {
         let before = self.totals.processed;
         let output_bytes_max = self.transaction_size.share(self.active.len());
         let first = self.next_turn.take();
+
         for (id, active) in self
             .active
             .iter_mut()
             .filter(|(_, active)| active.is_positioned())
         {
+            // The round's first task always gets its turn, so that every round makes progress.
             if self.next_turn.is_none() && first < Some(*id) && began.elapsed() >= ROUND_TIME_MAX {
                 self.next_turn = Some(*id);
             }
@@ -256,13 +264,14 @@ impl StreamThread {
                 self.totals.processed += count as u64;
                 self.totals.punctuated += active.task.graph.punctuated.take();
             }
-            active
-                .inputs
-                .iter_mut()
-                .try_for_each(|input| input.throttle(&self.consumer))?;
+
+            for input in &mut active.inputs {
+                input.throttle(&self.consumer)?;
+            }
             self.sender.send(active).await?;
             self.transaction_size.note_sent(self.sender.produced_bytes);
         }
+
         self.shrink_caches().await?;
         self.sender.settle(&self.active)?;
         if self.sender.unsettled() > UNSETTLED_MAX {
@@ -301,16 +310,15 @@ impl StreamThread {
                 let is_first = self
                     .input(records.partition())
                     .is_some_and(|input| input.is_at_start());
-                if !(is_first && self.stops_at_new_topic(records.partition())?)
-                    && let Some(input) = self.input(records.partition())
-                {
+                let is_replaced = is_first && self.stops_at_new_topic(records.partition())?;
+                if !is_replaced && let Some(input) = self.input(records.partition()) {
                     input.push(records);
                 }
             }
             Ok(Event::EndOfPartition { partition, offset }) => {
-                self.input(&partition)
-                    .into_iter()
-                    .for_each(|input| input.reach_end(offset));
+                if let Some(input) = self.input(&partition) {
+                    input.reach_end(offset);
+                }
             }
             Ok(_) => {}
             Err(ConsumeError::NoOffset { partition }) => {
@@ -331,7 +339,7 @@ impl StreamThread {
         self.stops_at_other_id(partition, self.consumer.known_topic_id(&partition.topic))
     }
 
-    /// The same with the id that the partition's topic has now.
+    /// Like [`Self::stops_at_new_topic`], given the id that the partition's topic has now.
     fn stops_at_other_id(
         &mut self,
         partition: &TopicPartition,
@@ -343,6 +351,7 @@ impl StreamThread {
         if input.is_replaced || !input.note_topic_id(id) {
             return Ok(input.is_replaced);
         }
+
         // An application without an offset reset policy wants to fail instead.
         self.reset(partition)?;
         tracing::warn!(%partition, "the topic was deleted and created again; reading it from its start");
@@ -371,6 +380,7 @@ impl StreamThread {
         let punctuation = punctuation.map_or(IDLE_MAX, |at| {
             Duration::from_millis((at - self.now_ms()).max(0) as u64)
         });
+
         let commit = self
             .application
             .config
@@ -379,6 +389,7 @@ impl StreamThread {
         let pause = punctuation
             .min(commit)
             .clamp(Duration::from_millis(1), IDLE_MAX);
+
         let member = self.member.as_ref();
         let news = futures_util::future::OptionFuture::from(member.map(StreamsMember::changed));
         tokio::select! {
@@ -388,7 +399,10 @@ impl StreamThread {
             event = self.consumer.next() => {
                 self.receive(event)?;
                 // The rest of the fetch may hold older records of a task's other partitions.
-                std::iter::from_fn(|| self.consumer.try_next().map(|event| self.receive(event))).collect()
+                while let Some(event) = self.consumer.try_next() {
+                    self.receive(event)?;
+                }
+                Ok(())
             }
             event = self.restorer.consumer.next() => self.application.call_out(|| self.restorer.handle(event)),
             event = self.globals.next() => {
@@ -409,10 +423,12 @@ impl StreamThread {
             .assigned
             .as_ref()
             .is_some_and(|assigned| assigned.iter().all(runs));
+
         let is_between_tasks = self.deployment.awaits_first_tasks()
             || (self.has_handed_over() && self.active.is_empty());
         let is_settled =
             runs_all && self.obstacle.is_none() && self.knows_topics && !is_between_tasks;
+
         let mut waits = [self.unanswered_since, self.globals.unanswered_since]
             .into_iter()
             .flatten();
@@ -439,14 +455,14 @@ impl StreamThread {
                 .report
                 .is_none_or(|at| at.elapsed() >= METRICS_INTERVAL)
         {
-            (self.was_running, self.last.report) = (is_running, Some(Instant::now()));
+            self.was_running = is_running;
+            self.last.report = Some(Instant::now());
             let mut report = self.report();
             self.rates.derive(&mut report.metrics, Instant::now());
             self.application.change(|board| {
-                board
-                    .threads
-                    .get_mut(&self.number)
-                    .map(|link| link.report = report)
+                if let Some(link) = board.threads.get_mut(&self.number) {
+                    link.report = report;
+                }
             });
         }
     }

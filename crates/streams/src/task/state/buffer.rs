@@ -16,10 +16,15 @@ use crate::task::{Context, Output, Partitioning, Source, TaskGraph};
 /// Length that stands for "the same as the prior value".
 const SAME_AS_PRIOR: i32 = -2;
 const NULL: i32 = -1;
-/// Version of the format, in a header of the changelog record.
+/// The name and the value of the changelog record's header that has the format's version.
 const VERSION: (&str, &[u8]) = ("v", &[3]);
 /// What every record weighs beside its variable parts.
 const FIXED_WEIGHT: usize = 28;
+
+/// The bytes before the record's key in a key of [`JoinBuffer`]: a zero and the time.
+const JOIN_KEY_PREFIX_BYTES: usize = 1 + size_of::<i64>();
+/// The bytes after it: the sequence number.
+const JOIN_KEY_SUFFIX_BYTES: usize = size_of::<i32>();
 
 /// A record that waits, with where it came from.
 #[derive(Clone, Debug, Default)]
@@ -88,6 +93,7 @@ impl Buffered {
         bytes.extend_from_slice(&self.source.partition.to_be_bytes());
         bytes.extend_from_slice(&(self.headers.len() as i32).to_be_bytes());
         write_headers(&self.headers, &mut bytes);
+
         write_nullable(self.prior.as_deref(), &mut bytes);
         if self.old.is_some() && self.old == self.prior {
             bytes.extend_from_slice(&SAME_AS_PRIOR.to_be_bytes());
@@ -106,6 +112,7 @@ impl Buffered {
         let (topic, rest) = read_nullable(rest)?;
         let (partition, rest) = read_i32(rest)?;
         let (headers, rest) = read_counted_headers(rest)?;
+
         let (prior, rest) = read_nullable(rest)?;
         let (old, rest) = match read_i32(rest)? {
             (SAME_AS_PRIOR, rest) => (prior, rest),
@@ -113,6 +120,7 @@ impl Buffered {
         };
         let (new, rest) = read_nullable(rest)?;
         let (buffer_time, _) = read_i64(rest)?;
+
         let topic = Some(String::from_utf8_lossy(topic?).into());
         let source = Source {
             topic,
@@ -160,8 +168,8 @@ fn read_i32(bytes: &[u8]) -> Option<(i32, &[u8])> {
     Some((i32::from_be_bytes(*number), rest))
 }
 
-/// The buffer of `suppress`: one record a key, the newest, at the time at which the key was first
-/// buffered.
+/// The buffer of `suppress`. It holds the newest record of each key, at the time at which the key
+/// was first buffered.
 #[derive(Default)]
 pub(crate) struct ChangeBuffer {
     times: HashMap<Vec<u8>, i64>,
@@ -213,7 +221,7 @@ impl ChangeBuffer {
         }
     }
 
-    /// The value from before the key was buffered; `None` if it is not.
+    /// Returns the value from before the key was buffered; `None` if the key is not buffered.
     pub(crate) fn prior(&self, key: &[u8]) -> Option<Option<Vec<u8>>> {
         let time = *self.times.get(key)?;
         Some(self.records.get(&(time, key.to_vec()))?.prior.clone())
@@ -228,6 +236,7 @@ impl ChangeBuffer {
         let Some(changelog) = changelog else {
             return Ok(());
         };
+
         let mut version = Headers::default();
         version.add(VERSION.0, Some(VERSION.1));
         for key in changed {
@@ -270,7 +279,8 @@ pub(crate) struct JoinBuffer {
 }
 
 impl JoinBuffer {
-    /// Buffers a record, unless it is later than the grace period allows.
+    /// Buffers a record, unless it is later than the grace period allows. Returns whether it is
+    /// buffered.
     pub(crate) fn put(
         &mut self,
         context: &Context<'_>,
@@ -285,10 +295,12 @@ impl JoinBuffer {
         {
             return false;
         }
+
         self.observed = self.observed.max(Some(record.timestamp));
         self.sequence = self.sequence.wrapping_add(1) & i32::MAX;
         let time = record.timestamp.to_be_bytes();
         let row_key = [&[0], &time[..], key, &self.sequence.to_be_bytes()].concat();
+
         if let Some(changelog) = changelog {
             context.graph.log(
                 changelog,
@@ -302,11 +314,14 @@ impl JoinBuffer {
         true
     }
 
-    /// The earliest record, if its time has come: its key in the buffer, its own key and itself.
+    /// Returns the earliest record if it is due: its key in the buffer, its own key, and the
+    /// record.
     pub(crate) fn due(&self, grace_ms: i64) -> Option<(Vec<u8>, Vec<u8>, Buffered)> {
         let (row_key, record) = self.records.first_key_value()?;
         let is_due = record.timestamp <= self.observed? - grace_ms;
-        let own = row_key.get(9..row_key.len() - 4)?.to_vec();
+        let own = row_key
+            .get(JOIN_KEY_PREFIX_BYTES..row_key.len() - JOIN_KEY_SUFFIX_BYTES)?
+            .to_vec();
         is_due.then(|| (row_key.clone(), own, record.clone()))
     }
 

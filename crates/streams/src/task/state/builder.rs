@@ -98,7 +98,7 @@ impl StoreBuilder {
         Self::new(name, kind, values, K::serde(), V::serde())
     }
 
-    /// One value a key.
+    /// A store with one value for each key.
     pub fn key_value<K: HasSerde, V: HasSerde>(name: impl Into<String>) -> Self {
         Self::of_types::<K, V>(
             name,
@@ -107,7 +107,7 @@ impl StoreBuilder {
         )
     }
 
-    /// One value a key, with its timestamp.
+    /// A store with one value for each key, and its timestamp.
     pub fn timestamped<K: HasSerde, V: HasSerde>(name: impl Into<String>) -> Self {
         Self::of_types::<K, V>(
             name,
@@ -116,7 +116,7 @@ impl StoreBuilder {
         )
     }
 
-    /// One value a key, with its timestamp and headers.
+    /// A store with one value for each key, and its timestamp and headers.
     pub fn with_headers<K: HasSerde, V: HasSerde>(name: impl Into<String>) -> Self {
         Self::of_types::<K, V>(
             name,
@@ -125,7 +125,7 @@ impl StoreBuilder {
         )
     }
 
-    /// The most recently used keys, in memory; others are evicted.
+    /// A store in memory that keeps the most recently used keys, and evicts the others.
     pub fn least_recently_used<K: HasSerde, V: HasSerde>(
         name: impl Into<String>,
         capacity: usize,
@@ -136,7 +136,7 @@ impl StoreBuilder {
         Self::of_types::<K, V>(name, kind, ValueFormat::Plain).in_memory()
     }
 
-    /// The history of each key, for this long.
+    /// A store that keeps the history of each key for this long.
     pub fn versioned<K: HasSerde, V: HasSerde>(
         name: impl Into<String>,
         retention: Duration,
@@ -150,7 +150,7 @@ impl StoreBuilder {
         )
     }
 
-    /// One value a key and window.
+    /// A store with one value for each key and window.
     pub fn window<K: HasSerde, V: HasSerde>(
         name: impl Into<String>,
         size: Duration,
@@ -166,7 +166,7 @@ impl StoreBuilder {
         Self::of_types::<K, V>(name, kind, ValueFormat::Plain)
     }
 
-    /// One value a key and session.
+    /// A store with one value for each key and session.
     pub fn session<K: HasSerde, V: HasSerde>(name: impl Into<String>, retention: Duration) -> Self {
         Self::of_types::<K, V>(
             name,
@@ -258,7 +258,7 @@ impl StoreBuilder {
         let engine = self
             .engine
             .as_ref()
-            .map(|it| format!("/{}", it.name().replace(char::is_whitespace, "_")));
+            .map(|engine| format!("/{}", engine.name().replace(char::is_whitespace, "_")));
         format!("{kind}/{:?}{}", self.values, engine.unwrap_or_default())
     }
 
@@ -286,6 +286,8 @@ impl StoreBuilder {
                 Some(("retention.ms", longer(retention_ms))),
             ),
         };
+
+        // Later settings override earlier ones, so the store's own have the last word.
         let mut settings = BTreeMap::from([("cleanup.policy".to_owned(), policy.to_owned())]);
         settings.extend(config.topic_settings.clone());
         settings.extend(retention.map(|(name, value)| (name.to_owned(), value)));

@@ -51,8 +51,11 @@ impl Checkpoint {
     fn parse(text: &str) -> Option<Self> {
         let (line, crc) = text.trim_end().rsplit_once(' ')?;
         let mut words = line.split(' ');
-        (crc.parse() == Ok(crc32c::crc32c(line.as_bytes())) && words.next()? == FORMAT)
-            .then_some(())?;
+        let is_intact = crc.parse() == Ok(crc32c::crc32c(line.as_bytes()));
+        if !is_intact || words.next()? != FORMAT {
+            return None;
+        }
+
         Some(Self {
             identity: words.next()?.to_owned(),
             offset: words.next()?.parse().ok()?,
@@ -122,6 +125,7 @@ impl StoreSlot {
         {
             return Ok(());
         }
+
         let folder = folder.of_store(self.spec.engine.clone());
         let RestoreSource {
             topic_id,
@@ -133,13 +137,14 @@ impl StoreSlot {
             age_ms_max: 0,
         });
         let identity = format!("{topic_id}/{}", self.spec.layout());
+
+        // The checkpoint is used only if it has this topic and layout, is not beyond the end of the
+        // restore, and is too young to have missed a tombstone.
         let saved = Checkpoint::read(&folder);
         let is_of_other_topic =
             |saved: &Checkpoint| saved.identity.split('/').next() != Some(&topic_id);
-        if let Some(topic) = self
-            .restored_from
-            .as_deref()
-            .filter(|_| saved.as_ref().is_some_and(is_of_other_topic))
+        if let Some(topic) = self.restored_from.as_deref()
+            && saved.as_ref().is_some_and(is_of_other_topic)
         {
             tracing::warn!(
                 topic,
@@ -148,32 +153,32 @@ impl StoreSlot {
         }
         let mut found = saved.filter(|found| found.identity == identity && found.offset <= end);
         let mut current_at_ms = Checkpoint::current_at_ms(&folder).unwrap_or(0);
-        if found
-            .take_if(|found| found.offset < end && now_ms - current_at_ms > age_ms_max)
-            .is_some()
-        {
+        let is_outdated =
+            |found: &Checkpoint| found.offset < end && now_ms - current_at_ms > age_ms_max;
+        if found.as_ref().is_some_and(is_outdated) {
+            found = None;
             tracing::warn!(
                 store = self.spec.name,
                 "the saved rows of a store may have missed deletes that compaction has removed; restoring it from the start"
             );
         }
-        let (mut tables, checkpoint) =
-            match found.and_then(|it| Some((open_tables(&folder, &it)?, it))) {
-                Some(opened) => opened,
-                None => {
-                    folder.remove()?;
-                    current_at_ms = now_ms;
-                    (
-                        BTreeMap::new(),
-                        Checkpoint {
-                            identity,
-                            observed: -1,
-                            ..Checkpoint::default()
-                        },
-                    )
-                }
-            };
+
+        let opened = found.and_then(|found| Some((open_tables(&folder, &found)?, found)));
+        let (mut tables, checkpoint) = match opened {
+            Some(opened) => opened,
+            None => {
+                folder.remove()?;
+                current_at_ms = now_ms;
+                let empty = Checkpoint {
+                    identity,
+                    observed: -1,
+                    ..Checkpoint::default()
+                };
+                (BTreeMap::new(), empty)
+            }
+        };
         remove_other_tables(&folder, &checkpoint.tables)?;
+
         match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, _) => {
                 *table = tables
@@ -181,8 +186,9 @@ impl StoreSlot {
                     .unwrap_or_else(|| Table::new(Some(folder.join(0))))
             }
             Contents::Segments(segments) => {
-                (segments.tables, segments.folder, segments.observed) =
-                    (tables, Some(folder.clone()), checkpoint.observed);
+                segments.tables = tables;
+                segments.folder = Some(folder.clone());
+                segments.observed = checkpoint.observed;
             }
             Contents::Changes(_) | Contents::Joins(_) => {}
         }
@@ -197,7 +203,7 @@ impl StoreSlot {
         Ok(())
     }
 
-    /// Returns the damage that a read has found in the store's files, if a changelog can mend it.
+    /// Returns the damage that a read has found in the store's files, if a restore can repair it.
     pub(crate) fn damage(&self) -> Option<TableError> {
         self.home
             .borrow()
@@ -210,11 +216,8 @@ impl StoreSlot {
 
     /// Deletes the checkpoint of a damaged store, so that its next owner restores it from the start.
     pub(crate) fn disown_damaged_files(&self) {
-        if let Some(Home { folder, .. }) = self
-            .home
-            .borrow()
-            .as_ref()
-            .filter(|_| self.damage().is_some())
+        if self.damage().is_some()
+            && let Some(Home { folder, .. }) = &*self.home.borrow()
             && let Err(error) = std::fs::remove_file(folder.path.join(FILE))
         {
             tracing::warn!(error = %folder.error(error), "could not delete the checkpoint of a damaged store");
@@ -226,7 +229,7 @@ impl StoreSlot {
         self.save_with(|table| table.save(compaction))
     }
 
-    /// The same to shorten the next restore, when there is no need to free memory.
+    /// Like [`StoreSlot::save`], but only to shorten the next restore: it need not free memory.
     pub(crate) fn checkpoint(&self, compaction: Compaction) -> Result<(), TableError> {
         self.save_with(|table| table.copy_to_disk(compaction))
     }
@@ -243,20 +246,23 @@ impl StoreSlot {
         else {
             return Ok(());
         };
+
         let mut contents = self.contents.borrow_mut();
         let mut live = Vec::new();
         checkpoint.tables.clear();
         for (number, table) in contents.tables() {
             save(table)?;
             live.push(number);
-            checkpoint
-                .tables
-                .extend(table.has_saved_rows().then_some(number));
+            if table.has_saved_rows() {
+                checkpoint.tables.push(number);
+            }
         }
+
         if let Contents::Segments(segments) = &*contents {
             checkpoint.observed = segments.observed;
         }
-        (checkpoint.offset, checkpoint.sequence) = (self.offset.get(), self.sequence.get());
+        checkpoint.offset = self.offset.get();
+        checkpoint.sequence = self.sequence.get();
         *current_at_ms = self.current_at_ms.get();
         checkpoint
             .write(folder, *current_at_ms)
@@ -266,10 +272,10 @@ impl StoreSlot {
 
     /// Merges the runs that a restore has left behind.
     pub(crate) fn compact(&self, compaction: Compaction) -> Result<(), TableError> {
-        self.contents
-            .borrow_mut()
-            .tables()
-            .try_for_each(|(_, table)| table.compact(compaction))
+        for (_, table) in self.contents.borrow_mut().tables() {
+            table.compact(compaction)?;
+        }
+        Ok(())
     }
 
     /// Returns the memory that [`StoreSlot::save`] would free.
@@ -316,9 +322,12 @@ fn remove_other_tables(folder: &Folder, kept: &[i64]) -> Result<(), TableError> 
         .names()
         .into_iter()
         .filter_map(|name| name.parse::<i64>().ok());
-    tables
-        .filter(|table| !kept.contains(table))
-        .try_for_each(|table| folder.join(table).remove())
+    for table in tables {
+        if !kept.contains(&table) {
+            folder.join(table).remove()?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A store's content as it lies there: for tests, and for tools that look into any store.
+//! A store's content as bytes: for tests, and for tools that look into any store.
 
 use std::ops::Bound;
 
@@ -39,25 +39,19 @@ impl StoreSlot {
                     .collect())
             }
             StoreKind::Window(WindowSettings { size_ms, .. }) => {
-                let end = |start: i64| start.saturating_add(size_ms);
-                let found = window::fetch_all(self, (0, i64::MAX))?.into_iter();
-                found
-                    .map(|it| {
-                        self.entry(
-                            it.key,
-                            Some(Window {
-                                start: it.start,
-                                end: end(it.start),
-                            }),
-                            &it.row,
-                        )
-                    })
-                    .collect()
+                let rows = window::fetch_all(self, (0, i64::MAX))?.into_iter();
+                rows.map(|found| {
+                    let window = Window {
+                        start: found.start,
+                        end: found.start.saturating_add(size_ms),
+                    };
+                    self.entry(found.key, Some(window), &found.row)
+                })
+                .collect()
             }
             StoreKind::Session { .. } => {
-                let found = session::all(self)?.into_iter();
-                found
-                    .map(|it| self.entry(it.key, Some(it.window), &it.row))
+                let rows = session::all(self)?.into_iter();
+                rows.map(|found| self.entry(found.key, Some(found.window), &found.row))
                     .collect()
             }
             StoreKind::Changes | StoreKind::Joins => Ok(Vec::new()),

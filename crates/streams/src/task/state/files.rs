@@ -62,7 +62,7 @@ impl Folder {
         self.damage.get()
     }
 
-    /// Notes an error of reading as damage, unless new files would meet it too, as they would a full disk.
+    /// Notes a read error as damage, unless new files would run into it too, as with a full disk.
     fn unreadable(&self, error: lsm_tree::Error) -> TableError {
         let is_damage = match &error {
             lsm_tree::Error::Io(error) => {
@@ -73,6 +73,7 @@ impl Folder {
             }
             _ => true,
         };
+
         let error = self.error(error);
         if is_damage {
             self.damage.get_or_init(|| error.clone());
@@ -161,6 +162,7 @@ impl Files {
         .filter_block_partitioning_policy(PinningPolicy::all(true))
         .index_block_partitioning_policy(PinningPolicy::all(true));
         let tree = config.open().map_err(|error| folder.error(error))?;
+
         version.set(
             tree.get_highest_persisted_seqno()
                 .map_or(1, |highest| highest + 1),
@@ -221,6 +223,7 @@ impl Files {
         if compaction == Compaction::Lazy && self.tree.l0_run_count() < RUNS_WHILE_RESTORING_MAX {
             return Ok(());
         }
+
         let strategy = Arc::new(Leveled::default().with_table_target_size(FILE_BYTES));
         loop {
             let before = self.version.get();

@@ -107,16 +107,16 @@ pub struct Stamped<V> {
     pub headers: Headers,
 }
 
-/// A store of one value a key.
+/// A store with one value for each key.
 pub struct KeyValueStore<'c, K, V>(pub(crate) Handle<'c, K, V>);
 
 impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
-    /// The key's value.
+    /// Returns the key's value.
     pub fn get(&self, key: &K) -> ProcessResult<Option<V>> {
         Ok(self.get_stamped(key)?.map(|found| found.value))
     }
 
-    /// The key's value with its timestamp and headers.
+    /// Returns the key's value with its timestamp and headers.
     pub fn get_stamped(&self, key: &K) -> ProcessResult<Option<Stamped<V>>> {
         let mut found = Ok(None);
         self.0.slot.read(&self.0.key_bytes(key)?, &mut |row| {
@@ -162,27 +162,27 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
         Ok(old)
     }
 
-    /// The entries from one key to another, both included, in the order of the keys' bytes.
+    /// Returns the entries from one key to another, both included, in the order of the keys' bytes.
     pub fn range(&self, from: Option<&K>, to: Option<&K>) -> ProcessResult<Scan<'_, K, V>> {
         self.scan(from, to, false)
     }
 
-    /// The same backwards.
+    /// Like [`Self::range`], but backwards.
     pub fn reverse_range(&self, from: Option<&K>, to: Option<&K>) -> ProcessResult<Scan<'_, K, V>> {
         self.scan(from, to, true)
     }
 
-    /// All entries in the order of the keys' bytes.
+    /// Returns all entries in the order of the keys' bytes.
     pub fn all(&self) -> ProcessResult<Scan<'_, K, V>> {
         self.scan(None, None, false)
     }
 
-    /// Returns the number of entries: exact in memory, at least that on disk.
+    /// Returns the number of entries. It is exact in memory, and may be too high on disk.
     pub fn approximate_len(&self) -> usize {
         self.0.slot.approximate_len()
     }
 
-    /// The entries whose keys start with these bytes.
+    /// Returns the entries whose keys start with these bytes.
     pub fn prefix_scan(&self, prefix: &[u8]) -> Scan<'_, K, V> {
         let end = increment(prefix).map_or(Bound::Unbounded, Bound::Excluded);
         Scan::new(&self.0, Bound::Included(prefix.to_vec()), end, false)
@@ -204,7 +204,7 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
     }
 }
 
-/// The first key that does not start with these bytes and is greater; `None` if there is none.
+/// Returns the first greater key that does not start with these bytes; `None` if there is none.
 pub(crate) fn increment(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte != u8::MAX)?;
     let mut next = prefix[..=last].to_vec();
@@ -217,8 +217,8 @@ const PAGE_ROWS: usize = 256;
 /// A page of large rows ends earlier.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// Entries of a store, read page by page: the store may be changed meanwhile, and what is changed
-/// ahead is seen.
+/// Entries of a store, read page by page. The store may be changed meanwhile, and the scan sees
+/// changes of keys beyond its current page.
 pub struct Scan<'s, K, V> {
     store: &'s Handle<'s, K, V>,
     from: Bound<Vec<u8>>,
@@ -262,6 +262,8 @@ impl<'s, K: 'static, V: 'static> Scan<'s, K, V> {
                 .scan(from, to, self.backwards, &mut visit)
                 .map_err(storage)?;
         }
+
+        // A page that is not full has reached the end of the range.
         self.is_done = has_room;
         if let Some((last, _)) = self.page.back() {
             let edge = if self.backwards {
@@ -327,7 +329,7 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
         })
     }
 
-    /// The newest version.
+    /// Returns the newest version.
     pub fn get(&self, key: &K) -> ProcessResult<Option<Version<V>>> {
         let latest = versions::latest(self.0.slot, &self.0.key_bytes(key)?)?;
         latest
@@ -341,14 +343,15 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
             .transpose()
     }
 
-    /// The version that was valid at a time.
+    /// Returns the version that was valid at a time.
     pub fn get_as_of(&self, key: &K, timestamp: i64) -> ProcessResult<Option<Version<V>>> {
         let key = self.0.key_bytes(key)?;
         let found = versions::as_of(self.0.slot, &key, timestamp, self.retention_ms())?;
         found.map(|found| self.read(found)).transpose()
     }
 
-    /// The key's versions that were valid at some moment within the times, the oldest first.
+    /// Returns the key's versions that were valid at some moment within the times, the oldest
+    /// first.
     pub fn history(&self, key: &K, from: i64, to: i64) -> ProcessResult<Vec<Version<V>>> {
         let mut versions = versions::of_key(self.0.slot, &self.0.key_bytes(key)?)?;
         versions.retain(|version| {
@@ -360,7 +363,7 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
             .collect()
     }
 
-    /// All versions of all keys.
+    /// Returns all versions of all keys.
     pub fn all(&self) -> ProcessResult<Vec<(K, Version<V>)>> {
         let versions = versions::all(self.0.slot)?.into_iter();
         versions
@@ -395,7 +398,7 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
 pub struct WindowStore<'c, K, V>(pub(crate) Handle<'c, K, V>);
 
 impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
-    /// Puts a value into the window that starts then; `None` deletes it.
+    /// Puts a value into the window that begins at `start`; `None` deletes it.
     pub fn put(&self, key: &K, value: Option<&V>, start: i64) -> ProcessResult {
         self.0.check_writable()?;
         let row = self
@@ -410,7 +413,7 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
         )
     }
 
-    /// The value of the window that starts then.
+    /// Returns the value of the window that begins at `start`.
     pub fn get(&self, key: &K, start: i64) -> ProcessResult<Option<V>> {
         Ok(self
             .fetch(key, start, start)?
@@ -418,7 +421,7 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
             .map(|(_, found)| found.value))
     }
 
-    /// The key's windows that start within the times, in order.
+    /// Returns the key's windows that start within the times, in order.
     pub fn fetch(&self, key: &K, from: i64, to: i64) -> ProcessResult<Vec<(i64, Stamped<V>)>> {
         let found = window::fetch(self.0.slot, &self.0.key_bytes(key)?, (from, to), false)?;
         found
@@ -427,7 +430,8 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
             .collect()
     }
 
-    /// The windows that start within the times, of the keys from one to another, both included.
+    /// Returns the windows that start within the times, for the keys from one to another, both
+    /// included.
     pub fn fetch_range(
         &self,
         keys: (&K, &K),
@@ -443,7 +447,7 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
             .collect()
     }
 
-    /// All keys' windows that start within the times, in the order of time, then key.
+    /// Returns all keys' windows that start within the times, in the order of time, then key.
     pub fn fetch_all(&self, from: i64, to: i64) -> ProcessResult<Vec<(K, i64, Stamped<V>)>> {
         let found = window::fetch_all(self.0.slot, (from, to))?;
         found.iter().map(|found| self.read(found)).collect()
@@ -472,7 +476,8 @@ impl<K: 'static, V: 'static> SessionStore<'_, K, V> {
         self.0.slot.write(&self.0.context, &key, row.as_deref())
     }
 
-    /// The key's sessions that end at `end_min` or later and start at `start_max` or earlier.
+    /// Returns the key's sessions that end at `end_min` or later and start at `start_max` or
+    /// earlier.
     pub fn find(
         &self,
         key: &K,
@@ -487,7 +492,7 @@ impl<K: 'static, V: 'static> SessionStore<'_, K, V> {
         )?)
     }
 
-    /// All keys' sessions that end within the times.
+    /// Returns all keys' sessions that end within the times.
     pub fn ended(&self, from: i64, to: i64) -> ProcessResult<Vec<(Windowed<K>, V)>> {
         self.read(session::ended(self.0.slot, (from, to))?)
     }

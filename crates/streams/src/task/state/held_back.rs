@@ -12,7 +12,8 @@ pub(crate) struct Change {
     order: u64,
     /// The row before the first change.
     pub old: Option<Blob>,
-    /// The row after the last. It is kept here because its window may expire before the flush.
+    /// The row after the last change. It is kept here because its window may expire before the
+    /// flush.
     pub new: Option<Blob>,
     pub timestamp: i64,
     topic: Option<Arc<str>>,
@@ -32,9 +33,9 @@ impl Change {
         let Some(record @ (headers, parts)) = self.record.as_deref() else {
             return 0;
         };
-        let headers = headers
-            .iter()
-            .map(|it| size_of_val(it) + it.name.len() + it.value.as_ref().map_or(0, Vec::len));
+        let headers = headers.iter().map(|header| {
+            size_of_val(header) + header.name.len() + header.value.as_ref().map_or(0, Vec::len)
+        });
         size_of_val(record)
             + headers
                 .chain(parts.iter().flatten().map(Blob::heap_size))
@@ -89,14 +90,18 @@ impl HeldBack {
         let change = &mut self.changes[index];
         self.weight -= change.weight();
         self.context_bytes -= change.context_bytes();
+
         self.next += 1;
-        (change.order, change.timestamp, change.new) =
-            (self.next, context.timestamp, new.map(Blob::from));
+        change.order = self.next;
+        change.timestamp = context.timestamp;
+        change.new = new.map(Blob::from);
+
         let source = context.graph.source.borrow();
         if change.topic != source.topic {
             change.topic.clone_from(&source.topic);
         }
-        (change.partition, change.offset) = (source.partition, source.offset);
+        change.partition = source.partition;
+        change.offset = source.offset;
         let parts = context
             .graph
             .config
@@ -104,6 +109,7 @@ impl HeldBack {
             .then(|| [source.key.clone(), source.value.clone()]);
         change.record = (parts.is_some() || !context.headers.is_empty())
             .then(|| Box::new((context.headers.clone(), parts.unwrap_or_default())));
+
         self.weight += change.weight();
         self.context_bytes += change.context_bytes();
     }
@@ -115,7 +121,7 @@ impl HeldBack {
             + self.changes.capacity() * size_of::<(u64, Blob, Change)>()
     }
 
-    /// Gives away all changes, in the order of each key's last one.
+    /// Returns all changes, ordered by when each key was last changed.
     pub(crate) fn into_changes(mut self) -> impl Iterator<Item = (Blob, Change)> {
         let mut order: Vec<(u64, usize)> = self
             .changes

@@ -14,7 +14,7 @@ use crate::error::TableError;
 /// No segment is shorter.
 const SEGMENT_MS_MIN: i64 = 60_000;
 
-/// Which rows past the retention can still be read while they are there.
+/// Which rows past the retention can still be read until their segment is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reads {
     /// None.
@@ -31,7 +31,8 @@ pub(crate) struct Segments {
     reads: Reads,
     /// The highest time of all puts; −1 before the first.
     pub observed: i64,
-    /// `None` for a store in memory. The files of expired segments go with the next checkpoint.
+    /// `None` for a store in memory. The files of expired segments are deleted with the next
+    /// checkpoint.
     pub(super) folder: Option<Folder>,
     pub(super) tables: BTreeMap<i64, Table>,
 }
@@ -82,7 +83,7 @@ impl Segments {
         time.max(0) / self.interval_ms
     }
 
-    /// Whether a row of this time would push a segment out.
+    /// Returns whether a row of this time would push a segment out.
     pub(crate) fn forgets_at(&self, time: i64) -> bool {
         let oldest = self.segment(self.observed.max(time).saturating_sub(self.retention_ms));
         self.tables
@@ -106,6 +107,7 @@ impl Segments {
         if segment < oldest {
             return Ok(Put::Expired);
         }
+
         let new = || Table::new(self.folder.as_ref().map(|folder| folder.join(segment)));
         self.tables
             .entry(segment)
@@ -143,6 +145,7 @@ impl Segments {
         if from > to {
             return Ok(());
         }
+
         let mut scan = |table: &Table| {
             table.scan(keys.0, keys.1, backwards, &mut |key, value| {
                 visit(key, value);

@@ -71,7 +71,7 @@ impl Saved {
             Self::Tree(files) => files.add(changes),
             Self::Own(folder, rows) => {
                 let mut changes =
-                    changes.map(|(key, value)| (key.to_vec(), value.map(|it| it.to_vec())));
+                    changes.map(|(key, value)| (key.to_vec(), value.map(|blob| blob.to_vec())));
                 rows.write(&mut changes)
                     .map_err(|error| folder.error(error))
             }

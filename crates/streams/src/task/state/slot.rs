@@ -18,7 +18,12 @@ use crate::error::{OperatorError, ProcessResult, TableError};
 use crate::record::Headers;
 use crate::task::{Context, Reader, TaskGraph};
 
-/// An operator that wants to know of its store's changes when they are let go.
+/// The bytes of a session's key from its time on: the session's end and start.
+const SESSION_SUFFIX_BYTES: usize = 2 * size_of::<i64>();
+/// The bytes of a window's key from its time on: the window's start and a sequence number.
+const WINDOW_SUFFIX_BYTES: usize = size_of::<i64>() + size_of::<i32>();
+
+/// An operator that is told of its store's changes when they are flushed.
 pub(crate) trait FlushListener {
     /// `new` and `old` are rows; the context is that of the change.
     fn flushed(
@@ -77,17 +82,19 @@ impl Recent {
         }
     }
 
-    /// Notes a use, and returns the key that has to go for it.
+    /// Notes a use. Returns the key that is evicted to make room, if any.
     fn used(&mut self, key: &[u8]) -> Option<Vec<u8>> {
         self.forget(key);
         self.uses.insert(key.to_vec(), self.next);
         self.order.insert(self.next, key.to_vec());
         self.next += 1;
-        (self.uses.len() > self.capacity).then(|| {
-            let (_, eldest) = self.order.pop_first().expect("not empty");
-            self.uses.remove(&eldest);
-            eldest
-        })
+        if self.uses.len() <= self.capacity {
+            return None;
+        }
+
+        let (_, eldest) = self.order.pop_first().expect("not empty");
+        self.uses.remove(&eldest);
+        Some(eldest)
     }
 }
 
@@ -110,7 +117,7 @@ pub(crate) struct StoreSlot {
     pub contents: RefCell<Contents>,
     held_back: RefCell<HeldBack>,
     version: Cell<RowVersion>,
-    /// Changes may weigh so much before they are let go; 0: nothing is held back.
+    /// The bytes of changes that are held back before a flush; with 0, nothing is held back.
     cache_size_max: usize,
     /// Whether deletes in the changelog have the headers of the record that caused them.
     deletes_have_headers: bool,
@@ -120,7 +127,7 @@ pub(crate) struct StoreSlot {
     pub offset: Cell<i64>,
     /// The last time at which the store was known to have all records of `restored_from`.
     pub current_at_ms: Cell<i64>,
-    /// If it is behind for longer, it may miss a tombstone.
+    /// A store that is behind for longer than this may miss a tombstone.
     pub age_ms_max: Cell<i64>,
     pub gets: Cell<u64>,
     pub puts: Cell<u64>,
@@ -159,6 +166,7 @@ impl StoreSlot {
             StoreKind::Changes => Contents::Changes(ChangeBuffer::default()),
             StoreKind::Joins => Contents::Joins(JoinBuffer::default()),
         };
+
         Self {
             cache_size_max,
             deletes_have_headers: spec.values == ValueFormat::Headers
@@ -187,7 +195,7 @@ impl StoreSlot {
         self.held_back.borrow().memory_bytes()
     }
 
-    /// Returns the number of rows: exact in memory, at least that on disk.
+    /// Returns the number of rows. It is exact in memory, and may be too high on disk.
     pub(crate) fn approximate_len(&self) -> usize {
         self.contents
             .borrow_mut()
@@ -228,7 +236,7 @@ impl StoreSlot {
         matches!(&*self.contents.borrow(), Contents::Segments(segments) if segments.forgets_at(time))
     }
 
-    /// Names the operator that forwards changes when they are let go.
+    /// Names the operator that forwards changes when they are flushed.
     pub(crate) fn listen(&self, node: usize, listener: Rc<dyn FlushListener>) {
         self.listener.replace(Some((node, listener)));
     }
@@ -237,19 +245,19 @@ impl StoreSlot {
         self.listener.take();
     }
 
-    /// The next number for a window's values; they start at 1.
+    /// Returns the next sequence number for a window's values; they start at 1.
     pub(crate) fn next_sequence(&self) -> i32 {
         self.sequence
             .set(self.sequence.get().wrapping_add(1) & i32::MAX);
         self.sequence.get()
     }
 
-    /// The time at which a window or session is kept, from its key in the store.
+    /// Returns the time by which a window or session is kept, from its key in the store.
     fn time_of(&self, key: &[u8]) -> i64 {
         let from_end = if matches!(self.spec.kind, StoreKind::Session { .. }) {
-            16
+            SESSION_SUFFIX_BYTES
         } else {
-            12
+            WINDOW_SUFFIX_BYTES
         };
         let time = key
             .len()
@@ -270,9 +278,12 @@ impl StoreSlot {
             && let Some(change) = self.held_back.borrow().get(key)
         {
             self.version.set(RowVersion::Forwarded { was_behind: true });
-            change.old.as_deref().into_iter().for_each(read);
+            if let Some(old) = change.old.as_deref() {
+                read(old);
+            }
             return Ok(());
         }
+
         let result = match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => table.get(key, &mut |row| {
                 if let Some(recent) = recent {
@@ -307,6 +318,7 @@ impl StoreSlot {
             self.log_row(context, key, row);
             return Ok(());
         }
+
         let known = self.held_back.borrow().find(key);
         let mut old = None;
         if known.is_none() {
@@ -315,6 +327,7 @@ impl StoreSlot {
         self.write_row(context, key, row)?;
         let index = known.unwrap_or_else(|| self.held_back.borrow_mut().insert(key, old));
         self.held_back.borrow_mut().update(index, row, context);
+
         if self.held_back.borrow().weight > self.cache_size_max {
             self.flush(context.graph)?;
         }
@@ -338,6 +351,7 @@ impl StoreSlot {
             }
             Contents::Changes(_) | Contents::Joins(_) => Put::Done,
         };
+
         if let Some(evicted) = evicted {
             self.log_row(context, &evicted, None);
         }
@@ -348,13 +362,15 @@ impl StoreSlot {
         Ok(())
     }
 
-    /// Writes the changelog record of a row: what stands before the value becomes the record's own.
+    /// Writes the changelog record of a row. The timestamp and headers before the row's value
+    /// become the record's own.
     pub(crate) fn log_row(&self, context: &Context<'_>, key: &[u8], row: Option<&[u8]>) {
         let Some(changelog) = &self.changelog else {
             return;
         };
         let format = self.spec.values;
         let parts = row.and_then(|row| format.read(row));
+
         let timestamp = parts
             .as_ref()
             .and_then(|parts| parts.timestamp)
@@ -364,31 +380,35 @@ impl StoreSlot {
             None if self.deletes_have_headers => context.headers.clone(),
             None => Headers::default(),
         };
+
         let value = parts.map(|parts| parts.value);
         context
             .graph
             .log(changelog, key, value, Some(timestamp), &headers);
     }
 
-    /// Lets all changes go: to the changelog, and to the operators below.
+    /// Flushes all held-back changes to the changelog and to the operators below.
     pub(crate) fn flush(&self, graph: &TaskGraph) -> ProcessResult {
         for (key, mut change) in self.held_back.take().into_changes() {
             let listener = self.listener.borrow().clone();
             let (source, headers) = change.take_record();
             let new = change.new;
-            // A key that came and went in between has never been there for those below.
+            // The operators below have never seen a key that was added and deleted since the last
+            // flush.
             if listener.is_some() && new.is_none() && change.old.is_none() {
                 continue;
             }
-            let now = graph.source.replace(source);
+
+            let in_process = graph.source.replace(source);
             let node = listener.as_ref().map_or(0, |(node, _)| *node);
             let context = graph.context(node, change.timestamp, &headers);
             self.log_row(&context, &key, new.as_deref());
             if let Some((_, listener)) = listener {
                 listener.flushed(&context, &key, new.as_deref(), change.old.as_deref())?;
             }
-            graph.source.replace(now);
+            graph.source.replace(in_process);
         }
+
         match &mut *self.contents.borrow_mut() {
             Contents::Changes(buffer) => buffer.log_changes(graph, self.changelog.as_ref()),
             _ => Ok(()),
@@ -406,6 +426,7 @@ impl StoreSlot {
         if let StoreKind::Versioned { retention_ms } = self.spec.kind {
             return super::versions::put(self, key, value, timestamp, retention_ms).map(|_| ());
         }
+
         let mut buffer = self.restored_row.borrow_mut();
         buffer.clear();
         self.spec
@@ -418,6 +439,7 @@ impl StoreSlot {
             self.sequence
                 .set(self.sequence.get().max(i32::from_be_bytes(*sequence)));
         }
+
         match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => put_row(table, recent, key, row).map(drop),
             Contents::Segments(segments) => segments.put(self.time_of(key), key, row).map(drop),
@@ -447,9 +469,9 @@ fn put_row(
     };
     recent.forget(key);
     let evicted = row.and_then(|_| recent.used(key));
-    evicted
-        .iter()
-        .try_for_each(|evicted| table.put(evicted, None))?;
+    if let Some(evicted) = &evicted {
+        table.put(evicted, None)?;
+    }
     Ok(evicted)
 }
 

@@ -73,12 +73,13 @@ impl Table {
             Unsaved::Ordered(rows) => rows.get(&Blob::from(key)),
         };
         match (found, &self.files) {
-            (Some(value), _) => value.iter().for_each(|value| read(value)),
-            (None, Some(files)) => files
-                .get(self.checked(key)?)?
-                .iter()
-                .for_each(|value| read(value)),
-            (None, None) => {}
+            (Some(Some(value)), _) => read(value),
+            (Some(None), _) | (None, None) => {}
+            (None, Some(files)) => {
+                if let Some(value) = files.get(self.checked(key)?)? {
+                    read(&value);
+                }
+            }
         }
         Ok(())
     }
@@ -89,6 +90,8 @@ impl Table {
         let value = value.map(Blob::from);
         let key_size = key.heap_size();
         let size = |value: &Option<Blob>| key_size + value.as_ref().map_or(0, Blob::heap_size);
+
+        // A delete is kept only if there are saved rows that it may have to hide.
         let is_kept = value.is_some() || self.files.is_some();
         self.heap_bytes += if is_kept { size(&value) } else { 0 };
         let old = match self.unsaved.get_mut() {
@@ -125,6 +128,7 @@ impl Table {
                 self.checked(key)?;
             }
         }
+
         let ordered = self.ordered();
         let unsaved = ordered.range::<Blob, _>((from.map(Blob::from), to.map(Blob::from)));
         let saved = self
@@ -158,7 +162,7 @@ impl Table {
         }
     }
 
-    /// Returns the number of rows: exact in memory, at least that on disk.
+    /// Returns the number of rows. It is exact in memory, and may be too high on disk.
     pub(super) fn approximate_len(&self) -> usize {
         self.unsaved_len() + self.files.as_ref().map_or(0, Saved::approximate_len)
     }
@@ -186,7 +190,8 @@ impl Table {
     pub(super) fn copy_to_disk(&mut self, compaction: Compaction) -> Result<(), TableError> {
         let heap_bytes = self.heap_bytes;
         if let Some(rows @ Unsaved::Hashed(_)) = self.write_run()? {
-            (self.unsaved, self.heap_bytes) = (rows.into(), heap_bytes);
+            self.unsaved = rows.into();
+            self.heap_bytes = heap_bytes;
         }
         self.compact(compaction)
     }
@@ -196,6 +201,7 @@ impl Table {
         let Some(folder) = self.folder.as_ref().filter(|_| self.unsaved_len() > 0) else {
             return Ok(None);
         };
+
         let files = match &mut self.files {
             Some(files) => files,
             none => none.insert(Saved::open(folder)?),
@@ -206,14 +212,16 @@ impl Table {
             }
             Unsaved::Hashed(rows) => files.add(sorted(rows))?,
         }
+
         self.heap_bytes = 0;
         Ok(Some(self.unsaved.take()))
     }
 
     pub(super) fn compact(&self, compaction: Compaction) -> Result<(), TableError> {
-        self.files
-            .as_ref()
-            .map_or(Ok(()), |files| files.compact(compaction))
+        match &self.files {
+            Some(files) => files.compact(compaction),
+            None => Ok(()),
+        }
     }
 }
 
@@ -229,6 +237,7 @@ fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (Blob, Option<Bl
             .take_while(|(left, right)| left == right)
             .count()
     });
+
     let number = |key: &Blob| {
         u64::from_be_bytes(std::array::from_fn(|at| {
             *key.get(common + at).unwrap_or(&0)
@@ -236,9 +245,10 @@ fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (Blob, Option<Bl
     };
     let mut order: Vec<(u64, usize)> = rows.keys().map(number).zip(0..).collect();
     order.sort_unstable_by_key(|(number, _)| *number);
-    for alike in order.chunk_by_mut(|left, right| left.0 == right.0) {
+    for alike in order.chunk_by_mut(|(left, _), (right, _)| left == right) {
         alike.sort_unstable_by_key(|(_, index)| key(*index));
     }
+
     // Copying rows in tight loops lets the processor wait for several cache misses at once.
     (0..order.len())
         .step_by(GATHERED_ROWS)
@@ -265,7 +275,9 @@ fn merge<'r>(
         let mut is_hidden = false;
         while let Some((key, value)) = unsaved.next_if(|(key, _)| is_due(key, row.key())) {
             is_hidden = **key == *row.key();
-            if value.as_ref().is_some_and(|value| !visit(key, value)) {
+            if let Some(value) = value
+                && !visit(key, value)
+            {
                 return Ok(());
             }
         }
@@ -273,7 +285,14 @@ fn merge<'r>(
             return Ok(());
         }
     }
-    unsaved.all(|(key, value)| value.as_ref().is_none_or(|value| visit(key, value)));
+
+    for (key, value) in unsaved {
+        if let Some(value) = value
+            && !visit(key, value)
+        {
+            break;
+        }
+    }
     Ok(())
 }
 

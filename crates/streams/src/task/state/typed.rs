@@ -1,4 +1,5 @@
-//! A table's store as operators use it: values with timestamps, of one version a key or of many.
+//! A table's store as operators use it: values with timestamps, with one version of each key or
+//! many.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -42,11 +43,12 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
         matches!(self.slot.spec.kind, StoreKind::Versioned { .. })
     }
 
-    /// The key's newest value and its timestamp.
+    /// Returns the key's newest value and its timestamp.
     pub(crate) fn get(&self, key: &K) -> ProcessResult<Option<(V, i64)>> {
         let (mut bytes, spare) = self.buffers.take();
         bytes.clear();
         self.key.serialize(key, &mut bytes)?;
+
         let found = if self.is_versioned() {
             let latest = versions::latest(&self.slot, &bytes)?;
             latest
@@ -58,11 +60,12 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
                 .read(&bytes, &mut |row| found = self.decode(row).map(Some))?;
             found
         };
+
         self.buffers.replace((bytes, spare));
         Ok(found?)
     }
 
-    /// The value that was valid at a time; without versions, the newest.
+    /// Returns the value that was valid at a time; the newest one if the store has no versions.
     pub(crate) fn get_as_of(&self, key: &K, time: i64) -> ProcessResult<Option<(V, i64)>> {
         let StoreKind::Versioned { retention_ms } = self.slot.spec.kind else {
             return self.get(key);
@@ -75,7 +78,7 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
             .transpose()?)
     }
 
-    /// Puts a value. Returns up to when it is valid, or one of the constants.
+    /// Puts a value. Returns up to when it is valid, or [`NOT_PUT`] or [`VALID_TO_UNDEFINED`].
     pub(crate) fn put(
         &self,
         context: &Context<'_>,
@@ -94,6 +97,7 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
                 .write_prefix(timestamp, crate::record::Headers::NONE, &mut row);
             self.value.serialize(value, &mut row)?;
         }
+
         let row_or_none = value.map(|_| &row[..]);
         let valid_to = match self.slot.spec.kind {
             StoreKind::Versioned { retention_ms } => put_version(
@@ -108,6 +112,7 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
                 VALID_TO_UNDEFINED
             }
         };
+
         self.buffers.replace((key_bytes, row));
         Ok(valid_to)
     }
@@ -122,7 +127,7 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
     }
 }
 
-/// Puts a version and writes its changelog record, which is there even if the value came too late.
+/// Puts a version and writes its changelog record, even if the value came too late.
 pub(crate) fn put_version(
     slot: &StoreSlot,
     context: &Context<'_>,
@@ -169,7 +174,8 @@ pub(crate) fn decode_row<V>(
     Ok((value, parts.timestamp.unwrap_or(-1)))
 }
 
-/// Names the store, since the task's error names only the input record, which is not at fault.
+/// Adds the store's name to an error, since the task's error names only the input record, which is
+/// not at fault.
 pub(super) fn unreadable_row(slot: &StoreSlot, error: &SerdeError) -> SerdeError {
     SerdeError::Unreadable(format!(
         "a row in store {} cannot be read; has its type changed? {error}",

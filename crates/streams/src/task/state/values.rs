@@ -1,5 +1,4 @@
-//! What stands before a value in a store's row, and which of it becomes part of the changelog
-//! record.
+//! The prefix of a value in a store's row, and which parts of it go into the changelog record.
 
 use crate::record::{Header, Headers};
 
@@ -26,7 +25,7 @@ pub(crate) struct Parts<'r> {
 }
 
 impl ValueFormat {
-    /// Appends what stands before the value.
+    /// Appends the prefix that comes before the value.
     pub(crate) fn write_prefix(self, timestamp: i64, headers: &Headers, row: &mut Vec<u8>) {
         if self == Self::Headers {
             let start = row.len();
@@ -50,6 +49,7 @@ impl ValueFormat {
             }
             _ => (None, row),
         };
+
         match self {
             Self::Headers | Self::Timestamped => {
                 let (timestamp, value) = row.split_first_chunk()?;
@@ -103,7 +103,7 @@ pub(crate) fn read_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
     ))
 }
 
-/// Reads a length of 4 bytes and so many bytes; length −1 is null.
+/// Reads a length of 4 bytes and that many bytes; length −1 is null.
 pub(crate) fn read_nullable(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     match i32::from_be_bytes(*length) {

@@ -9,7 +9,8 @@ use super::typed::{NOT_PUT, VALID_TO_UNDEFINED};
 use super::values::read_nullable;
 use crate::error::OperatorError;
 
-/// Where a store notes its highest time: no key is that short, since real ones start with a byte.
+/// The key under which a store notes its highest time. No real key is empty, since `row_key` adds a
+/// byte.
 const OBSERVED: &[u8] = b"";
 
 /// A value and the time for which it is valid.
@@ -23,7 +24,8 @@ pub struct Version<V> {
     pub valid_to: Option<i64>,
 }
 
-type Entry = (i64, Option<Vec<u8>>);
+/// The time from which a version is valid, and its value; `None` for a delete.
+type StoredVersion = (i64, Option<Vec<u8>>);
 
 /// A key's version.
 pub(crate) type KeyVersion = (Vec<u8>, Version<Vec<u8>>);
@@ -36,7 +38,7 @@ fn observed(slot: &StoreSlot) -> Result<i64, OperatorError> {
     Ok(time)
 }
 
-fn entries(slot: &StoreSlot, key: &[u8]) -> Result<Vec<Entry>, OperatorError> {
+fn entries(slot: &StoreSlot, key: &[u8]) -> Result<Vec<StoredVersion>, OperatorError> {
     let mut entries = Some(Vec::new());
     slot.read(&row_key(key), &mut |row| entries = decode(row))?;
     entries.ok_or_else(|| {
@@ -49,7 +51,7 @@ fn row_key(key: &[u8]) -> Vec<u8> {
     [&[1], key].concat()
 }
 
-fn decode(mut row: &[u8]) -> Option<Vec<Entry>> {
+fn decode(mut row: &[u8]) -> Option<Vec<StoredVersion>> {
     let mut entries = Vec::new();
     while let Some((time, rest)) = row.split_first_chunk() {
         let (value, rest) = read_nullable(rest)?;
@@ -59,7 +61,7 @@ fn decode(mut row: &[u8]) -> Option<Vec<Entry>> {
     row.is_empty().then_some(entries)
 }
 
-fn encode(entries: &[Entry]) -> Vec<u8> {
+fn encode(entries: &[StoredVersion]) -> Vec<u8> {
     let mut row = Vec::new();
     for (time, value) in entries {
         row.extend_from_slice(&time.to_be_bytes());
@@ -74,7 +76,8 @@ fn encode(entries: &[Entry]) -> Vec<u8> {
     row
 }
 
-/// Puts a value into a key's history. Returns up to when it is valid, or one of the constants.
+/// Puts a value into a key's history. Returns up to when it is valid, or [`NOT_PUT`] or
+/// [`VALID_TO_UNDEFINED`].
 pub(crate) fn put(
     slot: &StoreSlot,
     key: &[u8],
@@ -86,6 +89,7 @@ pub(crate) fn put(
     if timestamp < observed.saturating_sub(retention_ms) {
         return Ok(NOT_PUT);
     }
+
     let mut entries = entries(slot, key)?;
     let position = entries.partition_point(|(time, _)| *time < timestamp);
     if entries
@@ -98,8 +102,10 @@ pub(crate) fn put(
         .get(position)
         .map_or(VALID_TO_UNDEFINED, |(time, _)| *time);
     entries.insert(position, (timestamp, value.map(<[u8]>::to_vec)));
+
     let observed = observed.max(timestamp);
     cut_off(&mut entries, observed, retention_ms);
+
     let mut contents = slot.contents.borrow_mut();
     let Contents::Rows(table, _) = &mut *contents else {
         return Ok(NOT_PUT);
@@ -116,13 +122,15 @@ pub(crate) fn put(
 /// Like Kafka's segments, this keeps old versions a while longer than it must.
 const KEPT_LONGER_MS: i64 = 2000;
 
-fn cut_off(entries: &mut Vec<Entry>, observed: i64, retention_ms: i64) {
+fn cut_off(entries: &mut Vec<StoredVersion>, observed: i64, retention_ms: i64) {
     let oldest = observed
         .saturating_sub(retention_ms)
         .saturating_sub(retention_ms.max(KEPT_LONGER_MS));
+    // A version is valid until the next one begins, so its successor's time decides.
     let expired = entries
-        .windows(2)
-        .take_while(|pair| pair[1].0 < oldest)
+        .iter()
+        .skip(1)
+        .take_while(|(valid_from, _)| *valid_from < oldest)
         .count();
     entries.drain(..expired);
 }
@@ -150,6 +158,7 @@ pub(crate) fn as_of(
     if after == 0 || is_expired {
         return Ok(None);
     }
+
     let (valid_from, value) = entries.swap_remove(after - 1);
     Ok(value.map(|value| Version {
         value,
@@ -163,7 +172,7 @@ pub(crate) fn of_key(slot: &StoreSlot, key: &[u8]) -> Result<Vec<Version<Vec<u8>
     Ok(versions(&entries(slot, key)?).collect())
 }
 
-fn versions(entries: &[Entry]) -> impl Iterator<Item = Version<Vec<u8>>> {
+fn versions(entries: &[StoredVersion]) -> impl Iterator<Item = Version<Vec<u8>>> {
     entries
         .iter()
         .enumerate()
@@ -184,6 +193,7 @@ pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<KeyVersion>, OperatorError> {
     let Contents::Rows(table, _) = &*contents else {
         return Ok(found);
     };
+
     let mut visit = |key: &[u8], row: &[u8]| {
         let Some((_, key)) = key.split_first() else {
             return true;

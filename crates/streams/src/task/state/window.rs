@@ -29,8 +29,8 @@ pub(crate) fn split(row_key: &[u8]) -> Option<(&[u8], i64)> {
     Some((key, i64::from_be_bytes(*start)))
 }
 
-/// Puts a row. In stores with several values a window, null deletes nothing, but has its place in
-/// the changelog.
+/// Puts a row. In stores with several values for a window, null deletes nothing, but is still
+/// written to the changelog.
 pub(crate) fn put(
     slot: &StoreSlot,
     context: &Context<'_>,
@@ -47,6 +47,7 @@ pub(crate) fn put(
         0
     };
     let row_key = row_key(key, start, sequence);
+
     if settings.duplicates && row.is_none() {
         slot.log_row(context, &row_key, None);
         return Ok(());
