@@ -53,17 +53,20 @@ impl Adjustment {
         if self == Self::None {
             return name.to_owned();
         }
+
         let mut adjusted = String::with_capacity(name.len());
         // Debezium counts in Java's characters.
         for (index, unit) in name.encode_utf16().enumerate() {
-            let c = char::from_u32(unit.into()).unwrap_or_default();
-            let is_inner = c.is_ascii_digit() || (c == '.' && has_dots);
+            let character = char::from_u32(unit.into()).unwrap_or_default();
+            let is_inner = character.is_ascii_digit() || (character == '.' && has_dots);
             match self {
-                _ if c.is_ascii_alphabetic() || (is_inner && index > 0) => adjusted.push(c),
+                _ if character.is_ascii_alphabetic() || (is_inner && index > 0) => {
+                    adjusted.push(character)
+                }
                 Self::AvroUnicode => {
                     adjusted += &format!("_u{}{unit:x}", if unit < 0x100 { "00" } else { "" })
                 }
-                _ if c.is_ascii_digit() => adjusted.extend(['_', c]),
+                _ if character.is_ascii_digit() => adjusted.extend(['_', character]),
                 _ => adjusted.push('_'),
             }
         }

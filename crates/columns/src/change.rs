@@ -18,7 +18,9 @@ impl<'r> Change<'r> {
     pub fn of(record: &'r Record) -> Self {
         let whole = Typed::from(&record.value);
         let field = |name| whole.value.field(name);
+        // Only a value with all three of these fields counts as Debezium's envelope.
         let after = field("before").and(field("source")).and(field("after"));
+
         match (after, field("op").and_then(Value::as_str)) {
             (Some(_), Some("d")) => Self::Delete,
             (Some(_), Some("t")) => Self::Truncate,
@@ -84,7 +86,7 @@ impl<'r> Typed<'r> {
         })
     }
 
-    /// An item of this array or a value of this map.
+    /// Returns an item of this array, or a value of this map, with its schema.
     pub fn item(self, value: &'r Value) -> Self {
         Self {
             schema: self.schema.and_then(Schema::value_schema),
@@ -103,7 +105,7 @@ impl<'r> Typed<'r> {
         })
     }
 
-    /// Takes the schema off at all levels. `replace` may give a part another form.
+    /// Returns the value without its schema at any level. `replace` may give a part another form.
     fn unfolded(self, replace: &dyn Fn(Self) -> Option<Value>) -> Value {
         let Some(schema) = self.schema else {
             return self.value.clone();
@@ -145,7 +147,8 @@ pub fn key_text(record: &Record) -> Option<String> {
         Some([(_, only)]) => *only,
         _ => key,
     };
-    // Stored ids have the types of `logical.rs` as they come, and another form would leave the old entries behind.
+    // Stored ids contain the types of `logical.rs` unconverted. An id in another form would leave
+    // the old entries behind.
     Some(json::to_unquoted(&id.unfolded(&|_| None)))
 }
 

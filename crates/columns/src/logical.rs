@@ -1,4 +1,5 @@
-//! Debezium's logical types that are no [`Kind`], and its placeholder. Every sink reads them here.
+//! Reads Debezium's placeholder, and its logical types that have no [`Kind`] of their own. Every
+//! sink uses this module for them.
 
 use klamm_connect_api::Error;
 use klamm_connect_api::data::{Decimal, Value};
@@ -28,7 +29,7 @@ pub enum Form {
     ScaleAndBytes,
     /// An interval in microseconds.
     Duration,
-    /// Bytes with the lowest first.
+    /// Bytes, the least significant one first.
     Bits,
 }
 
@@ -68,16 +69,18 @@ impl Logical {
     }
 }
 
-/// `None` for a field of any other type. Fails if the value does not fit its schema.
+/// Converts a field of one of these types; `None` for a field of any other type. Fails if the value
+/// does not fit its schema.
 pub fn read(field: Typed<'_>) -> Result<Option<Logical>, Error> {
     let name = field
         .schema
         .and_then(|schema| schema.name()?.strip_prefix("io.debezium."));
     let Some(&(name, kind, form)) =
-        name.and_then(|name| TYPES.iter().find(|known| known.0 == name))
+        name.and_then(|name| TYPES.iter().find(|(known, ..)| *known == name))
     else {
         return Ok(None);
     };
+
     let value = if field.value.is_null() {
         Some(Value::Null)
     } else {
@@ -114,6 +117,7 @@ fn convert(Typed { schema, value }: Typed<'_>, kind: Kind, form: Form) -> Option
             let width = length
                 .filter(|length| *length <= PADDED_BITS_MAX)
                 .unwrap_or(0);
+
             let bits: String = value
                 .as_bytes()?
                 .iter()
@@ -137,6 +141,7 @@ fn nanos_text(kind: Kind, ns: i64) -> String {
     if kind == Kind::Timestamp {
         return moment_text(ns.div_euclid(1000), Some(&digits(ns.rem_euclid(1000))));
     }
+
     let sign = if ns < 0 { "-" } else { "" };
     format!(
         "{sign}{}{}",
@@ -145,7 +150,7 @@ fn nanos_text(kind: Kind, ns: i64) -> String {
     )
 }
 
-/// ISO 8601 as Java and PostgreSQL read it, with a sign for each part.
+/// Returns a duration in ISO 8601 as Java and PostgreSQL read it, with a sign for each part.
 fn duration_text(us: i64) -> String {
     let sign = if us < 0 { "-" } else { "" };
     let us = us.unsigned_abs();
@@ -180,7 +185,7 @@ pub fn is_placeholder(value: &Value) -> bool {
             _ => items
                 .iter()
                 .map(Value::as_f64)
-                .eq(UNAVAILABLE.bytes().map(|it| Some(it.into()))),
+                .eq(UNAVAILABLE.bytes().map(|byte| Some(byte.into()))),
         },
         Value::Map(map) => map.len() == 1 && map.get(UNAVAILABLE).is_some(),
         Value::String(text) => text.trim_matches('"') == UNAVAILABLE || text == UNAVAILABLE_BASE64,

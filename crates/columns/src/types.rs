@@ -70,7 +70,7 @@ const SCHEMAS: [(Kind, Type, Option<&str>); 15] = [
 ];
 
 impl Kind {
-    /// Arrays, maps and structs are JSON.
+    /// Returns the kind of a schema. Arrays, maps and structs are JSON.
     pub fn of_schema(schema: &Schema) -> Self {
         match (schema.name(), schema.kind()) {
             (Some(DATE), Type::Int32) => Self::Date,
@@ -89,7 +89,7 @@ impl Kind {
         }
     }
 
-    /// `None` for null.
+    /// Returns the kind of a value that has no schema; `None` for null.
     pub fn of_value(value: &Value) -> Option<Self> {
         Some(match value {
             Value::Decimal(_) => Self::Numeric,
@@ -112,7 +112,8 @@ impl Kind {
         entry.map_or(Self::Json, |(kind, ..)| *kind)
     }
 
-    /// A decimal if all destinations can declare its scale.
+    /// Returns a decimal if all destinations can declare its scale, and otherwise
+    /// [`Kind::Numeric`].
     pub fn decimal(precision: Option<i32>, scale: i32) -> Self {
         let digits = precision.unwrap_or(38);
         if (1..=1000).contains(&digits) && (0..=digits).contains(&scale) {
@@ -134,6 +135,7 @@ impl Kind {
                 .parameter(PRECISION, precision.to_string());
             return schema.parameter("scale", scale.to_string());
         }
+
         match SCHEMAS
             .iter()
             .find(|(kind, ..)| *kind == self)
@@ -201,6 +203,7 @@ pub fn moment_text(us: i64, zone: Option<&str>) -> String {
     if us >= INFINITY_US || us <= MINUS_INFINITY_US {
         return if us > 0 { "infinity" } else { "-infinity" }.to_owned();
     }
+
     let at = civil_from_ms(us.div_euclid(1000));
     let (year, era) = if at.year > 0 {
         (at.year, "")
@@ -213,7 +216,7 @@ pub fn moment_text(us: i64, zone: Option<&str>) -> String {
     format!("{year:04}-{:02}-{:02}{time}{era}", at.month, at.day)
 }
 
-/// MySQL's times may be negative.
+/// Prints a time of day. MySQL's times may be negative.
 pub fn clock_text(us: i64) -> String {
     let sign = if us < 0 { "-" } else { "" };
     let us = us.unsigned_abs();
@@ -245,6 +248,7 @@ pub fn parse_micros(text: &str) -> Option<i64> {
             INFINITY_US
         });
     }
+
     let bare = [" BC", "+00", "Z"]
         .iter()
         .fold(text, |rest, end| rest.strip_suffix(end).unwrap_or(rest));
@@ -255,8 +259,9 @@ pub fn parse_micros(text: &str) -> Option<i64> {
     } else {
         year
     };
+
     let ms = ms_from_civil(year, month, day, [0; 4]);
-    // MySQL takes dates such as 2021-00-00, which would count on into another year.
+    // MySQL accepts dates such as 2021-00-00, which would roll over into another year.
     let is_in_every_year = (1..=12).contains(&month) && (1..=28).contains(&day);
     let is_same = |civil: Civil| (i64::from(civil.month), i64::from(civil.day)) == (month, day);
     if !is_in_every_year && !is_same(civil_from_ms(ms)) {
