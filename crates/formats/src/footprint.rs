@@ -23,7 +23,7 @@ impl Allowance {
         }
     }
 
-    /// `None`, now and from now on, if that exceeds the allowance.
+    /// Spends bytes. Returns `None`, now and in all later calls, if that exceeds the allowance.
     pub fn spend(&mut self, bytes: usize) -> Option<()> {
         self.bytes = self.bytes.saturating_add(bytes);
         (self.bytes <= self.bytes_max).then_some(())
@@ -60,6 +60,7 @@ pub fn check_json(text: &[u8], bytes_max: usize) -> Result<(), String> {
             _ => {}
         }
     }
+
     let mut allowance = Allowance::new(bytes_max);
     allowance.spend(
         values
@@ -69,8 +70,8 @@ pub fn check_json(text: &[u8], bytes_max: usize) -> Result<(), String> {
     allowance.check()
 }
 
-/// Returns the bytes of a parsed schema in any of the languages. They have different comments and quotes, so
-/// separators count wherever they stand.
+/// Estimates the bytes of a parsed schema in any of the languages. They have different comments and
+/// quotes, so separators count even within those.
 pub fn of_schema(text: &str) -> usize {
     let parts = text.bytes().filter(|byte| b",:;[{".contains(byte)).count();
     parts.saturating_mul(VALUE_BYTES).saturating_add(text.len())

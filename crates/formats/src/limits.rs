@@ -26,7 +26,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Takes a step down. Returns false, now and from now on, if that exceeds a bound.
+    /// Takes a step down. Returns false, now and in all later calls, if that exceeds a bound.
     pub fn enter(&mut self) -> bool {
         self.is_spent |= self.steps >= STEPS_MAX || self.depth >= RECURSION_MAX;
         if !self.is_spent {

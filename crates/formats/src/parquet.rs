@@ -87,6 +87,7 @@ impl Column {
                 }
             };
         }
+
         write_as!(Boolean BoolColumnWriter, Int32 Int32ColumnWriter, Int64 Int64ColumnWriter,
             Float FloatColumnWriter, Double DoubleColumnWriter, Bytes ByteArrayColumnWriter,
             Fixed FixedLenByteArrayColumnWriter)

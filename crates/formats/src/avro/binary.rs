@@ -17,7 +17,7 @@ pub trait Encode {
     /// Begins an array or a map. Its items, or its keys and values in turn, and [`Encode::end_items`] follow.
     #[inline]
     fn begin_items(&mut self, count: usize) {
-        // A block without items is the end itself.
+        // A count of 0 marks the end, so an empty block is left out.
         if count > 0 {
             self.put_long(count as i64);
         }
@@ -32,7 +32,9 @@ pub trait Encode {
     /// Writes a whole array or map.
     fn put_items<T>(&mut self, items: &[T], mut put: impl FnMut(&mut Self, &T)) {
         self.begin_items(items.len());
-        items.iter().for_each(|item| put(self, item));
+        for item in items {
+            put(self, item);
+        }
         self.end_items();
     }
 

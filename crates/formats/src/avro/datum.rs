@@ -35,7 +35,10 @@ impl Avro {
     }
 
     fn datum<'d>(&'d self, id: Id, input: &mut &'d [u8], budget: &mut Budget) -> Option<Datum<'d>> {
-        budget.enter().then_some(())?;
+        if !budget.enter() {
+            return None;
+        }
+
         let of = &self.types[id];
         let bytes = |bytes| match Logical::of(of) {
             Some(Logical::Decimal { .. }) => Datum::Decimal(bytes),
@@ -96,6 +99,7 @@ impl Avro {
                 Datum::Record(values)
             }
         };
+
         budget.leave();
         Some(datum)
     }

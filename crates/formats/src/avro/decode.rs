@@ -12,7 +12,7 @@ use crate::limits::Budget;
 /// The form of values in JSON.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Form {
-    /// Logical types as what they mean, and other bytes as a string of the characters 0 to 255.
+    /// Logical types as readable text, and other bytes as a string of the characters 0 to 255.
     ForPeople,
     /// The same, but bytes as a list of numbers, which serde reads into a `Vec<u8>`.
     Logical,
@@ -39,6 +39,7 @@ impl Avro {
         } else {
             decoder.any(self.root)
         };
+
         decoder.allowance.check()?;
         value.filter(|_| decoder.rest.is_empty()).ok_or_else(|| {
             if decoder.budget.is_spent() {
@@ -63,8 +64,11 @@ struct Decoder<'a> {
 
 impl<'a> Decoder<'a> {
     fn any(&mut self, id: Id) -> Option<Value> {
-        self.budget.enter().then_some(())?;
+        if !self.budget.enter() {
+            return None;
+        }
         self.allowance.spend(VALUE_BYTES)?;
+
         let value = match &self.avro.types[id].kind {
             Kind::Primitive("boolean") if self.form == Form::Standard => [false, true]
                 .get(usize::from(self.take(1)?[0]))
@@ -101,6 +105,7 @@ impl<'a> Decoder<'a> {
                 .map(|field| Some((self.copied(&field.name)?, self.any(field.of)?)))
                 .collect::<Option<_>>()?,
         };
+
         self.budget.leave();
         Some(value)
     }
@@ -111,6 +116,7 @@ impl<'a> Decoder<'a> {
         if self.form != Form::Standard || label == "null" {
             return Some(value);
         }
+
         self.allowance.spend(VALUE_BYTES)?;
         Some(Value::from_iter([(self.copied(label)?, value)]))
     }
@@ -166,7 +172,8 @@ impl<'a> Decoder<'a> {
                 .spend(shown.as_str().map_or(3 * VALUE_BYTES, str::len))?;
             return Some(shown);
         }
-        // A string in the place of a decimal would be taken for its digits.
+
+        // A string in place of a decimal would be mistaken for its digits.
         if matches!(self.form, Form::ForPeople | Form::Standard) && logical.is_none() {
             self.allowance.spend_text(bytes)?;
             return Some(
@@ -178,6 +185,7 @@ impl<'a> Decoder<'a> {
                     .into(),
             );
         }
+
         self.allowance
             .spend(size.saturating_mul(size_of::<Value>()))?;
         Some(bytes.into())

@@ -12,8 +12,9 @@ use crate::json::digits;
 use crate::limits::Budget;
 
 impl Avro {
-    /// With `is_standard` the value is in Avro's own JSON encoding: a string is the bytes of a logical type, and
-    /// an object with the name of a union's branch is that branch.
+    /// Appends the encoding of a value to `out`. With `is_standard` the value is in Avro's own JSON
+    /// encoding: a string is the bytes of a logical type, and an object with the name of a union's
+    /// branch is that branch.
     pub fn encode(
         &self,
         value: &Value,
@@ -25,6 +26,7 @@ impl Avro {
             out.extend(bytes(underlying.as_ref().unwrap_or(value)).ok_or("expected bytes")?);
             return Ok(());
         }
+
         Encoder {
             avro: self,
             out,
@@ -64,6 +66,7 @@ impl Encoder<'_> {
         if !self.budget.enter() {
             return Err("the value is too large or nested too deeply".to_owned());
         }
+
         let of = &self.avro.types[id];
         let result = match (&of.kind, value) {
             (Kind::Union(branches), _) => self.union(branches, value),
@@ -139,8 +142,9 @@ impl Encoder<'_> {
     ) -> Result<(), String> {
         self.out.begin_items(items.len());
         for (index, (key, item)) in items.enumerate() {
-            key.into_iter()
-                .for_each(|key| self.out.put_bytes(key.as_bytes()));
+            if let Some(key) = key {
+                self.out.put_bytes(key.as_bytes());
+            }
             self.any(of, item)
                 .map_err(|error| format!("{}: {error}", key.unwrap_or(&format!("item {index}"))))?;
         }
@@ -156,6 +160,7 @@ impl Encoder<'_> {
         {
             return Err(format!("the schema has no field {unknown}"));
         }
+
         for Field {
             name, of, default, ..
         } in fields
@@ -163,6 +168,7 @@ impl Encoder<'_> {
             let value = given.get(name).or(default.as_ref());
             let value =
                 value.ok_or_else(|| format!("the field {name} is missing and has no default"))?;
+
             let outer = self.is_default;
             self.is_default |= !given.contains_key(name);
             let written = self.any(*of, value);
@@ -177,8 +183,7 @@ impl Encoder<'_> {
         let wrapper = value.as_object().filter(|members| members.len() == 1);
         let named = (0..branches.len())
             .filter_map(|index| Some((index, wrapper?.get(types[branches[index]].label())?)));
-        let start = self.out.len();
-        let mut nested_error = None;
+
         let mut order: Vec<_> = (0..branches.len()).collect();
         if !self.is_default && digits::of(value).is_some() {
             order.sort_by_key(|index| loss(&types[branches[*index]], value));
@@ -186,17 +191,23 @@ impl Encoder<'_> {
         if self.is_standard && named.clone().next().is_some() {
             order.clear();
         }
+
+        let start = self.out.len();
+        let mut nested_error = None;
         for (index, value) in order.into_iter().map(|index| (index, value)).chain(named) {
             self.out.put_long(index as i64);
             let Err(error) = self.any(branches[index], value) else {
                 return Ok(());
             };
+
+            // The branch does not fit, so its bytes are taken back.
             self.out.truncate(start);
             let of = &types[branches[index]];
             if !matches!(of.kind, Kind::Primitive(_)) || Logical::of(of).is_some() {
                 nested_error = Some(error);
             }
         }
+
         let labels: Vec<_> = branches
             .iter()
             .map(|branch| types[*branch].label())

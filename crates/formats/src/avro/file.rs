@@ -42,6 +42,7 @@ impl FileWriter {
         let marker = [0, 1]
             .map(|half: u8| RandomState::new().hash_one(half).to_le_bytes())
             .concat();
+
         let mut entries = vec![
             (SCHEMA, schema),
             (
@@ -54,12 +55,14 @@ impl FileWriter {
             ),
         ];
         entries.extend(notes.iter().map(|(name, value)| (*name, value.as_str())));
+
         let mut file = MAGIC.to_vec();
         file.put_items(&entries, |file, (name, value)| {
             file.put_bytes(name.as_bytes());
             file.put_bytes(value.as_bytes());
         });
         file.extend_from_slice(&marker);
+
         Self {
             file,
             codec,
@@ -116,12 +119,14 @@ pub fn read_file(
     let header = Header::take(&mut rest).ok_or(DAMAGED)?;
     let avro = Avro::parse(header.schema, &[])
         .map_err(|error| format!("its schema cannot be used: {error}"))?;
+
     while !rest.is_empty() {
         let count = take_long(&mut rest)
             .and_then(|count| usize::try_from(count).ok())
             .ok_or(DAMAGED)?;
         let stored = take_bytes(&mut rest).ok_or(DAMAGED)?;
         rest = rest.strip_prefix(header.marker).ok_or(DAMAGED)?;
+
         let block = match header.codec {
             "null" => Cow::Borrowed(stored),
             "deflate" => Cow::Owned(inflate(stored)?),
@@ -131,10 +136,12 @@ pub fn read_file(
                 ));
             }
         };
-        // Records of no bytes would let a few bytes stand for endless work.
+
+        // Records of zero bytes would let a short file demand endless work.
         if count > block.len() {
             return Err(DAMAGED.to_owned());
         }
+
         let mut records = &block[..];
         for _ in 0..count {
             visit(
@@ -171,6 +178,7 @@ impl<'f> Header<'f> {
                 }
             }
         }
+
         Some(Self {
             schema: schema?,
             codec,

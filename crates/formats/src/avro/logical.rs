@@ -23,7 +23,7 @@ pub(super) enum Logical {
     /// A decimal that carries its own scale.
     BigDecimal,
     Date,
-    /// Each of these three with its digits after the second's point.
+    /// Each of these three holds the count of its digits after the second's point.
     Time(usize),
     Instant(usize),
     Local(usize),
@@ -38,13 +38,14 @@ impl Logical {
         let number = |name| properties.get(name).and_then(Value::as_i64);
         let decimal = |size| {
             let scale = Some(number("scale").unwrap_or(0))
-                .filter(|it| it.unsigned_abs() <= DECIMAL_DIGITS_MAX)?;
+                .filter(|scale| scale.unsigned_abs() <= DECIMAL_DIGITS_MAX)?;
             Some(Self::Decimal {
                 precision: number("precision").unwrap_or(i64::MAX),
                 scale,
                 size,
             })
         };
+
         Some(match (properties.get("logicalType")?.as_str()?, &of.kind) {
             ("decimal", Kind::Primitive("bytes")) => decimal(None)?,
             ("decimal", Kind::Fixed(size)) if *size as u64 <= DECIMAL_DIGITS_MAX => {
@@ -77,6 +78,7 @@ impl Logical {
             .checked_add(since)
             .ok()
             .filter(|at| at.year() >= 1 && at.date() < civil::Date::MAX)?;
+
         let text = match self {
             Self::Time(digits) => (0..DAY_NS)
                 .contains(&nanoseconds)
@@ -103,7 +105,13 @@ impl Logical {
             Self::Uuid => uuid_text(bytes.try_into().ok()?).into(),
             _ => DURATION_PARTS
                 .into_iter()
-                .zip(bytes.as_chunks().0.iter().map(|it| u32::from_le_bytes(*it)))
+                .zip(
+                    bytes
+                        .as_chunks()
+                        .0
+                        .iter()
+                        .map(|part| u32::from_le_bytes(*part)),
+                )
                 .collect(),
         })
     }
@@ -113,7 +121,7 @@ impl Logical {
         let number = value.as_str().map(Into::into).or_else(|| digits::of(value));
         let (converted, wanted) = match (self, value, number) {
             (Self::Decimal { .. } | Self::BigDecimal, _, Some(text)) => {
-                return self.decimal(&text).map(|it| Some(it.into()));
+                return self.decimal(&text).map(|bytes| Some(bytes.into()));
             }
             (Self::Decimal { precision, .. }, Value::Array(_), _) => {
                 let text = super::encode::bytes(value)
@@ -137,7 +145,7 @@ impl Logical {
                     .collect::<Option<Vec<_>>>()
                     .filter(|_| given.len() == 3);
                 (
-                    parts.map(|it| json!(it.concat())),
+                    parts.map(|parts| json!(parts.concat())),
                     "months, days and milliseconds",
                 )
             }
@@ -156,6 +164,7 @@ impl Logical {
             ),
             _ => return Ok(None),
         };
+
         converted
             .map(Some)
             .ok_or_else(|| super::encode::mismatch(wanted, value))
@@ -171,7 +180,8 @@ impl Logical {
         }
     }
 
-    /// The parsers would drop a zone, a date or a leap second that a type has no place for.
+    /// Returns the count of this type's units in a date or time. The parsers would drop a zone, a
+    /// date or a leap second that the type cannot hold, so such a text is refused.
     fn count(self, text: &str) -> Option<Value> {
         let has_zone = text
             .get(10..)
@@ -183,6 +193,7 @@ impl Logical {
             Self::Time(_) => EPOCH.date().to_datetime(text.parse().ok()?),
             _ => text.parse().ok().filter(|_| !has_zone)?,
         };
+
         let nanoseconds = at.duration_since(EPOCH).as_nanos();
         let unit = self.unit_ns()?;
         i64::try_from(nanoseconds / unit)
@@ -200,6 +211,7 @@ impl Logical {
                 .unwrap_or_default()
                 .to_signed_bytes_be()
         };
+
         let Self::Decimal {
             precision,
             scale,
@@ -211,6 +223,7 @@ impl Logical {
             out.put_long(own_scale);
             return Ok(out);
         };
+
         let surplus = usize::try_from(own_scale - scale).unwrap_or(0);
         let (kept, cut) = digits.split_at(digits.len().saturating_sub(surplus));
         if cut.contains(|digit| digit != '0') {
@@ -220,11 +233,13 @@ impl Logical {
         }
         let kept = kept.to_owned() + &"0".repeat(usize::try_from(scale - own_scale).unwrap_or(0));
         check_precision(&kept, precision)?;
+
         let bytes = unscaled(&kept);
         let missing = size
             .unwrap_or(bytes.len())
             .checked_sub(bytes.len())
             .ok_or("the decimal is too large for its bytes")?;
+        // A `fixed` is filled up by extending the sign.
         Ok([
             vec![if bytes[0] >= 0x80 { 0xff } else { 0 }; missing],
             bytes,
@@ -278,8 +293,10 @@ fn split_decimal(text: &str) -> Option<(&str, String, i64)> {
 }
 
 fn decimal_text(unscaled: &[u8], scale: i64) -> Option<String> {
-    (unscaled.len() as u64 <= DECIMAL_DIGITS_MAX && scale.unsigned_abs() <= DECIMAL_DIGITS_MAX)
-        .then_some(())?;
+    if unscaled.len() as u64 > DECIMAL_DIGITS_MAX || scale.unsigned_abs() > DECIMAL_DIGITS_MAX {
+        return None;
+    }
+
     let number = BigInt::from_signed_bytes_be(unscaled).to_string();
     let Ok(scale @ 1..) = usize::try_from(scale) else {
         return Some(if scale == 0 {
@@ -288,6 +305,7 @@ fn decimal_text(unscaled: &[u8], scale: i64) -> Option<String> {
             format!("{number}E+{}", -scale)
         });
     };
+
     let (sign, digits) = number.split_at(usize::from(number.starts_with('-')));
     let padded = format!("{digits:0>0$}", scale + 1);
     let (whole, fraction) = padded.split_at(padded.len() - scale);

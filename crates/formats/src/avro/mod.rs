@@ -109,7 +109,7 @@ impl Avro {
             .collect()
     }
 
-    /// Serializers write a schema of plain `bytes` without the length.
+    /// Whether the schema is plain `bytes`. Serializers write such a value without its length.
     pub fn is_bare_bytes(&self) -> bool {
         matches!(self.types[self.root].kind, Kind::Primitive("bytes"))
     }

@@ -36,6 +36,7 @@ impl Avro {
             parser.avro.imported.push(id);
         }
         let root = parser.document(text)?;
+
         if let Some(missing) = parser
             .avro
             .types
@@ -47,6 +48,7 @@ impl Avro {
                 missing.name
             ));
         }
+
         Ok(Self {
             root,
             resolved: parser.avro.written_out(root)?,
@@ -86,6 +88,7 @@ impl Parser {
                 },
             },
         };
+
         let notes = Notes {
             properties: properties(json, TYPE_ATTRIBUTES),
             ..Notes::default()
@@ -123,6 +126,7 @@ impl Parser {
         if branches.iter().any(Value::is_array) {
             return Err("a union has a union as its branch".to_owned());
         }
+
         let branches = branches
             .iter()
             .map(|branch| self.any(branch, namespace))
@@ -142,6 +146,7 @@ impl Parser {
         if name.is_empty() || primitive(&name).is_some() {
             return Err(format!("a type cannot be named \"{name}\""));
         }
+
         let id = self.declared(&name);
         let is_first = self.defined.insert(id);
         let of = self
@@ -151,6 +156,8 @@ impl Parser {
             self.avro.types[id] = of;
             return Ok(id);
         }
+
+        // A type may be defined again, but only in the same way.
         let again = self.add(of);
         if self.avro.written_out(id)? != self.avro.written_out(again)? {
             return Err(format!("the type {name} has two different definitions"));
@@ -159,13 +166,14 @@ impl Parser {
     }
 
     fn definition(&mut self, json: &Value, name: &str) -> Result<Type, String> {
-        let namespace = split(name).0;
+        let (namespace, _) = split(name);
         let mut notes = notes(json, TYPE_ATTRIBUTES)?;
         notes.aliases = notes
             .aliases
             .iter()
             .map(|alias| full_name(alias, namespace))
             .collect();
+
         let kind = match text(json, "type")? {
             "enum" => {
                 notes.properties.retain(|name, _| name != "default");
@@ -194,6 +202,7 @@ impl Parser {
                 }
             }
         };
+
         Ok(Type {
             kind,
             name: name.to_owned(),
@@ -205,6 +214,7 @@ impl Parser {
         let name = text(json, "name")?.to_owned();
         let of = attribute(json, "type").and_then(|of| self.any(of, namespace));
         let of = of.map_err(|error| format!("field {name}: {error}"))?;
+
         let order = json["order"]
             .as_str()
             .map(str::to_lowercase)
@@ -214,6 +224,7 @@ impl Parser {
                 "field {name}: \"order\" must be ascending, descending or ignore"
             ));
         }
+
         let is_fraction = matches!(
             self.avro.types[of].kind,
             Kind::Primitive("float" | "double")
@@ -225,6 +236,7 @@ impl Parser {
             Some(number) if is_fraction && number.is_finite() => Some(number.into()),
             _ => json.get("default").cloned(),
         };
+
         Ok(Field {
             name,
             of,
@@ -301,14 +313,18 @@ pub(super) fn texts(json: &Value) -> Option<Vec<String>> {
         .collect()
 }
 
-fn distinct<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), String> {
+fn distinct<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<(), String> {
     let mut seen = HashSet::new();
-    names
-        .find(|name| !seen.insert(*name))
-        .map_or(Ok(()), |name| Err(format!("{what} {name} twice")))
+    for name in names {
+        if !seen.insert(name) {
+            return Err(format!("{what} {name} twice"));
+        }
+    }
+    Ok(())
 }
 
-/// Line ends within comments stay, so that errors name the right line.
+/// Returns the text without comments. Line ends within comments stay, so that errors name the right
+/// line.
 fn without_comments(text: &str) -> String {
     let mut kept = String::new();
     let mut rest = text;
@@ -326,6 +342,7 @@ fn without_comments(text: &str) -> String {
                 continue;
             }
         };
+
         let (comment, after) = rest.split_at(
             rest[2..]
                 .find(end)

@@ -14,7 +14,7 @@ impl Avro {
         java::json(&Printer::new(self, &self.imported, false).any(self.root, ""))
     }
 
-    /// The same with `normalize=true`.
+    /// Returns the text that a registry keeps with `normalize=true`.
     pub fn normalized(&self) -> String {
         java::json(&Printer::new(self, &self.imported, true).any(self.root, ""))
     }
@@ -87,6 +87,7 @@ impl<'a> Printer<'a> {
             );
             set(&mut json, "doc", self.doc(&of.notes));
         }
+
         match &of.kind {
             Kind::Array(items) => json["items"] = self.any(*items, outer),
             Kind::Map(values) => json["values"] = self.any(*values, outer),
@@ -103,6 +104,7 @@ impl<'a> Printer<'a> {
             }
             Kind::Undefined | Kind::Primitive(_) | Kind::Union(_) => {}
         }
+
         if self.normalizes {
             logical_type_first(&mut json, &of.notes);
         }
@@ -123,6 +125,7 @@ impl<'a> Printer<'a> {
             let fraction = default.as_f64().filter(|_| self.normalizes && is_fraction);
             json["default"] = fraction.map_or_else(|| default.clone(), Value::from);
         }
+
         set(&mut json, "order", field.order.as_deref());
         self.aliases(&mut json, &field.notes, "");
         self.properties(&mut json, &field.notes);
@@ -140,11 +143,13 @@ impl<'a> Printer<'a> {
         let mut properties = notes.properties.clone();
         if self.normalizes {
             properties.sort_keys();
-            properties.values_mut().for_each(Value::sort_all_objects);
+            for value in properties.values_mut() {
+                value.sort_all_objects();
+            }
         }
-        properties
-            .into_iter()
-            .for_each(|(name, value)| json[name] = value);
+        for (name, value) in properties {
+            json[name] = value;
+        }
     }
 
     fn aliases(&self, json: &mut Value, notes: &Notes, namespace: &str) {
@@ -181,8 +186,9 @@ fn set(json: &mut Value, name: &str, text: Option<&str>) {
 }
 
 fn relative<'n>(name: &'n str, namespace: &str) -> &'n str {
-    if split(name).0 == namespace {
-        split(name).1
+    let (own_namespace, simple_name) = split(name);
+    if own_namespace == namespace {
+        simple_name
     } else {
         name
     }

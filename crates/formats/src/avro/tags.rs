@@ -1,4 +1,5 @@
-//! Tags on the records and fields of an Avro schema, which stand in the attribute `confluent:tags`.
+//! Tags on the records and fields of an Avro schema, which are kept in the attribute
+//! `confluent:tags`.
 
 use super::parse::texts;
 use super::{Avro, Kind, Notes};
@@ -22,6 +23,7 @@ impl Avro {
                 notes.properties.insert(ATTRIBUTE.to_owned(), tags.into());
             }
         };
+
         for of in &mut self.types {
             if let Kind::Record { fields, .. } = &mut of.kind {
                 visit(&of.name, "sr_record", &mut of.notes);

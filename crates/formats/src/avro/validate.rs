@@ -10,16 +10,19 @@ impl Avro {
     pub fn validate(&self) -> Result<(), String> {
         let mut budget = Budget::default();
         for of in self.types.iter().filter(|of| !of.name.is_empty()) {
-            of.name.split('.').try_for_each(legal)?;
-            if let Kind::Enum { symbols, .. } = &of.kind {
-                symbols.iter().try_for_each(|symbol| legal(symbol))?;
+            for part in of.name.split('.') {
+                legal(part)?;
             }
+            if let Kind::Enum { symbols, .. } = &of.kind {
+                for symbol in symbols {
+                    legal(symbol)?;
+                }
+            }
+
             for field in of.fields() {
                 legal(&field.name)?;
-                if let Some(default) = field
-                    .default
-                    .as_ref()
-                    .filter(|value| !self.fits(field.of, value, &mut budget))
+                if let Some(default) = &field.default
+                    && !self.fits(field.of, default, &mut budget)
                 {
                     let wanted = self.types[field.of].label();
                     return Err(format!(
@@ -32,11 +35,13 @@ impl Avro {
         Ok(())
     }
 
-    /// Looser than encoding, as in Java: any string is a default of an enum or fixed.
+    /// Whether a default fits its type. As in Java, this is looser than encoding: any string is a
+    /// default of an enum or fixed.
     fn fits(&self, id: Id, value: &Value, budget: &mut Budget) -> bool {
         if !budget.enter() {
             return false;
         }
+
         let fits = match (&self.types[id].kind, value) {
             (Kind::Primitive("null"), Value::Null)
             | (Kind::Primitive("boolean"), Value::Bool(_))

@@ -46,7 +46,7 @@ pub fn float(number: f32) -> Value {
     double(number.to_string().parse().unwrap_or(f64::NAN))
 }
 
-/// JSON has no numbers that are not finite, so those become words.
+/// Returns a double as JSON. JSON has no numbers that are not finite, so those become words.
 pub fn double(number: f64) -> Value {
     if number.is_finite() {
         number.into()
@@ -55,7 +55,7 @@ pub fn double(number: f64) -> Value {
     }
 }
 
-/// Fails with the place of a number that is out of range.
+/// Converts a node. Fails with the byte offset of a number that is out of range.
 fn value(node: Node<'_>, form: LongAs) -> Result<Value, usize> {
     let mut children = node.children();
     Ok(match node.kind() {
@@ -92,6 +92,7 @@ fn number(digits: &str, form: LongAs) -> Option<Value> {
     {
         return Some(integer);
     }
+
     let nearest = Value::from(
         digits
             .parse::<f64>()

@@ -86,12 +86,14 @@ fn decimal(text: &str) -> String {
     let Ok(exponent) = exponent.parse::<i32>() else {
         return text.to_owned();
     };
+
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let digits = format!("{whole}{fraction}");
     let (sign, digits) = match digits.trim_start_matches(['-', '0']) {
         "" => ("", "0"),
         digits => (if text.starts_with('-') { "-" } else { "" }, digits),
     };
+
     let scale = fraction.len() as i64 - i64::from(exponent);
     let magnitude = digits.len() as i64 - 1 - scale;
     let pointed = |at: usize| {
@@ -99,6 +101,7 @@ fn decimal(text: &str) -> String {
             .trim_end_matches('.')
             .to_owned()
     };
+    // `BigDecimal` prints an exponent only for a negative scale, or for a magnitude below -6.
     match (scale, magnitude) {
         (0.., 0..) => pointed(magnitude as usize + 1),
         (0.., -6..) => format!("{sign}0.{}{digits}", "0".repeat((-magnitude - 1) as usize)),

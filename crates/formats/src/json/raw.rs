@@ -28,7 +28,7 @@ pub enum Level<'j> {
     Object(Vec<(Cow<'j, str>, Raw<'j>)>),
 }
 
-/// Only checks.
+/// A sink that ignores all tokens, so that scanning only checks the text.
 struct Skipper;
 
 /// Collects the items or members of an array or object.
@@ -76,11 +76,13 @@ impl<'j> Raw<'j> {
         let Some(first) = scanner.peek() else {
             return utf8(bytes).map(|_| Self::NULL);
         };
+
         let start = scanner.position();
         scanner
             .first(&mut Skipper)
             .map_err(|error| cause(error, bytes, text))?;
         let end = scanner.position();
+
         // A number or a word has no end of its own: `12ab` is not 12.
         let is_closed = b"\"[{".contains(&first);
         if !is_closed
@@ -90,6 +92,7 @@ impl<'j> Raw<'j> {
         {
             return Err(scanner.error("characters follow the value"));
         }
+
         Ok(Self {
             json: &text[start..end],
             depth: 0,
@@ -127,7 +130,7 @@ impl<'j> Level<'j> {
     /// Opens the value that [`Raw::first`] finds.
     ///
     /// # Errors
-    /// As both steps have them.
+    /// The errors of [`Raw::first`] and [`Raw::open`].
     pub fn first(bytes: &'j [u8]) -> Result<Self, Error> {
         // Most records are objects, which need only one pass.
         if bytes.starts_with(b"{") {
@@ -163,7 +166,7 @@ fn readable_start(bytes: &[u8]) -> &str {
         .unwrap_or_else(|_| bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()))
 }
 
-/// A value that ends with the readable start of its bytes was cut short by their encoding.
+/// Returns the UTF-8 error instead if the scanner failed just where the valid UTF-8 ends.
 fn cause(error: Error, bytes: &[u8], readable: &str) -> Error {
     utf8(bytes)
         .err()

@@ -35,7 +35,7 @@ pub enum Token {
     End,
 }
 
-/// What is wrong at the scanner's position.
+/// A description of the fault at the scanner's position.
 pub(super) type Problem = &'static str;
 
 pub(super) const TOO_DEEP: Problem = "arrays and objects are nested too deeply";
@@ -74,6 +74,7 @@ pub fn tokens<'j>(text: &'j str, visit: &mut dyn FnMut(Token, &'j str)) -> Resul
             Ok(())
         }
     }
+
     Scanner::new(text).whole(&mut Visitor { text, visit })
 }
 
@@ -81,12 +82,15 @@ pub fn tokens<'j>(text: &'j str, visit: &mut dyn FnMut(Token, &'j str)) -> Resul
 pub fn compact(json: &str) -> String {
     let mut is_quoted = false;
     let mut is_escaped = false;
-    let is_kept = |c: &char| {
-        is_quoted ^= *c == '"' && !is_escaped;
-        is_escaped = *c == '\\' && !is_escaped;
-        is_quoted || !c.is_ascii_whitespace()
-    };
-    json.chars().filter(is_kept).collect()
+    let mut kept = String::new();
+    for character in json.chars() {
+        is_quoted ^= character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
+        if is_quoted || !character.is_ascii_whitespace() {
+            kept.push(character);
+        }
+    }
+    kept
 }
 
 /// Returns the length of the string at the start of a text, with its quotes; `None` if it does not end. Its
@@ -157,7 +161,7 @@ impl<'j> Scanner<'j> {
         }
     }
 
-    /// Scans one value and stops behind it.
+    /// Scans one value and stops after it.
     pub(super) fn first(&mut self, sink: &mut impl Sink) -> Result<(), Error> {
         self.value(sink).map_err(|problem| self.error(problem))
     }
@@ -215,6 +219,7 @@ impl<'j> Scanner<'j> {
                     sink.take(token, start..self.at)?;
                 }
             }
+
             // A value has ended. Close the levels that end with it, and go on to the next value.
             loop {
                 let Some(is_object) = nesting.last() else {
@@ -246,9 +251,11 @@ impl<'j> Scanner<'j> {
         if self.peek().ok_or(CUT_SHORT)? != b'"' {
             return Err("expected a name in quotes");
         }
+
         let start = self.at;
         let has_escapes = self.string()?;
         sink.take(Token::Name { has_escapes }, start..self.at)?;
+
         if self.peek().ok_or(CUT_SHORT)? != b':' {
             return Err("expected `:`");
         }
@@ -269,6 +276,7 @@ impl<'j> Scanner<'j> {
             b'f' => (Token::Boolean(false), b"false"),
             _ => (Token::Null, b"null"),
         };
+
         if !self.text[self.at..].starts_with(word) {
             return Err("expected a value");
         }
@@ -284,6 +292,7 @@ impl<'j> Scanner<'j> {
         if !has_whole_part || (self.eat(b'.') && !self.digits()) {
             return false;
         }
+
         if self.eat(b'e') || self.eat(b'E') {
             let _is_signed = self.eat(b'+') || self.eat(b'-');
             return self.digits();
@@ -308,7 +317,7 @@ impl<'j> Scanner<'j> {
         is_there
     }
 
-    /// Scans from a string's first quote to behind its last. Returns whether it has escapes.
+    /// Scans from a string's first quote to just after its last. Returns whether it has escapes.
     #[inline(always)]
     fn string(&mut self) -> Result<bool, Problem> {
         let mut has_escapes = false;
@@ -351,6 +360,7 @@ fn plain_length(bytes: &[u8]) -> usize {
     let below =
         |word: u64, bound: u8| word.wrapping_sub(ONES * u64::from(bound)) & !word & (ONES << 7);
     let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+
     let (words, rest) = bytes.as_chunks();
     for (index, word) in words.iter().enumerate() {
         let word = u64::from_le_bytes(*word);
@@ -359,6 +369,7 @@ fn plain_length(bytes: &[u8]) -> usize {
             return 8 * index + marks.trailing_zeros() as usize / 8;
         }
     }
+
     8 * words.len()
         + rest
             .iter()
@@ -391,6 +402,7 @@ pub(super) fn unescape(mut rest: &str, out: &mut String) -> Result<(), Problem> 
             b'r' => ('\r', 2),
             b't' => ('\t', 2),
             b'u' => {
+                // A character beyond 16 bits is a surrogate pair: two escapes of six bytes each.
                 let units = [unit(rest), unit(&rest[6..])].into_iter().flatten();
                 let decoded = char::decode_utf16(units).next().and_then(Result::ok);
                 let character = decoded.ok_or("a string has half of a surrogate pair")?;

@@ -14,7 +14,8 @@ pub struct Tape {
     open: Vec<usize>,
 }
 
-/// For an array or an object, `end` is the index behind its last entry. Otherwise both are places in a text.
+/// One value on a tape. For an array or an object, `end` is the index after its last entry.
+/// Otherwise `start` and `end` are byte offsets in a text.
 #[derive(Clone, Copy)]
 struct Entry {
     kind: Kind,
@@ -68,9 +69,11 @@ impl Tape {
             return Err(Error::new("the text is longer than 4 GiB", bytes, 0));
         }
         let source = utf8(bytes)?;
+
         self.entries.clear();
         self.unescaped.clear();
         self.open.clear();
+
         Scanner::new(source).whole(&mut Recorder {
             source,
             tape: self,
@@ -125,6 +128,7 @@ impl Sink for Recorder<'_> {
                 return Ok(());
             }
         };
+
         tape.entries.push(Entry {
             kind,
             is_unescaped,
@@ -154,7 +158,7 @@ impl<'j> Node<'j> {
         &all[entry.start as usize..entry.end as usize]
     }
 
-    /// Returns what an array or an object has inside; nothing for other values.
+    /// Returns the contents of an array or an object; nothing for other values.
     #[inline]
     pub fn children(self) -> Children<'j> {
         Children {
@@ -166,7 +170,7 @@ impl<'j> Node<'j> {
         }
     }
 
-    /// Returns the place of a number, or of a string without escapes, in the parsed text.
+    /// Returns the byte range of a number, or of a string without escapes, in the parsed text.
     pub(super) fn span(self) -> Option<Range<usize>> {
         let entry = self.entry();
         (!entry.is_unescaped).then_some(entry.start as usize..entry.end as usize)

@@ -24,7 +24,8 @@ pub enum Json<'t> {
 }
 
 impl<'t> Json<'t> {
-    /// `None` if the text is no JSON, is nested more than 128 deep, or has more than 500,000 values.
+    /// Parses a text; `None` if it is not JSON, is nested more than 128 deep, or has more than
+    /// 500,000 values.
     pub fn parse(text: &'t str) -> Option<Self> {
         let text = text.trim_start_matches('\u{feff}');
         let mut values_left = JSON_VALUES_MAX;
@@ -52,6 +53,7 @@ impl<'t> Json<'t> {
             Some(span) => Cow::Borrowed(&source[span]),
             None => Cow::Owned(node.text().to_owned()),
         };
+
         let mut children = node.children();
         Some(match node.kind() {
             Kind::Null => Self::Null,
@@ -86,10 +88,9 @@ impl fmt::Display for Json<'_> {
             Self::Text(text) => f.write_str(&quoted(text)?),
             Self::List(items) => {
                 f.write_str("[")?;
-                items
-                    .iter()
-                    .enumerate()
-                    .try_for_each(|(index, item)| write!(f, "{}{item}", comma(index)))?;
+                for (index, item) in items.iter().enumerate() {
+                    write!(f, "{}{item}", comma(index))?;
+                }
                 f.write_str("]")
             }
             Self::Object(members) => {
