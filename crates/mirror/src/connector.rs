@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::limits::RETRY_PAUSE;
 use crate::{Flow, Side};
 
-/// Intervals in place of MirrorMaker's default of ten minutes, for which a new topic would have no copy.
+/// Intervals that replace MirrorMaker's default of ten minutes. A new topic would have no copy for
+/// that long.
 const SOONER: [(&str, Duration); 2] = [
     ("refresh.topics", Duration::from_secs(10)),
     ("refresh.groups", Duration::from_secs(60)),
@@ -32,10 +33,10 @@ impl Periodic {
             .config
             .settings()
             .contains_key(&format!("{name}.interval.seconds"));
-        let sooner = SOONER.iter().find(|it| it.0 == name && !is_set);
+        let sooner = SOONER.iter().find(|(work, _)| *work == name && !is_set);
         let interval = flow
             .interval(name)?
-            .map(|interval| sooner.map_or(interval, |it| it.1));
+            .map(|interval| sooner.map_or(interval, |(_, shorter)| *shorter));
         Ok(Self {
             label: format!("{flow}: {name}"),
             interval,
@@ -56,13 +57,13 @@ impl Periodic {
         let mut pause = self.interval;
         if let Err(error) = outcome {
             tracing::warn!("{} failed and is retried: {error}", self.label);
-            pause = Some(pause.map_or(RETRY_PAUSE, |it| it.min(RETRY_PAUSE)));
+            pause = Some(pause.map_or(RETRY_PAUSE, |interval| interval.min(RETRY_PAUSE)));
         }
         self.due = pause.map(|pause| Instant::now() + pause);
     }
 }
 
-/// Fails with the first of the problems of a round that went on in spite of them.
+/// Fails with the first problem that a round has collected, and counts the others.
 pub(crate) fn first_of(problems: &[String]) -> Result<(), Error> {
     match problems {
         [] => Ok(()),
@@ -102,6 +103,7 @@ pub(crate) async fn replication_factor(
     if flow.config.settings().contains_key(setting) {
         return Ok(factor);
     }
+
     let brokers = admin
         .describe_cluster(false)
         .await
@@ -144,6 +146,7 @@ pub(crate) fn internal_record(
 ) -> SourceRecord {
     let bytes = |bytes| SchemaAndValue::new(Schema::bytes(), bytes);
     let mut record = SourceRecord::new(topic, bytes(value)).key(bytes(key));
-    (record.partition, record.timestamp_ms) = (Some(0), Some(now_ms));
+    record.partition = Some(0);
+    record.timestamp_ms = Some(now_ms);
     record.at(partition, Map::from([("offset", 0_i64.into())]))
 }

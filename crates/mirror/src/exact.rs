@@ -34,6 +34,7 @@ impl FlowFile for MirrorFile {
         let mut flows = Vec::new();
         for flow in &enabled {
             flows.push(exact_flow(flow.clone(), true)?);
+
             let [source, target] = &flow.clusters;
             if !enabled
                 .iter()
@@ -91,6 +92,7 @@ impl Node {
         )?;
         mirror.count_with(metrics.clone());
         self.expose(metrics);
+
         Ok(Box::pin(async move {
             loop {
                 let status = mirror.report().await.map(|report| report.status);
@@ -171,7 +173,8 @@ fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_conn
         );
         return Err(klamm_connect::Error::config(message));
     }
-    // MirrorMaker's switches count, but its long default intervals do not.
+
+    // MirrorMaker's switches apply, but its long default intervals do not.
     let interval = |name: &str, default: Option<Duration>| {
         let is_given = given.contains_key(&format!("{name}.interval.seconds"));
         flow.interval(name).map(|interval| {
@@ -182,6 +185,7 @@ fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_conn
             }
         })
     };
+
     let defaults = Settings::default();
     let offsets_interval_ms = config.get::<Option<u32>>(OFFSETS_INTERVAL)?;
     Ok(Settings {

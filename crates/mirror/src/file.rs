@@ -1,6 +1,7 @@
 //! An `mm2.properties` file, and the settings of workers and connectors that MirrorMaker derives from it.
 //!
-//! Connectors get the very settings that MirrorMaker gives them, so a take-over rewrites none.
+//! Connectors get exactly the settings that MirrorMaker gives them, so taking over from MirrorMaker
+//! rewrites none.
 
 use std::path::Path;
 
@@ -17,7 +18,8 @@ const BYTES_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConv
 
 /// Prefixes of the top-level settings that connectors get beside those that they define.
 const FOR_CONNECTORS: &[&str] = &["config.providers", "replication.policy", "klamm."];
-/// Prefixes of the further settings that a connector, its clients or its worker read behind `SOURCE->TARGET.`.
+/// Prefixes of the further settings that a connector, its clients or its worker read after
+/// `SOURCE->TARGET.`.
 const FOR_FLOWS: &[&str] = &[
     "admin.",
     "consumer.",
@@ -98,6 +100,7 @@ impl MirrorFile {
                 *value = "false".to_owned();
             }
         }
+
         let config = Config::new(ConfigDef::new(), settings)?;
         let mut clusters = config
             .get::<Option<Vec<String>>>("clusters")?
@@ -110,17 +113,19 @@ impl MirrorFile {
                 "the setting clusters has to name 2 to {CLUSTERS_MAX} clusters, as in `clusters = A, B`"
             )));
         }
+
         let is_odd = |c: char| c.is_whitespace() || c == '"' || c == '\'';
         if let Some(name) = config
             .settings()
             .keys()
             .chain(&clusters)
-            .find(|it| it.ends_with(is_odd))
+            .find(|name| name.ends_with(is_odd))
         {
             return Err(Error::config(format!(
                 "the name {name:?} ends in a quote or a space; remove it"
             )));
         }
+
         Ok(Self { config, clusters })
     }
 
@@ -163,11 +168,14 @@ impl MirrorFile {
                 )));
             }
         }
+
         let settings = self.resolve(self.connector_settings(source, target, SOURCE_CONNECTOR))?;
         let flow = Flow::new(&settings).context(format!("{source}->{target}"))?;
+        // These calls only check the settings, so that a wrong one fails here.
         flow.bandwidth()?;
         flow.consumer_config(Side::Source)?;
         flow.producer_config(Side::Target)?;
+
         let worker = self.worker_settings(source, target);
         let clusters = [source, target].map(str::to_owned);
         Ok(Flow {
@@ -179,7 +187,7 @@ impl MirrorFile {
 
     /// Fails unless the file has a cluster of this alias.
     pub fn check_cluster(&self, alias: &str) -> Result<(), Error> {
-        if self.clusters.iter().any(|it| it == alias) {
+        if self.clusters.iter().any(|cluster| cluster == alias) {
             return Ok(());
         }
         Err(Error::config(format!(
@@ -205,6 +213,7 @@ impl MirrorFile {
         .concat();
         prefixes.extend(scopes.iter().map(String::as_str));
         let of_flows = [FOR_CONNECTORS, FOR_FLOWS].concat();
+
         let is_used = |name: &str| match self.behind_flow(name) {
             Some(name) => has_prefix(name, &of_flows) || defined.setting(name).is_some(),
             None => {
@@ -240,7 +249,7 @@ impl MirrorFile {
         let targets = self
             .clusters
             .iter()
-            .filter(|it| targets.is_empty() || targets.contains(it));
+            .filter(|cluster| targets.is_empty() || targets.contains(cluster));
         let pairs = targets.flat_map(|target| {
             self.clusters
                 .iter()
@@ -276,6 +285,7 @@ impl MirrorFile {
         settings.extend(
             self.select(|name| defined.setting(name).is_some() || has_prefix(name, FOR_CONNECTORS)),
         );
+
         for (side, alias) in [("source", source), ("target", target)] {
             for (name, value) in self.cluster_settings(alias) {
                 let scope = if has_prefix(&name, &CLIENTS) {
@@ -286,6 +296,7 @@ impl MirrorFile {
                 settings.insert(format!("{side}.{scope}{name}"), value);
             }
         }
+
         settings.extend(self.config.with_prefix(&format!("{source}->{target}.")));
         settings
     }
@@ -306,6 +317,7 @@ impl MirrorFile {
                 format!("mm2-{topic}.{source}.internal"),
             );
         }
+
         settings.extend(self.cluster_settings(target));
         settings.extend(self.select(|name| has_prefix(name, FOR_WORKERS)));
         settings
@@ -315,8 +327,8 @@ impl MirrorFile {
         self.select(|name| has_prefix(name, FOR_LISTENER))
     }
 
-    /// Returns the `ALIAS.` settings. Each client inherits the cluster's connection settings, and the cluster
-    /// the top-level ones.
+    /// Returns the `ALIAS.` settings. Each client inherits the cluster's connection settings, and
+    /// the cluster inherits the top-level ones.
     fn cluster_settings(&self, alias: &str) -> Settings {
         let mut own = self.select(is_connection_setting);
         own.extend(self.config.with_prefix(&format!("{alias}.")));

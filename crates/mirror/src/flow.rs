@@ -60,6 +60,7 @@ impl Flow {
                 ));
             }
         }
+
         Ok(Self {
             source: config.get("source.cluster.alias")?,
             target: config.get("target.cluster.alias")?,
@@ -82,6 +83,7 @@ impl Flow {
     pub fn admin_config(&self, side: Side) -> Result<AdminConfig, Error> {
         let mut config = AdminConfig::default();
         config.client.default_api_timeout_ms = self.config.get("admin.timeout.ms")?;
+
         // An exact mirror fetches through its admin client.
         let mut consumer = self.config.with_prefix("consumer.");
         consumer.extend(self.config.with_prefix("source.consumer."));
@@ -90,6 +92,7 @@ impl Flow {
                 .set("client.rack", rack)
                 .context("the consumer's rack")?;
         }
+
         self.configure(side, "admin", &mut |name, value| config.set(name, value))?;
         Ok(config)
     }
@@ -126,7 +129,7 @@ impl Flow {
         .ok();
         Ok(seconds
             .filter(|_| is_enabled)
-            .map(|it| Duration::from_secs(it).clamp(INTERVAL_MIN, INTERVAL_MAX)))
+            .map(|seconds| Duration::from_secs(seconds).clamp(INTERVAL_MIN, INTERVAL_MAX)))
     }
 
     /// Returns a new budget of `klamm.bandwidth.bytes.per.second`.
@@ -151,6 +154,7 @@ impl Flow {
         if let Some(alias) = self.policy.cycle(topic, &self.source, &self.target) {
             return Some(format!("came from {alias}, so a copy would go in a circle"));
         }
+
         let is_exempt =
             self.policy.is_heartbeats_topic(topic) && self.is_on("heartbeats.replication.enabled");
         self.topics.refusal(topic).filter(|_| !is_exempt)
@@ -194,7 +198,8 @@ impl Flow {
         }
     }
 
-    /// `source.consumer.x` counts over `consumer.x`, and that over `source.cluster.x`.
+    /// Passes a client's settings to `set`. `source.consumer.x` overrides `consumer.x`, which
+    /// overrides `source.cluster.x`.
     fn configure(
         &self,
         side: Side,
@@ -207,6 +212,7 @@ impl Flow {
         } else {
             "target"
         };
+
         let mut settings = self.config.with_prefix(&format!("{prefix}.cluster."));
         settings.retain(|name, _| is_connection_setting(name));
         settings.extend(self.config.with_prefix(&format!("{client}.")));
@@ -220,6 +226,7 @@ impl Flow {
                 "cluster {alias} has no address; set {prefix}.cluster.bootstrap.servers"
             )));
         }
+
         let mut id = Vec::from_iter(settings.remove("client.id"));
         id.extend([
             self.to_string(),
@@ -227,6 +234,7 @@ impl Flow {
             format!("{prefix}-{client}"),
         ]);
         settings.insert("client.id".to_owned(), id.join("|"));
+
         for (name, value) in &settings {
             match set(name, value) {
                 Err(error @ ConfigError::Unknown { .. }) => {

@@ -67,6 +67,7 @@ impl SourceTask for HeartbeatTask {
     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
         self.timer.due().await;
         self.timer.done(Ok(()));
+
         let beat = Heartbeat {
             source: self.flow.source.clone(),
             target: self.flow.target.clone(),

@@ -21,7 +21,7 @@ pub(crate) enum Metric {
     CheckpointLatency,
 }
 
-/// Some measured values.
+/// The count, sum and extremes of some measured values.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Summary {
     count: u64,
@@ -84,22 +84,28 @@ impl Sensor {
             } else {
                 Summary::default()
             };
-            (self.window, self.present) = (window, Summary::default());
+            self.window = window;
+            self.present = Summary::default();
         }
-        (self.total, self.present) = (self.total.and(values), self.present.and(values));
+
+        self.total = self.total.and(values);
+        self.present = self.present.and(values);
     }
 
     /// Returns the name, help and value of each attribute.
     fn read(&mut self, metric: Metric, now_ms: i64) -> Vec<(String, &'static str, f64)> {
+        // Recording nothing advances the windows to the present.
         self.record(Summary::default(), now_ms);
         let recent = self.previous.and(self.present);
         let seconds = (WINDOW_MS + now_ms % WINDOW_MS) as f64 / 1000.0;
+
         let meter = |name, help, total, recent: f64| {
             vec![
                 (format!("{name}_count"), help, total),
                 (format!("{name}_rate"), help, recent / seconds),
             ]
         };
+
         let known = |value: i64| {
             if recent.count == 0 {
                 f64::NAN
@@ -116,6 +122,7 @@ impl Sensor {
         let times = |name, help| {
             Vec::from(spread.map(|(suffix, value)| (format!("{name}_ms{suffix}"), help, value)))
         };
+
         match metric {
             Metric::Bytes => meter(
                 "byte",
@@ -192,6 +199,7 @@ impl TaskMetrics {
                 clusters.to_vec(),
             ),
         };
+
         let formats = flow
             .config
             .get::<Vec<String>>("metric.names.formats")?
@@ -234,8 +242,9 @@ impl MetricSource for TaskMetrics {
             .sensors
             .lock()
             .iter_mut()
-            .map(|(key, sensor)| (key.clone(), sensor.read(key.0, now)))
+            .map(|(key @ (metric, ..), sensor)| (key.clone(), sensor.read(*metric, now)))
             .collect();
+
         for ((_, partition, group), attributes) in readings {
             let index = partition.partition.to_string();
             for (prefix, labels) in &self.formats {

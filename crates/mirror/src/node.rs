@@ -46,13 +46,17 @@ impl Node {
                     "no flow has one of these clusters as its target; set SOURCE->TARGET.enabled=true",
                 ));
             }
-            flows.iter().try_for_each(|flow| check(file, flow))?;
+            for flow in &flows {
+                check(file, flow)?;
+            }
+
             let mut node = Self::over(
                 file,
                 flows.iter().map(|flow| worker(file, flow)).collect(),
                 listen,
             )
             .await?;
+
             if node.url().is_some() {
                 for flow in flows.iter().filter(|flow| flow.is_on("enabled")) {
                     let observing = observe(Observer::new(flow)?, Arc::clone(&node.statuses));
@@ -118,6 +122,7 @@ impl Node {
             settings,
             serves_peers,
         });
+
         let workers = DedicatedNode::start(
             workers,
             &Plugins::built_in().with_all(crate::plugins()),
@@ -156,7 +161,8 @@ fn worker(
     }
 }
 
-/// Fails if a flow cannot keep the promise that it asks for, or would copy its own copies for ever.
+/// Fails if a flow cannot give the exactly-once guarantee that it requires, or would copy its own
+/// copies for ever.
 fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
     let Flow {
         clusters: [source, target],
@@ -165,13 +171,14 @@ fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
     } = flow;
     let is_required = config
         .get::<Option<String>>("exactly.once.support")?
-        .is_some_and(|it| it.eq_ignore_ascii_case("required"));
+        .is_some_and(|support| support.eq_ignore_ascii_case("required"));
     if is_required && !(flow.is_exactly_once() && reads_committed(config.settings())) {
         return Err(Error::config(format!(
             "{flow}.exactly.once.support=required needs {target}.exactly.once.source.support=enabled and \
              {source}.consumer.isolation.level=read_committed"
         )));
     }
+
     let back = file.flow(target, source)?;
     let keeps_names = |flow: &Flow| flow.is_on("enabled") && flow.remote_topic("").is_empty();
     let is_same = |name: &&str| config.get::<Vec<String>>(name) == back.config.get(name);

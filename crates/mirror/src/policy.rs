@@ -30,6 +30,7 @@ impl ReplicationPolicy {
             .unwrap_or_else(|| ".".to_owned());
         let is_everywhere: Option<bool> =
             config.get("replication.policy.internal.topic.separator.enabled")?;
+
         Ok(Self {
             is_identity: config
                 .get::<Option<String>>("replication.policy.class")?
@@ -132,16 +133,15 @@ impl ReplicationPolicy {
         self.is_identity && !topic.ends_with(Self::HEARTBEATS)
     }
 
-    /// As in Java, separators at the end don't count, and an empty one splits after the first character.
+    /// Splits a copy's name into the alias and the rest. As in Java, separators at the end don't
+    /// count, and an empty separator splits after the first character.
     fn split<'a>(&self, topic: &'a str) -> Option<(&'a str, &'a str)> {
-        let parts = match self.separator.as_str() {
+        let (alias, rest) = match self.separator.as_str() {
             "" => topic.split_at(topic.chars().next()?.len_utf8()),
             separator => topic.split_once(separator)?,
         };
-        parts
-            .1
-            .split(&self.separator)
+        rest.split(&self.separator)
             .any(|part| !part.is_empty())
-            .then_some(parts)
+            .then_some((alias, rest))
     }
 }

@@ -5,7 +5,7 @@ use klamm_protocol::{DecodeError, Reader};
 
 const VERSION: i16 = 0;
 
-/// Two offsets that mean the same place.
+/// An offset on the source, and the corresponding offset on the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetPair {
     /// The offset on the source.
@@ -118,7 +118,7 @@ impl Heartbeat {
     }
 }
 
-/// Brokers hand out no longer texts than a length of 16 bits allows.
+/// Encodes a text with a length of 16 bits. Brokers return no longer texts.
 fn string(text: &str) -> Vec<u8> {
     let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
     [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat()

@@ -1,4 +1,4 @@
-//! Reads an internal topic up to its present end, and later on from there.
+//! Reads an internal topic up to its present end. A later read continues from there.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +31,7 @@ impl Tail {
             ..ConsumerConfig::default()
         };
         config.client.default_api_timeout_ms = flow.config.get("admin.timeout.ms")?;
+
         let failed = format!("cannot read topic {topic} of cluster {}", flow.alias(side));
         Ok(Self {
             log: CompactedLog::new(config, &topic).context(&failed)?,
@@ -61,6 +62,7 @@ impl Tail {
             }
             Ok(())
         };
+
         self.log
             .read_to_end(&mut replay)
             .await
@@ -84,12 +86,14 @@ pub(crate) async fn list_offsets(
     if partitions.is_empty() {
         return Ok(Offsets::new());
     }
+
     let mut specs = BTreeMap::new();
     specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
     let listed = admin
         .list_offsets(&specs, isolation)
         .await
         .context("cannot list offsets")?;
+
     let mut offsets = Offsets::new();
     offsets.extend(
         listed

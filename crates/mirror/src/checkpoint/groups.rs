@@ -16,9 +16,9 @@ pub(crate) type Committed = BTreeMap<TopicPartition, GroupOffset>;
 /// The outcome of [`sync_group`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupSync {
-    /// So many offsets were committed. The others were at their checkpoints or beyond.
+    /// The number of offsets that were committed. The others were at their checkpoints or beyond.
     Moved(usize),
-    /// The group has members on the target, so its offsets are theirs.
+    /// The group has members on the target, so only they may commit its offsets.
     Active,
 }
 
@@ -37,7 +37,7 @@ pub fn sync_group<'a>(
             let metadata = checkpoint.metadata.clone();
             if current
                 .get(&checkpoint.partition)
-                .is_none_or(|it| it.offset < offset)
+                .is_none_or(|present| present.offset < offset)
             {
                 ahead.insert(
                     checkpoint.partition.clone(),
@@ -49,11 +49,12 @@ pub fn sync_group<'a>(
                 );
             }
         }
-        let mut moved = 0;
-        let failed = format!("cannot commit the offsets of group {group}");
+
         if ahead.is_empty() {
             return Ok(GroupSync::Moved(0));
         }
+
+        let failed = format!("cannot commit the offsets of group {group}");
         let outcomes: Vec<_> = match target.alter_group_offsets(group, &ahead).await {
             Err(AdminError::Refused { refusal, .. }) => vec![Err(refusal)],
             answer => answer
@@ -62,6 +63,8 @@ pub fn sync_group<'a>(
                 .map(|(_, outcome)| outcome)
                 .collect(),
         };
+
+        let mut moved = 0;
         for outcome in outcomes {
             match outcome.as_ref().map_err(|refusal| refusal.code) {
                 Err(ErrorCode::UNKNOWN_MEMBER_ID) => return Ok(GroupSync::Active),

@@ -25,7 +25,7 @@ impl SyncHistory {
         Self(Box::new([Kept { offsets, serial: 0 }; SLOTS]))
     }
 
-    /// Adds the next sync. If the mirror went back on the source, earlier ones are void.
+    /// Adds the next sync. If the mirror went back on the source, all earlier syncs are dropped.
     pub fn add(&mut self, offsets: OffsetPair) {
         let before = *self.0;
         let slots = &mut *self.0;
@@ -36,6 +36,7 @@ impl SyncHistory {
         if offsets.upstream < before[0].offsets.upstream {
             return slots.fill(filler);
         }
+
         slots[0] = filler;
         // A slot that has become too old takes a displaced sync that fits there, or repeats its neighbour.
         let mut displaced = 0;
@@ -44,6 +45,7 @@ impl SyncHistory {
             if is_near(newer, slots[slot], slot - 1) {
                 break;
             }
+
             while displaced < slot {
                 let candidate = before[displaced];
                 let has_room = is_apart(newer, candidate, slot - 1);
@@ -61,6 +63,7 @@ impl SyncHistory {
                     break;
                 }
             }
+
             slots[slot] = filler;
         }
     }

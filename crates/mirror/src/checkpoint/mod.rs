@@ -42,6 +42,7 @@ impl SourceConnector for MirrorCheckpoint {
                 _refreshing: None,
             });
         }
+
         ensure_internal_topic(
             &flow,
             Side::Target,
@@ -49,22 +50,27 @@ impl SourceConnector for MirrorCheckpoint {
             "checkpoints",
         )
         .await?;
+
         let source = flow.admin(Side::Source)?;
         let mut timer = Periodic::new(&flow, "refresh.groups")?;
         let groups = watch::Sender::new(find_groups(&flow, &source).await?);
         timer.done(Ok(()));
+
         let own_flow = flow.clone();
         let known = groups.clone();
         let refreshing = Background::spawn(Box::pin(async move {
             loop {
                 timer.due().await;
-                timer.done(find_groups(&own_flow, &source).await.map(|found| {
-                    if known.send_replace(found.clone()) != found {
-                        context.request_task_reconfiguration();
-                    }
-                }));
+                let refreshed = find_groups(&own_flow, &source).await;
+                if let Ok(found) = &refreshed
+                    && known.send_replace(found.clone()) != *found
+                {
+                    context.request_task_reconfiguration();
+                }
+                timer.done(refreshed.map(drop));
             }
         }));
+
         Ok(Self {
             flow,
             groups,
@@ -77,7 +83,7 @@ impl SourceConnector for MirrorCheckpoint {
     }
 
     async fn validate(config: &Settings, report: &mut Report) {
-        let is_off = |name: &str| config.get(name).is_some_and(|it| it == "false");
+        let is_off = |name: &str| config.get(name).is_some_and(|value| value == "false");
         for (name, lack) in [
             (
                 "emit.checkpoints.enabled",
@@ -101,15 +107,19 @@ fn has_checkpoints(flow: &Flow) -> bool {
         && matches!(flow.interval("emit.checkpoints"), Ok(Some(_)))
 }
 
-/// A group whose offsets cannot be listed is kept, so that its task reports the problem.
+/// Returns the groups that read a copied topic. A group whose offsets cannot be listed is kept, so
+/// that its task reports the problem.
 async fn find_groups(flow: &Flow, source: &Admin) -> Result<Vec<String>, Error> {
     let mut groups = consumer_groups(flow, source).await?;
     groups.retain(|group| group_refusal(flow, group).is_none());
+
     let mut listed = committed_offsets(source, &groups).await;
     listed.retain(|_, found| {
-        !found
-            .as_ref()
-            .is_ok_and(|offsets| offsets.keys().all(|it| !flow.topics.allows(&it.topic)))
+        !found.as_ref().is_ok_and(|offsets| {
+            offsets
+                .keys()
+                .all(|partition| !flow.topics.allows(&partition.topic))
+        })
     });
     Ok(listed.into_keys().collect())
 }

@@ -45,16 +45,19 @@ impl Checkpoints {
     pub fn of_group<'a>(&'a self, group: &str) -> impl Iterator<Item = &'a Checkpoint> + use<'a> {
         self.0
             .get(group)
-            .map(|it| it.partitions.values())
+            .map(|stored| stored.partitions.values())
             .unwrap_or_default()
     }
 
     /// Keeps a new checkpoint if it is worth writing: it translates further than the last one, or the group
     /// went back on the source. Syncs thin out, so the same offset may translate lower than before.
     pub fn advance(&mut self, next: &Checkpoint, now_ms: i64) -> bool {
-        let last = self.get(&next.group, &next.partition).map(|it| it.offsets);
-        let is_news = last.is_none_or(|it| {
-            next.offsets.downstream > it.downstream || next.offsets.upstream < it.upstream
+        let last = self
+            .get(&next.group, &next.partition)
+            .map(|checkpoint| checkpoint.offsets);
+        let is_news = last.is_none_or(|previous| {
+            next.offsets.downstream > previous.downstream
+                || next.offsets.upstream < previous.upstream
         });
         if is_news {
             self.insert(next.clone(), now_ms);
@@ -67,12 +70,13 @@ impl Checkpoints {
     }
 
     pub(crate) fn written_ms(&self, group: &str) -> Option<i64> {
-        self.0.get(group).map(|it| it.written_ms)
+        self.0.get(group).map(|stored| stored.written_ms)
     }
 
     pub(crate) async fn follow(&mut self, tail: &mut Tail) -> Result<(), Error> {
         tail.read(&mut |key, value, at_ms| {
-            Checkpoint::decode(key, value).map(|it| self.insert(it, at_ms))
+            self.insert(Checkpoint::decode(key, value)?, at_ms);
+            Ok(())
         })
         .await
     }

@@ -34,6 +34,7 @@ impl SourceTask for CheckpointTask {
         if let Err(error) = &earlier {
             tracing::warn!("{flow} translates only offsets that are copied from now on: {error}");
         }
+
         let (side, topic) = flow.offset_syncs_topic();
         let (output, records) = mpsc::channel(1);
         let translator = Translator {
@@ -51,6 +52,7 @@ impl SourceTask for CheckpointTask {
             Periodic::new(&flow, "emit.checkpoints")?,
             Periodic::new(&flow, "sync.group.offsets")?,
         );
+
         let metrics = TaskMetrics::new(&flow, CHECKPOINT_CONNECTOR, &context)?;
         Ok(Self {
             records,
@@ -113,6 +115,7 @@ impl Translator {
 
     async fn emit(&mut self) -> Result<(), Error> {
         self.read_syncs().await?;
+
         let mut records = Vec::new();
         let mut problems = Vec::new();
         for (group, committed) in committed_offsets(&self.source, &self.groups).await {
@@ -120,11 +123,12 @@ impl Translator {
                 Ok(offsets) => records.extend(
                     offsets
                         .into_iter()
-                        .filter_map(|it| self.checkpoint(&group, it)),
+                        .filter_map(|entry| self.checkpoint(&group, entry)),
                 ),
                 Err(error) => problems.push(error.to_string()),
             }
         }
+
         self.output
             .send(records)
             .await
@@ -167,27 +171,26 @@ impl Translator {
             },
             metadata: committed.metadata,
         };
+
         let key = source_partition("group", group, &checkpoint.partition);
         let now = now_ms();
-        self.checkpoints.advance(&checkpoint, now).then(|| {
-            internal_record(
-                &self.flow.checkpoints_topic(),
-                checkpoint.encode(),
-                key,
-                now,
-            )
-        })
+        if !self.checkpoints.advance(&checkpoint, now) {
+            return None;
+        }
+        Some(internal_record(
+            &self.flow.checkpoints_topic(),
+            checkpoint.encode(),
+            key,
+            now,
+        ))
     }
 
     async fn sync_groups(&self) -> Result<(), Error> {
         let mut problems = Vec::new();
         for group in &self.groups {
-            problems.extend(
-                sync_group(&self.target, group, &self.checkpoints)
-                    .await
-                    .err()
-                    .map(|it| it.to_string()),
-            );
+            if let Err(error) = sync_group(&self.target, group, &self.checkpoints).await {
+                problems.push(error.to_string());
+            }
         }
         first_of(&problems)
     }

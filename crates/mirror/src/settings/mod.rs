@@ -56,6 +56,7 @@ pub(crate) fn source() -> ConfigDef {
         fixed_class(CONFIG_FILTER),
         poll_timeout(),
     ];
+
     let copies = [
         minor(
             Setting::int("replication.factor"),
@@ -81,6 +82,7 @@ pub(crate) fn source() -> ConfigDef {
         ),
         metric_names(),
     ];
+
     connector(&[
         &filters,
         &periodic(
@@ -106,6 +108,7 @@ pub(crate) fn checkpoint() -> ConfigDef {
         ),
         fixed_class(GROUP_FILTER),
     ];
+
     connector(&[
         &filters,
         &periodic(
@@ -188,6 +191,7 @@ fn connector(own: &[&[Setting]]) -> ConfigDef {
             "Names of the worker's config providers.",
         ),
     ];
+
     let all = general
         .into_iter()
         .chain(security::settings())
@@ -264,8 +268,10 @@ fn metric_names() -> Setting {
         let is_known = list
             .split(',')
             .all(|format| ["legacy", "new"].contains(&format));
-        is_known
-            .then_some(())
-            .ok_or_else(|| "String must be one of: legacy, new".to_owned())
+        if is_known {
+            Ok(())
+        } else {
+            Err("String must be one of: legacy, new".to_owned())
+        }
     })
 }

@@ -279,27 +279,25 @@ pub(super) fn protocol() -> Setting {
         .doc(DOC)
         .check(|name| {
             let known = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-            let problem = || {
-                format!(
-                    "String must be one of (case insensitive): {}",
-                    known.join(", ")
-                )
-            };
-            known
-                .contains(&&*name.to_uppercase())
-                .then_some(())
-                .ok_or_else(problem)
+            if known.contains(&&*name.to_uppercase()) {
+                return Ok(());
+            }
+            Err(format!(
+                "String must be one of (case insensitive): {}",
+                known.join(", ")
+            ))
         })
 }
 
 pub(super) fn settings() -> impl Iterator<Item = Setting> {
     SETTINGS.iter().map(|&(name, kind, importance, default)| {
-        default.into_iter().fold(
-            Setting::new(name, kind)
-                .optional()
-                .importance(importance)
-                .doc(DOC),
-            Setting::default,
-        )
+        let setting = Setting::new(name, kind)
+            .optional()
+            .importance(importance)
+            .doc(DOC);
+        match default {
+            Some(default) => setting.default(default),
+            None => setting,
+        }
     })
 }

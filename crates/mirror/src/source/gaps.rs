@@ -59,6 +59,7 @@ async fn keep_checking(flow: String, source: Admin, unchecked: Unchecked) {
             IsolationLevel::ReadUncommitted,
         )
         .await;
+
         for (name, log_start) in starts.unwrap_or_default() {
             if let Some(gap) = unchecked
                 .lock()

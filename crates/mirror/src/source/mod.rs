@@ -42,6 +42,7 @@ impl SourceConnector for MirrorSource {
                 _upkeep: None,
             });
         }
+
         let mut upkeep = Upkeep {
             topics: Topics::new(&flow)?,
             partitions: partitions.clone(),
@@ -51,6 +52,7 @@ impl SourceConnector for MirrorSource {
             lacks_syncs_topic: flow.is_on("emit.offset-syncs.enabled"),
             context,
         };
+
         let problems = Box::pin(upkeep.refresh()).await?;
         upkeep.refresh.done(first_of(&problems));
         Ok(Self {
@@ -73,7 +75,7 @@ impl SourceConnector for MirrorSource {
 
     async fn validate(config: &Settings, report: &mut Report) {
         const EMIT: &str = "emit.offset-syncs.enabled";
-        let is = |name: &str, value: &str| config.get(name).is_some_and(|it| it == value);
+        let is = |name: &str, value: &str| config.get(name).is_some_and(|given| given == value);
         if is("exactly.once.support", "required") && !reads_committed(config) {
             report.error(
                 "exactly.once.support",
@@ -82,10 +84,11 @@ impl SourceConnector for MirrorSource {
                  uncommitted transactions will be replicated from the source cluster to the target cluster.",
             );
         }
+
         if is(EMIT, "false")
-            && config
-                .keys()
-                .any(|it| it.starts_with("offset-syncs-") || it.starts_with("offset-syncs.topic."))
+            && config.keys().any(|name| {
+                name.starts_with("offset-syncs-") || name.starts_with("offset-syncs.topic.")
+            })
         {
             report.error(
                 EMIT,
@@ -148,6 +151,7 @@ impl Upkeep {
                 Err(error) => problems.push(format!("{error}; see offset-syncs.topic.location")),
             }
         }
+
         let names = ready
             .iter()
             .flat_map(|(topic, count)| (0..*count).map(move |index| format!("{topic}-{index}")));

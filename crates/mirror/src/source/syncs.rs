@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use crate::limits::{LAST_SYNCS_TIMEOUT, PENDING_SYNCS_MAX, RETRY_PAUSE, SYNC_PAUSE};
 use crate::{Flow, OffsetPair, OffsetSync};
 
-/// The offset syncs that one partition is due.
+/// Decides which copied records of one partition get an offset sync.
 #[derive(Debug, Clone)]
 pub struct SyncSchedule {
     lag_max: i64,
@@ -34,15 +34,17 @@ impl SyncSchedule {
         }
     }
 
-    /// Notes a copied record. Returns whether it gets a sync at once: the first one does, one after a gap on
-    /// the source or a truncation on the target, and one that is too far from the last sync.
+    /// Notes a copied record, and returns whether it gets a sync at once. That is so for the first
+    /// record, after a gap on the source, after a truncation on the target, and too far from the
+    /// last sync.
     #[inline]
     pub fn copied(&mut self, record: OffsetPair) -> bool {
-        let follows = |it: OffsetPair| {
-            record.upstream - 1 == it.upstream && record.downstream >= it.downstream
+        let follows = |previous: OffsetPair| {
+            record.upstream - 1 == previous.upstream && record.downstream >= previous.downstream
         };
         let is_due = !self.previous.replace(record).is_some_and(follows)
             || record.downstream - self.synced_downstream > self.lag_max;
+
         if is_due {
             self.synced_downstream = record.downstream;
         }
@@ -111,10 +113,11 @@ async fn keep_writing(
         let mut syncs = std::mem::take(&mut *pending.lock());
         while let Err(error) = write(&producer, &topic, &syncs).await {
             tracing::warn!("offsets of groups cannot be translated, retrying: {error}");
-            // Some may be written already, and an older sync behind a newer one voids the history.
-            syncs
-                .values_mut()
-                .for_each(|queue| *queue = Vec::from_iter(queue.pop()));
+            // Some syncs may be written already, and an older sync after a newer one resets the
+            // history. So only the newest one is retried.
+            for queue in syncs.values_mut() {
+                *queue = Vec::from_iter(queue.pop());
+            }
             sleep(RETRY_PAUSE).await;
         }
         sleep(SYNC_PAUSE).await;
@@ -138,6 +141,7 @@ async fn write(producer: &Producer, topic: &str, syncs: &Pending) -> Result<(), 
             deliveries.push(producer.send(record).await.context(FAILED)?);
         }
     }
+
     for delivery in deliveries {
         delivery.await.context(FAILED)?;
     }

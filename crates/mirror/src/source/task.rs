@@ -45,7 +45,7 @@ pub(crate) struct CopyTask {
 struct Partition {
     remote: TopicPartition,
     source_partition: Map,
-    /// The place behind the records that were polled.
+    /// The position after the records that were polled.
     start: StartAt,
     schedule: SyncSchedule,
 }
@@ -62,6 +62,7 @@ impl SourceTask for CopyTask {
                 .div_ceil(FETCHES_PER_SECOND)
                 .min(settings.fetch_max_bytes as u64) as i32;
         }
+
         let partitions = load(&flow, &context, settings.auto_offset_reset).await?;
         let task = Self {
             poll_bytes: POLL_BYTES.min(settings.fetch_max_bytes as usize),
@@ -78,11 +79,12 @@ impl SourceTask for CopyTask {
             partitions,
             bandwidth,
         };
+
         task.consumer
             .assign(
                 task.partitions
                     .iter()
-                    .map(|(name, it)| (name.clone(), it.start)),
+                    .map(|(name, partition)| (name.clone(), partition.start)),
             )
             .context(ASSIGNED)?;
         Ok(task)
@@ -95,6 +97,7 @@ impl SourceTask for CopyTask {
             () = sleep_until(self.retry_at), if !self.stalled.is_empty() => return self.retry().map(|()| Vec::new()),
             event = self.consumer.next() => Some(event),
         };
+
         let mut batches = Vec::new();
         let mut bytes = 0;
         while let Some(event) = next {
@@ -129,6 +132,7 @@ impl SourceTask for CopyTask {
         let Some(partition) = self.partitions.get_mut(from) else {
             return;
         };
+
         let mut latencies = Summary::default();
         let now = now_ms();
         for &Copied {
@@ -147,6 +151,7 @@ impl SourceTask for CopyTask {
                 syncs.queue(from, offsets);
             }
         }
+
         self.metrics.record(
             Metric::ReplicationLatency,
             &partition.remote,
@@ -205,9 +210,10 @@ impl CopyTask {
             other_bytes += record.key.map_or(0, <[u8]>::len) + RECORD_BYTES;
             other_bytes += record
                 .headers
-                .map(|it| it.key.len() + it.value.map_or(0, <[u8]>::len))
+                .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len))
                 .sum::<usize>();
         }
+
         self.metrics.record(Metric::RecordAge, remote, None, ages);
         self.metrics
             .record(Metric::Bytes, remote, None, Summary::of(value_bytes as i64));
@@ -221,6 +227,7 @@ impl CopyTask {
         else {
             return Err(error).context(format!("cannot read cluster {}", self.flow.source));
         };
+
         tracing::error!(
             "{}: a partition is not copied, retrying in {RETRY_PAUSE:?}: {error}",
             self.flow
@@ -233,17 +240,18 @@ impl CopyTask {
     }
 
     fn retry(&mut self) -> Result<(), Error> {
-        self.stalled.drain(..).try_for_each(|partition| {
+        for partition in self.stalled.drain(..) {
             let start = self
                 .consumer
                 .position(&partition)
                 .map_or(self.partitions[&partition].start, StartAt::Offset);
-            self.consumer.seek(&partition, start).context(ASSIGNED)
-        })
+            self.consumer.seek(&partition, start).context(ASSIGNED)?;
+        }
+        Ok(())
     }
 }
 
-/// Looks up where to go on in each assigned partition.
+/// Looks up where to resume in each assigned partition.
 async fn load(
     flow: &Flow,
     context: &SourceTaskContext,
@@ -260,10 +268,15 @@ async fn load(
         .map(|name| source_partition("cluster", &flow.source, name))
         .collect();
     let stored = context.offsets(keys.clone()).await?;
+
     let mut all = BTreeMap::new();
     let lag_max = flow.config.get("offset.lag.max")?;
     for ((name, source_partition), stored) in names.into_iter().zip(keys).zip(stored) {
-        let start = match (stored.and_then(|it| it.get("offset")?.as_i64()), reset) {
+        let start = match (
+            stored.and_then(|offset| offset.get("offset")?.as_i64()),
+            reset,
+        ) {
+            // The stored offset is that of the last copied record.
             (Some(last @ 0..), _) => StartAt::Offset(last.saturating_add(1)),
             (_, AutoOffsetReset::Latest) => StartAt::Latest,
             (_, AutoOffsetReset::ByDuration { ms }) => StartAt::Timestamp((now_ms() - ms).max(0)),

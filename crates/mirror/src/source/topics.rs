@@ -107,6 +107,7 @@ impl Topics {
                 )));
             }
         };
+
         let new = NewTopic {
             partitions: Some(count as i32),
             replication_factor: Some(
@@ -118,6 +119,7 @@ impl Topics {
                 .collect(),
             ..NewTopic::new(self.flow.remote_topic(topic))
         };
+
         let failed = self.cannot(&format!("create {}", new.name), Side::Target);
         let is_tiered = new
             .configs
@@ -130,16 +132,17 @@ impl Topics {
                 ""
             }
         };
+
         let refusal = self
             .target
             .create_topics(&[new], validate_only)
             .await
             .context(&failed)?
             .pop()
-            .and_then(|it| it.1.err());
+            .and_then(|(_, outcome)| outcome.err());
         Ok(refusal
-            .filter(|it| it.code != ErrorCode::TOPIC_ALREADY_EXISTS)
-            .map(|it| format!("{failed}: {it}{}", advice(&it))))
+            .filter(|refusal| refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS)
+            .map(|refusal| format!("{failed}: {refusal}{}", advice(&refusal))))
     }
 
     async fn grow_topic(
@@ -156,6 +159,7 @@ impl Topics {
             },
         )]
         .into();
+
         let failed = self.cannot("add partitions", Side::Target);
         let refusal = self
             .target
@@ -163,8 +167,8 @@ impl Topics {
             .await
             .context(&failed)?
             .pop()
-            .and_then(|it| it.1.err());
-        Ok(refusal.map(|it| format!("{failed}: {it}")))
+            .and_then(|(_, outcome)| outcome.err());
+        Ok(refusal.map(|refusal| format!("{failed}: {refusal}")))
     }
 
     /// Alters the settings of remote topics that differ from the source's.
@@ -172,23 +176,28 @@ impl Topics {
         let (wanted, present) = self.both().await?;
         let topics: Vec<_> = wanted
             .into_keys()
-            .filter(|it| present.contains_key(&self.flow.remote_topic(it)))
+            .filter(|topic| present.contains_key(&self.flow.remote_topic(topic)))
             .collect();
+
         let mut problems = Vec::new();
         let failed = self.cannot("alter settings", Side::Target);
         for chunk in topics.chunks(TOPICS_PER_REQUEST) {
             let mut current = self
                 .configs(
                     Side::Target,
-                    chunk.iter().map(|it| self.flow.remote_topic(it)).collect(),
+                    chunk
+                        .iter()
+                        .map(|topic| self.flow.remote_topic(topic))
+                        .collect(),
                 )
                 .await?;
+
             let mut changes = Vec::new();
             for (topic, entries) in self.configs(Side::Source, chunk.to_vec()).await? {
                 let remote = self.flow.remote_topic(&topic);
-                match entries
-                    .map(|it| self.differences(it, current.remove(&remote).and_then(Result::ok)))
-                {
+                match entries.map(|source| {
+                    self.differences(source, current.remove(&remote).and_then(Result::ok))
+                }) {
                     Ok(differences) if differences.is_empty() => {}
                     Ok(differences) => changes.push((ConfigResource::topic(remote), differences)),
                     Err(refusal) => {
@@ -196,6 +205,7 @@ impl Topics {
                     }
                 }
             }
+
             if !changes.is_empty() {
                 for (topic, outcome) in self
                     .target
@@ -203,11 +213,9 @@ impl Topics {
                     .await
                     .context(&failed)?
                 {
-                    problems.extend(
-                        outcome
-                            .err()
-                            .map(|it| format!("topic {}: {failed}: {it}", topic.name)),
-                    );
+                    if let Err(refusal) = outcome {
+                        problems.push(format!("topic {}: {failed}: {refusal}", topic.name));
+                    }
                 }
             }
         }
@@ -222,6 +230,7 @@ impl Topics {
         let Some(present) = self.acls(Side::Target).await? else {
             return Ok(());
         };
+
         let identity = |acl: &Acl| {
             (
                 acl.resource_name.clone(),
@@ -232,26 +241,29 @@ impl Topics {
             )
         };
         let mut known: HashSet<_> = present.iter().map(identity).collect();
-        let missing: Vec<_> = acls
-            .into_iter()
-            .filter_map(|it| self.remote_acl(it))
-            .filter(|it| known.insert(identity(it)))
-            .collect();
+        let mut missing = Vec::new();
+        for acl in acls {
+            if let Some(remote) = self.remote_acl(acl)
+                && known.insert(identity(&remote))
+            {
+                missing.push(remote);
+            }
+        }
+
         let mut problems = Vec::new();
         let failed = self.cannot("create ACLs", Side::Target);
         for chunk in missing.chunks(TOPICS_PER_REQUEST) {
             for (acl, outcome) in self.target.create_acls(chunk).await.context(&failed)? {
-                problems.extend(
-                    outcome
-                        .err()
-                        .map(|it| format!("topic {}: {failed}: {it}", acl.resource_name)),
-                );
+                if let Err(refusal) = outcome {
+                    problems.push(format!("topic {}: {failed}: {refusal}", acl.resource_name));
+                }
             }
         }
         first_of(&problems)
     }
 
-    /// Only the mirror may write to a remote topic.
+    /// Returns an ACL as the target gets it, if at all. Only the mirror may write to a remote
+    /// topic.
     fn remote_acl(&self, mut acl: Acl) -> Option<Acl> {
         acl.operation = match (acl.permission, acl.operation) {
             _ if self.flow.topic_refusal(&acl.resource_name).is_some() => return None,
@@ -287,12 +299,17 @@ impl Topics {
         current: Option<Vec<ConfigEntry>>,
     ) -> Vec<AlterConfig> {
         let differs = |(name, value): &(String, Option<String>)| {
-            let is_it =
-                |it: &&ConfigEntry| it.name == *name && it.source == ConfigSource::DynamicTopic;
+            let is_override = |entry: &&ConfigEntry| {
+                entry.name == *name && entry.source == ConfigSource::DynamicTopic
+            };
             current.as_ref().is_none_or(|all| {
-                all.iter().find(is_it).and_then(|it| it.value.as_ref()) != value.as_ref()
+                all.iter()
+                    .find(is_override)
+                    .and_then(|entry| entry.value.as_ref())
+                    != value.as_ref()
             })
         };
+
         let different = self.copied(source).filter(differs);
         different
             .map(|(name, value)| AlterConfig {
@@ -307,19 +324,20 @@ impl Topics {
         &self,
         mut entries: Vec<ConfigEntry>,
     ) -> impl Iterator<Item = (String, Option<String>)> {
-        entries.retain(|it| {
-            !it.is_read_only
-                && !it.is_sensitive
-                && it.source != ConfigSource::StaticBroker
-                && self.flow.topic_configs.allows(&it.name)
+        entries.retain(|entry| {
+            !entry.is_read_only
+                && !entry.is_sensitive
+                && entry.source != ConfigSource::StaticBroker
+                && self.flow.topic_configs.allows(&entry.name)
                 // A target without racks or a store would refuse the topic.
-                && it.name != "klamm.replication.relay"
+                && entry.name != "klamm.replication.relay"
         });
-        entries.into_iter().map(|it| {
+        entries.into_iter().map(|entry| {
             (
-                it.name,
-                it.value
-                    .filter(|_| self.copies_defaults || it.source != ConfigSource::Default),
+                entry.name,
+                entry
+                    .value
+                    .filter(|_| self.copies_defaults || entry.source != ConfigSource::Default),
             )
         })
     }

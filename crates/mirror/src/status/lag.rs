@@ -35,8 +35,8 @@ impl Progress {
 
 /// Returns the next source offset to copy according to the newest sync, which is fresher than a stored offset.
 ///
-/// A gap, or more than `offset.lag.max` records, would have caused another sync. So up to that many records
-/// behind the sync on the target are the records behind it on the source.
+/// A gap, or more than `offset.lag.max` records, would have caused another sync. So up to that many
+/// records after the sync on the target are the copies of the records after it on the source.
 pub(super) fn position_after(sync: OffsetPair, target_end: i64, lag_max: i64) -> Option<i64> {
     let copied = target_end
         .saturating_sub(sync.downstream)
@@ -51,15 +51,18 @@ pub(super) async fn date(
     consumer: &mut Consumer,
     all: &mut BTreeMap<TopicPartition, Progress>,
 ) -> Result<Vec<String>, Error> {
-    all.values_mut()
-        .for_each(|it| it.lag_ms = (it.lag() == 0).then_some(0));
+    for progress in all.values_mut() {
+        progress.lag_ms = (progress.lag() == 0).then_some(0);
+    }
+
     let mut open = BTreeMap::new();
-    open.extend(all.iter_mut().filter(|(_, it)| it.lag() > 0));
+    open.extend(all.iter_mut().filter(|(_, progress)| progress.lag() > 0));
     let starts: Vec<_> = open
         .iter()
-        .map(|(&name, it)| (name.clone(), StartAt::Offset(it.position)))
+        .map(|(&name, progress)| (name.clone(), StartAt::Offset(progress.position)))
         .collect();
     consumer.assign(starts).context("cannot read the source")?;
+
     let mut problems = Vec::new();
     while !open.is_empty()
         && let Ok(event) = timeout(STATUS_TIMEOUT, consumer.next()).await
@@ -75,6 +78,7 @@ pub(super) async fn date(
                 )
             }
             Ok(Event::EndOfPartition { partition, offset }) => {
+                // No record is missing. The latest possible timestamp gives a lag of 0.
                 (partition, Some((offset, i64::MAX)))
             }
             Err(
@@ -89,10 +93,12 @@ pub(super) async fn date(
                 continue;
             }
         };
+
         if let (Some(progress), Some((offset, timestamp_ms))) = (open.remove(&partition), first) {
             progress.position = offset;
             progress.lag_ms = (timestamp_ms >= 0).then(|| (now_ms() - timestamp_ms).max(0));
         }
+
         // The seek drops the rest of the fetch. Both fail only for a partition that is not assigned.
         let _ = consumer
             .pause(std::slice::from_ref(&partition))

@@ -18,10 +18,9 @@ impl StatusMetrics {
 
 impl MetricSource for StatusMetrics {
     fn collect(&self, samples: &mut Samples) {
-        self.0
-            .lock()
-            .values()
-            .for_each(|status| collect(status, samples));
+        for status in self.0.lock().values() {
+            collect(status, samples);
+        }
     }
 }
 
@@ -35,12 +34,14 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
     };
     let count = |count: i64| count as f64;
     let seconds = |ms: i64| ms as f64 / 1000.0;
+
     add(
         "problems",
         "Faults that klamm mirror status lists.",
         &[],
         Some(status.problems.len() as f64),
     );
+
     for topic in &status.topics {
         let labels = [("topic", topic.remote_topic.as_str())];
         add(
@@ -56,6 +57,7 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
             topic.lag_ms.map(seconds),
         );
     }
+
     for group in &status.groups {
         let labels = [("group", group.group.as_str())];
         let written = group.last_checkpoint_ms.map(seconds);
@@ -72,6 +74,7 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
             group.repeated_records.map(count),
         );
     }
+
     for Skipped { kind, name, reason } in &status.skipped {
         add(
             "skipped",

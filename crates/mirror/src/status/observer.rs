@@ -25,7 +25,8 @@ const PEEK_BYTES: i32 = 16 << 10;
 type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 type Partitions = BTreeMap<TopicPartition, Progress>;
 
-/// Watches one flow in MirrorMaker's mode. Each call reads only the news of the internal topics.
+/// Watches one flow in MirrorMaker's mode. Each call reads only the new records of the internal
+/// topics.
 pub struct Observer {
     topics: Topics,
     stored: Stored,
@@ -44,6 +45,7 @@ impl Observer {
             worker: flow.worker.clone(),
             ..Flow::new(&settings)?
         };
+
         let config = ConsumerConfig {
             enable_partition_eof: true,
             auto_offset_reset: AutoOffsetReset::Earliest,
@@ -51,6 +53,7 @@ impl Observer {
             fetch_max_wait_ms: 10,
             ..flow.consumer_config(Side::Source)?
         };
+
         Ok(Self {
             topics: Topics::new(&flow)?,
             stored: Stored::new(&flow)?,
@@ -70,6 +73,7 @@ impl Observer {
         Box::pin(async move {
             let present = self.topics.list(Side::Target).await?;
             Box::pin(self.stored.read_target()).await?;
+
             let mut status = FlowStatus {
                 flow: self.flow().to_string(),
                 ..FlowStatus::default()
@@ -80,12 +84,10 @@ impl Observer {
                     .iter()
                     .map(|(job, error)| format!("{job} fails: {error}")),
             );
-            status.problems.extend(
-                self.check_running()
-                    .await
-                    .err()
-                    .map(|error| error.to_string()),
-            );
+            if let Err(error) = self.check_running().await {
+                status.problems.push(error.to_string());
+            }
+
             if let Err(error) = Box::pin(self.compare(&present, &mut status)).await {
                 status.problems.push(error.to_string());
                 self.describe_target(&present, &mut status);
@@ -108,6 +110,7 @@ impl Observer {
                     .members
             }
         };
+
         if members.is_empty() {
             return Err(Error::new(format!(
                 "no mirror is running: group {group} of cluster {} has no members",
@@ -122,39 +125,51 @@ impl Observer {
         present: &PartitionCounts,
         status: &mut FlowStatus,
     ) -> Result<(), Error> {
-        let mut wanted = self.topics.list(Side::Source).await?;
-        wanted.retain(|topic, _| passes(status, "topic", topic, self.flow().topic_refusal(topic)));
+        let mut wanted = PartitionCounts::new();
+        for (topic, count) in self.topics.list(Side::Source).await? {
+            if let Some(reason) = self.flow().topic_refusal(&topic) {
+                skip(status, "topic", topic, reason);
+            } else {
+                wanted.insert(topic, count);
+            }
+        }
+
+        // The topics are only validated, to learn what the target would refuse.
         let refusals = self.topics.create(&wanted, present, true).await?;
         status.problems.extend(
             refusals
                 .iter()
                 .map(|(topic, refusal)| format!("topic {topic}: {refusal}")),
         );
+
         let progress = self
             .progress(&wanted, present, &mut status.problems)
             .await?;
         status.topics = wanted
             .into_iter()
-            .map(|it| self.topic_status(it, present, &progress))
+            .map(|topic| self.topic_status(topic, present, &progress))
             .collect();
 
-        let mut groups = consumer_groups(self.flow(), &self.topics.source).await?;
-        groups.retain(|group| passes(status, "group", group, group_refusal(self.flow(), group)));
+        let mut groups = Vec::new();
+        for group in consumer_groups(self.flow(), &self.topics.source).await? {
+            if let Some(reason) = group_refusal(self.flow(), &group) {
+                skip(status, "group", group, reason);
+            } else {
+                groups.push(group);
+            }
+        }
+
         let mut on_target = committed_offsets(&self.topics.target, &groups).await;
         for (group, committed) in committed_offsets(&self.topics.source, &groups).await {
             let synced = on_target
                 .remove(&group)
                 .and_then(Result::ok)
                 .unwrap_or_default();
-            match committed.map(|it| self.group_status(&group, &it, &synced, &progress)) {
+            match committed.map(|offsets| self.group_status(&group, &offsets, &synced, &progress)) {
                 Ok(Some(row)) => status.groups.push(row),
                 Ok(None) => {
-                    _ = passes(
-                        status,
-                        "group",
-                        &group,
-                        Some("has no offsets in copied topics".to_owned()),
-                    )
+                    let reason = "has no offsets in copied topics".to_owned();
+                    skip(status, "group", group, reason);
                 }
                 Err(error) => status.problems.push(error.to_string()),
             }
@@ -162,7 +177,8 @@ impl Observer {
         Ok(())
     }
 
-    /// The source is asked first, so that records written meanwhile don't count as lag.
+    /// Returns the progress of each partition. The source is asked first, so that records written
+    /// meanwhile don't count as lag.
     async fn progress(
         &mut self,
         wanted: &PartitionCounts,
@@ -174,32 +190,32 @@ impl Observer {
             .flat_map(|(topic, count)| partitions(topic, *count))
             .collect();
         let mut copies: Vec<_> = names.iter().map(|name| self.remote(name)).collect();
-        copies.retain(|it| {
+        copies.retain(|copy| {
             present
-                .get(&*it.topic)
-                .is_some_and(|count| (it.partition as usize) < *count)
+                .get(&*copy.topic)
+                .is_some_and(|count| (copy.partition as usize) < *count)
         });
+
         let earlier = self.stored.offsets.clone();
         let sources = ranges(&self.topics.source, &names, self.isolation).await?;
         self.stored.read_offsets().await?;
         // With exactly-once, stored offsets are always current.
-        if self.flow().is_on("emit.offset-syncs.enabled") && !self.flow().is_exactly_once() {
-            problems.extend(
-                self.stored
-                    .read_syncs()
-                    .await
-                    .err()
-                    .map(|error| error.to_string()),
-            );
+        if self.flow().is_on("emit.offset-syncs.enabled")
+            && !self.flow().is_exactly_once()
+            && let Err(error) = self.stored.read_syncs().await
+        {
+            problems.push(error.to_string());
         }
+
         let mut targets =
             ranges(&self.topics.target, &copies, IsolationLevel::ReadCommitted).await?;
         if self.flow().is_exactly_once() {
             // The last offset of a copy is a transaction marker.
-            targets
-                .values_mut()
-                .for_each(|it| it.end = it.start.max(it.end - 1));
+            for range in targets.values_mut() {
+                range.end = range.start.max(range.end - 1);
+            }
         }
+
         let mut all = Partitions::new();
         let lag_max = self.flow().config.get("offset.lag.max")?;
         for (name, source) in sources {
@@ -215,6 +231,7 @@ impl Observer {
                 .get(&name)
                 .and_then(|sync| lag::position_after(*sync, target.end, lag_max));
             let position = stored.max(synced).unwrap_or(source.start);
+
             if earlier.get(&name) >= Some(&source.end) {
                 problems.push(format!("{name} ends at offset {}, but was copied up to {position}: it was truncated or created again", source.end));
             } else if position < source.start - 1 {
@@ -224,6 +241,7 @@ impl Observer {
                     source.start - 1
                 ));
             }
+
             all.insert(
                 name,
                 Progress {
@@ -234,6 +252,7 @@ impl Observer {
                 },
             );
         }
+
         let dated = lag::date(&mut self.consumer, &mut all).await;
         self.consumer.unsubscribe();
         problems.extend(dated?);
@@ -250,10 +269,11 @@ impl Observer {
             .iter()
             .map(|name| all.get(name))
             .collect();
-        let lag_records = own.iter().map(|it| it.map(Progress::lag)).sum();
-        let lag_ms = own
-            .iter()
-            .try_fold(0, |oldest: i64, it| Some(oldest.max((*it)?.lag_ms?)));
+        let lag_records = own.iter().map(|progress| progress.map(Progress::lag)).sum();
+        let lag_ms = own.iter().try_fold(0, |oldest: i64, progress| {
+            Some(oldest.max((*progress)?.lag_ms?))
+        });
+
         let remote_topic = self.flow().remote_topic(&topic);
         let state = match (present.get(&remote_topic), lag_records) {
             (None, _) => "not created yet",
@@ -287,18 +307,20 @@ impl Observer {
             let Some(progress) = all.get(name) else {
                 continue;
             };
+
             let remote = self.remote(name);
             let checkpoint = self
                 .stored
                 .checkpoints
                 .get(group, &remote)
-                .map(|it| it.offsets.downstream);
-            let on_target = synced.get(&remote).map(|it| it.offset);
+                .map(|checkpoint| checkpoint.offsets.downstream);
+            let on_target = synced.get(&remote).map(|committed| committed.offset);
             *repeated.get_or_insert(0) +=
                 progress.repeated(upstream.offset, checkpoint.max(on_target));
             missing += usize::from(checkpoint.is_none() && !progress.source.is_empty());
             is_synced &= on_target >= checkpoint;
         }
+
         let state = match missing {
             0 if is_synced => format!("committed on {}", self.flow().target),
             0 => "checkpointed".to_owned(),
@@ -317,9 +339,10 @@ impl Observer {
             .stored
             .offsets
             .keys()
-            .map(|it| it.topic.to_string())
+            .map(|partition| partition.topic.to_string())
             .collect();
         topics.dedup();
+
         let row = |topic: String| {
             let count = *present.get(&self.flow().remote_topic(&topic))?;
             Some(self.topic_status((topic, count), present, &Partitions::new()))
@@ -350,20 +373,9 @@ impl Observer {
     }
 }
 
-/// Notes a refusal. Returns whether there is none.
-fn passes(
-    status: &mut FlowStatus,
-    kind: &'static str,
-    name: &str,
-    refusal: Option<String>,
-) -> bool {
-    let Some(reason) = refusal else { return true };
-    status.skipped.push(Skipped {
-        kind,
-        name: name.to_owned(),
-        reason,
-    });
-    false
+/// Lists a topic or group as skipped.
+fn skip(status: &mut FlowStatus, kind: &'static str, name: String, reason: String) {
+    status.skipped.push(Skipped { kind, name, reason });
 }
 
 async fn ranges(

@@ -32,6 +32,7 @@ impl Stored {
         let (side, topic) = flow.offset_syncs_topic();
         let mut syncs_topic = Tail::new(flow, side, topic)?;
         syncs_topic.log.limit_to_last(STATUS_SYNCS_MAX);
+
         Ok(Self {
             offsets: Offsets::new(),
             syncs: BTreeMap::new(),
@@ -58,6 +59,7 @@ impl Stored {
     /// Catches up with the topics that are always on the target.
     pub(super) async fn read_target(&mut self) -> Result<(), Error> {
         self.read_offsets().await?;
+
         let mut on_status = |key: &[u8], value: &[u8], _| {
             let job = String::from_utf8_lossy(key)
                 .trim_start_matches("status-")
@@ -107,7 +109,7 @@ fn messages(trace: &str) -> String {
         .split("\nCaused by: ")
         .filter_map(|cause| cause.lines().next());
     causes
-        .map(|line| line.split_once(": ").map_or(line, |it| it.1))
+        .map(|line| line.split_once(": ").map_or(line, |(_, message)| message))
         .collect::<Vec<_>>()
         .join(": ")
 }
