@@ -12,16 +12,16 @@ use crate::limits::{CACHED_BYTES_MAX, CACHED_FOR_TOPIC_MAX, CACHED_SCHEMA_BYTES_
 pub(crate) struct Cache<K, V> {
     /// `None` if entries never expire.
     lifetime: Option<Duration>,
-    state: Mutex<State<K, V>>,
+    state: Mutex<Contents<K, V>>,
 }
 
-struct State<K, V> {
+struct Contents<K, V> {
     /// The newest entry of a topic is the last.
-    topics: HashMap<String, Vec<Entry<K, V>>>,
+    topics: HashMap<String, Vec<Answer<K, V>>>,
     bytes: usize,
 }
 
-struct Entry<K, V> {
+struct Answer<K, V> {
     key: K,
     value: Arc<V>,
     bytes: usize,
@@ -32,7 +32,7 @@ impl<K: PartialEq, V> Cache<K, V> {
     pub(crate) fn new(lifetime: Option<Duration>) -> Self {
         Self {
             lifetime,
-            state: Mutex::new(State {
+            state: Mutex::new(Contents {
                 topics: HashMap::new(),
                 bytes: 0,
             }),
@@ -52,8 +52,10 @@ impl<K: PartialEq, V> Cache<K, V> {
     }
 
     pub(crate) fn is_fresh(&self, topic: &str, key: &K) -> bool {
-        let is_young =
-            |entry: &Entry<K, V>| self.lifetime.is_none_or(|it| entry.added.elapsed() < it);
+        let is_young = |entry: &Answer<K, V>| {
+            self.lifetime
+                .is_none_or(|lifetime| entry.added.elapsed() < lifetime)
+        };
         self.state.lock().find(topic, key).is_some_and(is_young)
     }
 
@@ -63,14 +65,16 @@ impl<K: PartialEq, V> Cache<K, V> {
             state.topics.clear();
             state.bytes = 0;
         }
+
         let entries = state.topics.entry(topic.to_owned()).or_default();
         let oldest = (entries.len() >= CACHED_FOR_TOPIC_MAX).then_some(0);
         if let Some(index) = entries.iter().position(|entry| entry.key == key).or(oldest) {
             state.bytes -= entries.remove(index).bytes;
         }
+
         let bytes = bytes.max(CACHED_SCHEMA_BYTES_MIN);
         state.bytes += bytes;
-        entries.push(Entry {
+        entries.push(Answer {
             key,
             value: Arc::new(value),
             bytes,
@@ -79,8 +83,8 @@ impl<K: PartialEq, V> Cache<K, V> {
     }
 }
 
-impl<K: PartialEq, V> State<K, V> {
-    fn find(&self, topic: &str, key: &K) -> Option<&Entry<K, V>> {
+impl<K: PartialEq, V> Contents<K, V> {
+    fn find(&self, topic: &str, key: &K) -> Option<&Answer<K, V>> {
         self.topics
             .get(topic)?
             .iter()

@@ -18,7 +18,7 @@ pub(crate) struct RegistryConverter<F: Format> {
     format: F,
     registry: Registry,
     header: Option<&'static str>,
-    /// Each with the bytes that begin its records.
+    /// Each writer with the bytes that begin its records.
     writers: Cache<Option<Schema>, (Vec<u8>, F::Writer)>,
     readers: Cache<SchemaId, F::Reader>,
 }
@@ -32,6 +32,7 @@ impl<F: Format> ConverterPlugin for RegistryConverter<F> {
         settings::review(&Self::config(), config)?;
         let registry = Registry::new(config, F::TYPE, is_key)?;
         let ids = settings::chosen(config, &format!("{}.schema.id.deserializer", registry.part))?;
+
         let lifetime = u64::try_from(config.get::<i64>("latest.cache.ttl.sec")?)
             .ok()
             .map(Duration::from_secs);
@@ -40,6 +41,7 @@ impl<F: Format> ConverterPlugin for RegistryConverter<F> {
         } else {
             None
         };
+
         Ok(Self {
             format: F::new(config)?,
             registry,
@@ -59,6 +61,7 @@ impl<F: Format> Converter for RegistryConverter<F> {
         if self.format.is_null(data) {
             return Ok(None);
         }
+
         let (prefix, writer) = &*self
             .writers
             .get(topic, &data.schema)
@@ -75,10 +78,12 @@ impl<F: Format> Converter for RegistryConverter<F> {
         let Some(mut rest) = bytes else {
             return Ok(SchemaAndValue::null());
         };
+
         let unreadable = |problem: String| self.explained("read", topic, &Error::data(problem));
         let id = SchemaId::take(&mut rest).ok_or_else(|| {
             unreadable("it does not begin with a schema id (unknown magic byte)".to_owned())
         })?;
+
         let reader = self.readers.get(topic, &id).ok_or_else(unprepared)?;
         self.format
             .read(&reader, rest)
@@ -141,6 +146,7 @@ impl<F: Format> RegistryConverter<F> {
             .source(topic, id, F::record_name, self.readers.has_topic(topic))
             .await?;
         let bytes = written.text_bytes() + latest.as_ref().map_or(0, Source::text_bytes);
+
         let reader = self.format.reader(written, latest);
         let reader = reader
             .map_err(|problem| Error::new(format!("schema {id} cannot be used: {problem}")))?;

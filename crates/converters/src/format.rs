@@ -30,7 +30,8 @@ pub(crate) trait Format: Sized + Send + Sync + 'static {
     /// Returns the name by which a registered schema chooses its subject.
     fn record_name(source: &Source) -> Option<String>;
 
-    /// The target may differ from the schema that was described.
+    /// Prepares a registered schema for writing. `target` may differ from the schema that was
+    /// described.
     fn writer(&self, own: &Described, target: Source) -> Result<Self::Writer, String>;
 
     fn write(

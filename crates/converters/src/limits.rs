@@ -11,7 +11,7 @@ const TYPES_MAX: usize = 200_000;
 pub(crate) const CACHED_FOR_TOPIC_MAX: usize = 256;
 /// The texts of all schemas that a converter keeps, in each direction.
 pub(crate) const CACHED_BYTES_MAX: usize = 32 << 20;
-/// The least that a schema counts towards that.
+/// The least that a schema counts towards [`CACHED_BYTES_MAX`].
 pub(crate) const CACHED_SCHEMA_BYTES_MIN: usize = 1024;
 /// The unscaled number of a decimal. Printing it takes quadratic time.
 pub(crate) const DECIMAL_BYTES_MAX: usize = 64 << 10;
@@ -34,7 +34,7 @@ impl Budget {
         }
     }
 
-    /// Counts the memory of the value that so many bytes are decoded into.
+    /// Counts the memory of the value that `encoded` bytes are decoded into.
     pub(crate) fn for_value(encoded: usize) -> Self {
         Self {
             depth: 0,

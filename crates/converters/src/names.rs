@@ -10,7 +10,7 @@ pub(crate) struct Naming {
 }
 
 impl Naming {
-    /// Returns the name as it stands in the schema, or refuses it.
+    /// Returns the name as it is written in the schema, or refuses it.
     pub(crate) fn simple(self, name: &str) -> Result<String, String> {
         let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
         let is_bad_start =
@@ -23,6 +23,7 @@ impl Naming {
                 "\"{name}\" is not a legal name in this format; set scrub.invalid.names=true"
             ));
         }
+
         let encoded: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
         let start = if encoded.starts_with(is_bad_start) {
             "x"

@@ -1,7 +1,7 @@
 //! The calls to the schema registry: subjects, registration, and schemas with their references.
 //!
-//! An error is a data error only if a record names a schema that cannot be its own. All other failures would
-//! meet every record alike, and skipping those would lose them all.
+//! An error is a data error only if a record names a schema that cannot be its own. All other
+//! failures would hit every record alike, and skipping those would lose them all.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(crate) struct Registry {
     schema_type: SchemaType,
     /// `key` or `value`.
     pub(crate) part: &'static str,
-    /// The cluster whose associations name subjects; `None` if they do not count.
+    /// The cluster whose associations name subjects; `None` if associations are not used.
     cluster: Option<String>,
     /// `TOPIC`, `RECORD`, `TOPIC_RECORD` or `NONE`.
     naming: String,
@@ -53,6 +53,7 @@ impl Registry {
             .filter(|(_, value)| !value.trim().is_empty());
         let client =
             Client::from_properties(given.map(|(name, value)| (name.as_str(), value.as_str())));
+
         let part = if is_key { "key" } else { "value" };
         let (cluster, naming) =
             match chosen(config, &format!("{part}.subject.name.strategy"))?.as_str() {
@@ -64,8 +65,9 @@ impl Registry {
                     chosen(config, "subject.name.strategy.fallback.type")?,
                 ),
             };
+
         let reads_latest = config.get("use.latest.version")?;
-        // As in Confluent's serializers, automatic registration counts before the other two.
+        // As in Confluent's serializers, automatic registration overrides the other two settings.
         let choice = match (
             config.get("auto.register.schemas")?,
             config.get("use.schema.id")?,
@@ -80,6 +82,7 @@ impl Registry {
             },
             _ => Choice::Own { registers: false },
         };
+
         Ok(Self {
             client: client.map_err(|error| Error::config(error.to_string()))?,
             schema_type,
@@ -109,11 +112,13 @@ impl Registry {
             text: parsed.text(),
             ..own
         };
+
         let subject = self
             .associated(topic)
             .await?
             .or_else(|| self.named(topic, described.name.as_deref()));
         let subject = &subject.ok_or_else(|| self.no_subject())?;
+
         let failed = |failure| failed(&format!("subject {subject}"), &failure);
         let (id, schema, strictness) = match self.choice {
             Choice::Own { registers } => {
@@ -141,6 +146,7 @@ impl Registry {
                 (latest.id, latest.schema, is_strict.then_some("latest"))
             }
         };
+
         let target = self.load(subject, &schema, Error::new).await?;
         if let Some(setting) = strictness
             && let [fault, ..] = &target.parsed.backward_faults(&parsed)[..]
@@ -192,6 +198,7 @@ impl Registry {
         let mut written = self
             .load(known.as_deref().unwrap_or(""), &schema, Error::data)
             .await?;
+
         let Some(subject) = &known.or_else(|| self.named(topic, record_name(&written).as_deref()))
         else {
             return if self.reads_latest {
@@ -200,6 +207,7 @@ impl Registry {
                 Ok((written, None))
             };
         };
+
         let failed = |failure| failed(&format!("subject {subject}"), &failure);
         written.version = match self.call(|| self.client.look_up(subject, &schema)).await {
             // Copied topics have schemas of other subjects, and a reader may lack the right to this one.
@@ -209,6 +217,7 @@ impl Registry {
             }) => None,
             found => Some(found.map_err(failed)?.version),
         };
+
         if !self.reads_latest {
             return Ok((written, None));
         }
@@ -216,15 +225,17 @@ impl Registry {
             .call(|| self.client.latest(subject))
             .await
             .map_err(failed)?;
+
         // Such rules move values between fields. Without them, a renamed field would get its default.
         let migrates = [&schema, &latest.schema]
             .iter()
-            .any(|it| has_rules(it, "migrationRules"));
+            .any(|version| has_rules(version, "migrationRules"));
         if migrates && written.version != Some(latest.version) {
             return Err(Error::new(
                 "use.latest.version needs migration rules, which these converters cannot run",
             ));
         }
+
         let source = self.load(subject, &latest.schema, Error::new).await?;
         Ok((
             written,
@@ -235,8 +246,8 @@ impl Registry {
         ))
     }
 
-    /// Fails unless the registry has the topic's subject, or any if records choose theirs. Another registry lacks
-    /// the id of every record, which makes none of them bad.
+    /// Fails unless the registry has the topic's subject, or any subject if records choose theirs.
+    /// A wrong registry lacks the id of every record, and that does not make the records bad.
     async fn check_knows(&self, subject: Option<&str>, problem: &str) -> Result<(), Error> {
         let is_known = match subject {
             Some(subject) => self
@@ -248,6 +259,7 @@ impl Registry {
                 .await
                 .map(|all| !all.is_empty()),
         };
+
         match is_known {
             Ok(true) => Ok(()),
             Ok(false)
@@ -284,6 +296,7 @@ impl Registry {
                 "its schema has a rule set, which these converters cannot run",
             ));
         }
+
         let imports = self.call(|| self.client.imports(subject, schema)).await;
         let imports = imports.map_err(|failure| failed("a reference of its schema", &failure))?;
         let parsed = Parsed::new(schema, &imports);
@@ -301,6 +314,7 @@ impl Registry {
         let Some(cluster) = &self.cluster else {
             return Ok(None);
         };
+
         let subjects = self
             .call(|| self.client.associated(cluster, topic, self.part))
             .await;
@@ -333,7 +347,7 @@ impl Registry {
         })
     }
 
-    /// Repeats a call while the registry is away, at most `max.retries` times.
+    /// Retries a call after a transient failure, at most `max.retries` times.
     async fn call<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         call: impl Fn() -> F,
@@ -341,7 +355,7 @@ impl Registry {
         let mut pause = self.pause;
         for _ in 0..self.retries_max {
             match call().await {
-                Err(failure) if is_passing(&failure) => {
+                Err(failure) if is_transient(&failure) => {
                     tracing::warn!("a converter asks again: {failure}")
                 }
                 result => return result,
@@ -362,7 +376,7 @@ fn has_rules(schema: &Schema, kind: &str) -> bool {
         .any(|rule| rule["disabled"] != true)
 }
 
-fn is_passing(failure: &Failure) -> bool {
+fn is_transient(failure: &Failure) -> bool {
     matches!(
         failure,
         Failure::Unreachable(_)
@@ -372,7 +386,7 @@ fn is_passing(failure: &Failure) -> bool {
 
 fn failed(what: &str, failure: &Failure) -> Error {
     let message = format!("{what}: {failure}");
-    if is_passing(failure) {
+    if is_transient(failure) {
         Error::retriable(message)
     } else {
         Error::new(message)

@@ -1,5 +1,5 @@
-//! The settings that all three converters have. One of Confluent's that would change data, subjects or the
-//! way to the registry is either obeyed or refused.
+//! The settings that all three converters have. A setting of Confluent's that would change data,
+//! subjects or the connection to the registry is either obeyed or refused.
 
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Importance, Setting};
@@ -125,6 +125,7 @@ pub(crate) fn common() -> ConfigDef {
         only("propagate.schema.tags", &["false"]),
         only("schema.reflection", &["false"]),
     ];
+
     let of_parts = ["key", "value"].into_iter().flat_map(|part| {
         [
             only(&format!("{part}.subject.name.strategy"), STRATEGIES)
@@ -170,6 +171,7 @@ pub(crate) fn only(name: &str, values: &'static [&'static str]) -> Setting {
         .optional()
         .importance(Importance::Low)
         .doc(format!("{advice}."));
+
     setting.check(move |value| {
         let is_known = values
             .iter()
@@ -212,6 +214,7 @@ pub(crate) fn review(defined: &ConfigDef, config: &Config) -> Result<(), Error> 
                 "The converter does not support {name}; {advice}."
             )));
         }
+
         let plain = name.to_lowercase().replace(['_', '-'], ".");
         let names = || defined.settings().iter().map(Setting::name);
         // The strategy has the part's name a second time, which is often left out.

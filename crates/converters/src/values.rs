@@ -74,11 +74,12 @@ pub(crate) fn has_same_shape(one: &Schema, other: &Schema) -> bool {
         (one.key_schema(), other.key_schema()),
         (one.value_schema(), other.value_schema()),
     ];
+
     (one.kind(), one.name(), one.fields().len())
         == (other.kind(), other.name(), other.fields().len())
         && ["scale", PRECISION, FIXED_SIZE]
             .iter()
-            .all(|it| one.parameters().get(*it) == other.parameters().get(*it))
+            .all(|name| one.parameters().get(*name) == other.parameters().get(*name))
         && one
             .fields()
             .iter()
@@ -192,7 +193,8 @@ pub(crate) fn float(value: &Value) -> Result<f32, String> {
         .ok_or_else(|| mismatch("a number that a float holds", value))
 }
 
-/// Names only the type, since a value may be secret.
+/// Returns the error for a value of the wrong type. It names only the type, since a value may be
+/// secret.
 pub(crate) fn mismatch(wanted: &str, value: &Value) -> String {
     let found = match value {
         Value::Null => "null",

@@ -24,6 +24,7 @@ pub(super) fn described() -> Described {
         ),
     ];
     let lists = lists.map(|(name, items)| (name, json!({"type": "array", "items": items})));
+
     let types = PRIMITIVES
         .map(|name| (name, json!(name)))
         .into_iter()
@@ -31,6 +32,7 @@ pub(super) fn described() -> Described {
     let fields: Vec<_> = types
         .map(|(name, of)| json!({"name": name, "type": ["null", of], "default": null}))
         .collect();
+
     let text = json!({"type": "record", "name": NAME, "fields": fields}).to_string();
     Described {
         text,
@@ -55,6 +57,8 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         Value::Map(_) => 8,
         _ => return Err(mismatch("a value that needs no schema", value)),
     };
+
+    // Each field is a union of null and its type. A 0 chooses null, and a 1 the value that follows.
     out.extend(&[0; FIELDS][..field]);
     out.put_long(1);
     match value {
@@ -74,6 +78,7 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
             None => out.put_bytes(value.as_bytes().unwrap_or_default()),
         },
     }
+
     out.extend(&[0; FIELDS][field + 1..]);
     Ok(())
 }
@@ -97,7 +102,7 @@ pub(super) fn unwrapped(value: Value) -> Value {
         Value::Struct(of) => of
             .into_values()
             .into_iter()
-            .find(|it| !it.is_null())
+            .find(|field| !field.is_null())
             .map_or(Value::Null, unwrapped),
         Value::Array(items) => Value::Array(items.into_iter().map(unwrapped).collect()),
         Value::Map(map) => Map::merged(

@@ -1,5 +1,5 @@
-//! From a Connect schema to an Avro schema. Attributes stand in Confluent's order, since the order is part
-//! of the registered text.
+//! From a Connect schema to an Avro schema. Attributes are in Confluent's order, since the order is
+//! part of the registered text.
 
 use std::collections::HashMap;
 
@@ -24,6 +24,7 @@ pub(super) fn schema(format: &AvroFormat, schema: &Schema) -> Result<Described, 
         entries: Vec::new(),
     };
     let json = describer.any(schema)?;
+
     let name = match [&json["type"], &json["namespace"], &json["name"]].map(Json::as_str) {
         [Some("record"), Some(""), name] => name.map(str::to_owned),
         [Some("record"), Some(namespace), Some(name)] => Some(format!("{namespace}.{name}")),
@@ -55,9 +56,11 @@ impl Describer<'_> {
                 .map(|field| self.required(&field.schema));
             return null.into_iter().chain(members).collect();
         }
+
         let base = self.required(schema)?;
         Ok(match (schema.is_optional(), schema.default_value()) {
             (false, _) => base,
+            // In Avro, a union's default has the type of its first branch.
             (true, Some(_)) if schema.kind() != Type::Struct => json!([base, "null"]),
             (true, _) => json!(["null", base]),
         })
@@ -86,6 +89,7 @@ impl Describer<'_> {
             Type::Map => json!({"type": "array", "items": self.map_entry(schema)?}),
             Type::Struct => self.record(schema)?,
         };
+
         if let Json::Object(attributes) = &mut json {
             self.annotate(attributes, schema)?;
         }
@@ -108,6 +112,7 @@ impl Describer<'_> {
                 Err(format!("two different types have the name {full_name}"))
             };
         }
+
         self.defined.insert(full_name.to_owned(), schema.clone());
         let (namespace, name) = split(full_name);
         Ok(json!({"type": keyword, "name": name, "namespace": namespace}))
@@ -118,22 +123,25 @@ impl Describer<'_> {
             Some(name) => self.format.naming.full(name)?,
             None => numbered(UNNAMED, &mut self.unnamed, schema),
         };
+
         let mut json = self.define("record", &name, schema)?;
         if json.is_object() {
             copy(&mut json, "doc", schema, RECORD_DOC);
-            let fields = schema.fields().iter().map(|field| {
-                let mut json = self
+
+            let mut fields = Vec::new();
+            for field in schema.fields() {
+                let mut described = self
                     .field(&field.name, &field.schema)
                     .map_err(within(&field.name))?;
                 copy(
-                    &mut json,
+                    &mut described,
                     "doc",
                     schema,
                     &format!("{FIELD_DOC}{}", field.name),
                 );
-                Ok::<_, String>(json)
-            });
-            json["fields"] = fields.collect::<Result<_, _>>()?;
+                fields.push(described);
+            }
+            json["fields"] = fields.into();
         }
         Ok(json)
     }
@@ -158,6 +166,7 @@ impl Describer<'_> {
             Some(name) => self.format.naming.full(name)?,
             None => numbered(MAP_ENTRY, &mut self.entries, &pair),
         };
+
         let mut json = self.define("record", &name, &pair)?;
         if json.is_object() {
             json["fields"] = json!([self.field("key", keys)?, self.field("value", values)?]);
@@ -192,15 +201,16 @@ impl Describer<'_> {
     fn fixed(&mut self, schema: &Schema) -> Result<Json, String> {
         let size = number_parameter(schema, FIXED_SIZE)?;
         let mut name = self.format.naming.full(schema.name().unwrap_or_default())?;
-        // All decimals have one name in Connect, so those of other sizes or scales need more.
+        // All decimals have one name in Connect, so those of other sizes or scales need a suffix.
         while schema.name() == Some(DECIMAL)
             && self
                 .defined
                 .get(&name)
-                .is_some_and(|it| !has_same_shape(it, schema))
+                .is_some_and(|earlier| !has_same_shape(earlier, schema))
         {
             name.push('_');
         }
+
         let mut json = self.define("fixed", &name, schema)?;
         if json.is_object() {
             json["size"] = size.into();
@@ -212,6 +222,7 @@ impl Describer<'_> {
         let mut set = |name: &str, value: Option<Json>| {
             json.extend(value.map(|value| (name.to_owned(), value)))
         };
+
         if schema.name() == Some(DECIMAL) {
             set("scale", Some(values::scale(schema)?.into()));
             set(
@@ -223,6 +234,7 @@ impl Describer<'_> {
                 ),
             );
         }
+
         if self.format.has_metadata {
             let parameters = schema
                 .parameters_in_order()
@@ -234,11 +246,13 @@ impl Describer<'_> {
             set("connect.version", schema.schema_version().map(Json::from));
             set(
                 "connect.parameters",
-                Some(Json::from_iter(parameters)).filter(|it| *it != json!({})),
+                Some(Json::from_iter(parameters)).filter(|object| *object != json!({})),
             );
             set(
                 "connect.default",
-                default.map(|it| self.default(schema, it)).transpose()?,
+                default
+                    .map(|value| self.default(schema, value))
+                    .transpose()?,
             );
             set("connect.name", schema.name().map(Json::from));
             set(
@@ -247,6 +261,7 @@ impl Describer<'_> {
                     .then(|| schema.kind().name().into()),
             );
         }
+
         let logical_type = match schema.name() {
             Some(DECIMAL) => Some("decimal"),
             Some(DATE) => Some("date"),
@@ -255,6 +270,7 @@ impl Describer<'_> {
             _ => None,
         };
         set("logicalType", logical_type.map(Json::from));
+
         for (name, value) in schema
             .parameters_in_order()
             .filter(|(name, _)| name.starts_with("avro"))
@@ -268,6 +284,7 @@ impl Describer<'_> {
         let nested = |schema: Option<&Schema>, value| self.default(inner(schema)?, value);
         let latin =
             |bytes: &[u8]| Json::from(bytes.iter().copied().map(char::from).collect::<String>());
+
         Ok(match value {
             Value::Null => Json::Null,
             Value::Boolean(truth) => (*truth).into(),
@@ -281,22 +298,22 @@ impl Describer<'_> {
                 // Through its text, so that a float of 0.1 does not become 0.10000000149.
                 let number = text.parse::<f64>().ok();
                 number
-                    .filter(|it| it.is_finite())
+                    .filter(|number| number.is_finite())
                     .map_or(text.into(), Json::from)
             }
             Value::Array(items) => items
                 .iter()
-                .map(|it| nested(schema.value_schema(), it))
+                .map(|item| nested(schema.value_schema(), item))
                 .collect::<Result<_, _>>()?,
             Value::Map(map) if self.is_avro_map(schema) => {
-                let pairs = map
-                    .iter()
-                    .map(|(key, it)| Ok((key.to_string(), nested(schema.value_schema(), it)?)));
+                let pairs = map.iter().map(|(key, entry)| {
+                    Ok((key.to_string(), nested(schema.value_schema(), entry)?))
+                });
                 pairs.collect::<Result<_, String>>()?
             }
             Value::Map(map) => {
-                let pairs = map.iter().map(|(key, it)| {
-                    Ok(json!({"key": nested(schema.key_schema(), key)?, "value": nested(schema.value_schema(), it)?}))
+                let pairs = map.iter().map(|(key, entry)| {
+                    Ok(json!({"key": nested(schema.key_schema(), key)?, "value": nested(schema.value_schema(), entry)?}))
                 });
                 pairs.collect::<Result<_, String>>()?
             }
@@ -326,13 +343,14 @@ impl Describer<'_> {
 /// Returns the name of a type without one. Equal types share it.
 fn numbered(stem: &str, known: &mut Vec<Schema>, schema: &Schema) -> String {
     let schema = schema.clone().set_optional(false);
-    let index = known
-        .iter()
-        .position(|it| *it == schema)
-        .unwrap_or_else(|| {
+    let index = match known.iter().position(|earlier| *earlier == schema) {
+        Some(index) => index,
+        None => {
             known.push(schema);
             known.len() - 1
-        });
+        }
+    };
+
     if index == 0 {
         stem.to_owned()
     } else {

@@ -36,12 +36,11 @@ impl Interpreted {
         avro: Avro,
         version: Option<i32>,
     ) -> Result<Self, String> {
-        let (open, recursive) = Default::default();
         let mut interpreter = Interpreter {
             format,
             avro: &avro,
-            open,
-            recursive,
+            open: Vec::new(),
+            recursive: HashMap::new(),
             budget: Budget::for_schema(),
         };
         let mut schema = interpreter.any(avro.root, None)?;
@@ -52,6 +51,7 @@ impl Interpreted {
         ) {
             schema = schema.version(version);
         }
+
         let recursive = interpreter.recursive;
         Ok(Self {
             avro,
@@ -127,6 +127,7 @@ impl Interpreter<'_> {
                 )?;
                 let schema =
                     self.noted(schema, format!("{ENUM_DEFAULT}{name}"), default.as_ref())?;
+
                 self.budget.spend(symbols.len() / 8)?;
                 let schema = schema.parameter(ENUM, &of.name);
                 symbols.iter().fold(schema, |schema, symbol| {
@@ -152,6 +153,7 @@ impl Interpreter<'_> {
             Some(name) if self.format.names_logical_types => schema.named(name).version(1),
             _ => schema,
         };
+
         Ok(
             match (keyword, logical_type, text_property(of, "connect.type")) {
                 ("boolean", ..) => Schema::boolean(),
@@ -183,6 +185,7 @@ impl Interpreter<'_> {
     fn record(&mut self, id: Id, fields: &[Field]) -> Result<Schema, String> {
         let doc = self.avro.types[id].notes.doc.as_ref();
         let mut schema = self.noted(Schema::structure(), RECORD_DOC.to_owned(), doc)?;
+
         self.open.push(id);
         for field in fields {
             self.budget.spend(field.name.len() / 64)?;
@@ -215,6 +218,7 @@ impl Interpreter<'_> {
             } else {
                 split(of.label()).1
             };
+
             if schema.field_index(name).is_some() {
                 return Err(format!(
                     "a union has two branches named {name}; set enhanced.avro.schema.support=true"
@@ -255,17 +259,19 @@ impl Interpreter<'_> {
             properties
                 .values()
                 .chain(default)
-                .map(|it| it.to_string().len() / 256)
+                .map(|json| json.to_string().len() / 256)
                 .sum(),
         )?;
+
         if let Some(doc) = text_property(of, "connect.doc").filter(|_| has_metadata) {
             schema = schema.doc(doc);
         }
         if let Some(version) =
-            number_property(of, "connect.version").and_then(|it| it.try_into().ok())
+            number_property(of, "connect.version").and_then(|number| number.try_into().ok())
         {
             schema = schema.version(version);
         }
+
         let parameters = properties
             .get("connect.parameters")
             .and_then(Json::as_object)
@@ -281,6 +287,7 @@ impl Interpreter<'_> {
                     .map_or_else(|| value.to_string(), str::to_owned),
             );
         }
+
         let own_name =
             Some(of.name.as_str()).filter(|name| !name.is_empty() && !name.starts_with(UNNAMED));
         if let (None, Some(name)) = (
@@ -290,10 +297,12 @@ impl Interpreter<'_> {
             schema = schema.named(name);
         }
         check_logical_type(&schema, of)?;
+
         let of_type = properties.get("connect.default");
         if has_metadata && default.is_some() && of_type.is_none() {
             schema = schema.parameter(FIELD_DEFAULT, "true");
         }
+
         // Like Confluent, ignore a default that does not fit: it is only an annotation here.
         let default = default
             .or(of_type)
@@ -333,7 +342,8 @@ fn bytes(of: &Type) -> Result<Schema, String> {
     })
 }
 
-/// Sinks rely on the name of a logical type, so it must not stand on another physical type or scale.
+/// Sinks rely on the name of a logical type, so the name must not be on another physical type or
+/// scale.
 fn check_logical_type(schema: &Schema, of: &Type) -> Result<(), String> {
     let fits = match schema.name() {
         Some(DATE | TIME) => schema.kind() == ConnectType::Int32,

@@ -28,7 +28,7 @@ const RECORD_DOC: &str = "io.confluent.connect.avro.record.doc";
 const FIELD_DOC: &str = "io.confluent.connect.avro.field.doc.";
 const ENUM_DOC: &str = "io.confluent.connect.avro.enum.doc.";
 const ENUM_DEFAULT: &str = "io.confluent.connect.avro.enum.default.";
-/// Marks a default that stood on a field and not on its type.
+/// Marks a default that was declared on a field and not on its type.
 const FIELD_DEFAULT: &str = "io.confluent.connect.avro.field.default";
 /// The precision of a decimal whose Connect schema has none.
 const DEFAULT_PRECISION: i64 = 64;
@@ -166,6 +166,7 @@ impl Format for AvroFormat {
         let Some(latest) = &reader.latest else {
             return reader.written.read(bytes);
         };
+
         // Writing by name into the latest schema applies Avro's rules for schema resolution.
         let data = reader.written.read_typed(bytes)?;
         let mut projected = Vec::new();

@@ -30,7 +30,8 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Bytes that are left over mean that the record has another schema than it names.
+    /// Decodes all bytes as one value. Left-over bytes mean that the record has another schema than
+    /// it names.
     pub(super) fn whole(mut self, id: Id, schema: &Schema) -> Result<Value, String> {
         let value = self.any(id, schema)?;
         if self.rest.is_empty() {
@@ -60,7 +61,10 @@ impl<'a> Decoder<'a> {
             Kind::Array(items) => self.list(*items, schema)?,
             Kind::Map(of) => {
                 let values = inner(schema.value_schema())?;
-                Map::merged(self.blocks(|it| Ok((it.text()?, it.any(*of, values)?)))?).into()
+                Map::merged(
+                    self.blocks(|decoder| Ok((decoder.text()?, decoder.any(*of, values)?)))?,
+                )
+                .into()
             }
             Kind::Record { .. } => self.record(id, schema)?,
         };
@@ -76,6 +80,7 @@ impl<'a> Decoder<'a> {
         if schema.fields().len() != fields.len() {
             return Err(DAMAGED.to_owned());
         }
+
         let mut values = Vec::with_capacity(fields.len());
         for (field, own) in fields.iter().zip(schema.fields()) {
             // In data without a schema, each value gets a copy of its name.
@@ -102,6 +107,7 @@ impl<'a> Decoder<'a> {
         if schema.name() != Some(UNION) {
             return self.any(branch, schema);
         }
+
         self.budget.spend(
             schema
                 .fields()
@@ -109,6 +115,8 @@ impl<'a> Decoder<'a> {
                 .map(|field| VALUE_BYTES + field.name.len())
                 .sum(),
         )?;
+
+        // The union's struct has no field for the null branch.
         let member = branches[..index]
             .iter()
             .filter(|earlier| !is_null(&types[**earlier]))
@@ -124,11 +132,11 @@ impl<'a> Decoder<'a> {
         let values = inner(schema.value_schema())?;
         Ok(
             match (schema.key_schema(), self.avro.types[items].fields()) {
-                (Some(keys), [key, value]) => Map::merged(
-                    self.blocks(|it| Ok((it.any(key.of, keys)?, it.any(value.of, values)?)))?,
-                )
+                (Some(keys), [key, value]) => Map::merged(self.blocks(|decoder| {
+                    Ok((decoder.any(key.of, keys)?, decoder.any(value.of, values)?))
+                })?)
                 .into(),
-                _ => self.blocks(|it| it.any(items, values))?.into(),
+                _ => self.blocks(|decoder| decoder.any(items, values))?.into(),
             },
         )
     }

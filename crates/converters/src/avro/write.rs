@@ -17,7 +17,7 @@ use crate::names::split;
 use crate::units;
 use crate::values::{self, FIXED_SIZE, chosen_member, field_value, in_java_order, mismatch};
 
-/// Follows all values of [`Encoder::name_distance`].
+/// Greater than all values of [`Encoder::name_distance`].
 const UNNAMED_DISTANCE: u8 = 2;
 
 pub(super) struct Encoder<'a> {
@@ -53,6 +53,7 @@ impl Encoder<'_> {
                 None => self.any(id, None, &Value::Null),
             };
         }
+
         let of = &self.avro.types[id];
         match (&of.kind, value) {
             (Kind::Union(branches), _) => self.union(branches, schema, value)?,
@@ -120,6 +121,7 @@ impl Encoder<'_> {
             .naming
             .full(given)
             .unwrap_or_else(|_| given.to_owned());
+
         if of.name == name
             || of.notes.aliases.contains(&name)
             || text_property(of, "connect.name") == Some(given)
@@ -132,7 +134,7 @@ impl Encoder<'_> {
     fn fixed(&mut self, size: usize, bytes: &[u8], value: &Value) -> Result<(), String> {
         match (value, size.checked_sub(bytes.len())) {
             (_, Some(0)) => {}
-            // A decimal is filled up with its sign.
+            // A decimal is padded by extending its sign.
             (Value::Decimal(_), Some(missing @ ..=crate::limits::DECIMAL_BYTES_MAX)) => {
                 self.out.extend(std::iter::repeat_n(
                     if bytes[0] >= 0x80 { 0xff } else { 0 },
@@ -151,7 +153,9 @@ impl Encoder<'_> {
         write: impl Fn(&mut Self, &T) -> Result<(), String>,
     ) -> Result<(), String> {
         self.out.begin_items(items.len());
-        items.iter().try_for_each(|item| write(self, item))?;
+        for item in items {
+            write(self, item)?;
+        }
         self.out.end_items();
         Ok(())
     }
@@ -186,19 +190,17 @@ impl Encoder<'_> {
                 .zip(own)
                 .all(|(field, own)| field.name == own.name)
         {
-            return fields
-                .iter()
-                .zip(own)
-                .enumerate()
-                .try_for_each(|(index, (field, own))| {
-                    self.any(
-                        field.of,
-                        Some(&own.schema),
-                        field_value(value, index, keeps_nulls),
-                    )
-                    .map_err(within(&own.name))
-                });
+            for (index, (field, own)) in fields.iter().zip(own).enumerate() {
+                self.any(
+                    field.of,
+                    Some(&own.schema),
+                    field_value(value, index, keeps_nulls),
+                )
+                .map_err(within(&own.name))?;
+            }
+            return Ok(());
         }
+
         let given = own.iter().enumerate().map(|(index, field)| {
             (
                 field.name.clone(),
@@ -219,6 +221,7 @@ impl Encoder<'_> {
                 *name = self.format.naming.simple(name)?;
             }
         }
+
         for field in fields {
             let by_alias = || {
                 given
@@ -234,11 +237,12 @@ impl Encoder<'_> {
                 (None, Some(default)) => self
                     .avro
                     .encode_default(field.of, default)
-                    .map(|it| self.out.extend(it)),
+                    .map(|encoded| self.out.extend(encoded)),
                 (None, None) => Err("the field is missing and has no default".to_owned()),
             };
             written.map_err(within(&field.name))?;
         }
+
         match given
             .iter()
             .find(|(.., value)| !value.is_null() && !self.is_projection)
@@ -267,6 +271,7 @@ impl Encoder<'_> {
             self.out.put_long(index as i64);
             return self.any(branches[index], schema, value);
         }
+
         let start = self.out.len();
         // Trying several records could take exponential time, so a nested value needs a branch of its own type.
         let is_simple = value.kind().is_none_or(ConnectType::is_primitive);
@@ -277,6 +282,7 @@ impl Encoder<'_> {
             }
             self.out.truncate(start);
         }
+
         let labels: Vec<_> = branches
             .iter()
             .map(|branch| types[*branch].label())
@@ -284,12 +290,14 @@ impl Encoder<'_> {
         Err(mismatch(&labels.join(" or "), value))
     }
 
-    /// Returns the branch that has the type of the value, by its name if there are several. A struct that has the
-    /// name of no record gets the only one with a place for each of its fields.
+    /// Returns the branch that has the type of the value, by its name if there are several. If no
+    /// record has a struct's name, the struct gets the only record that can hold all its fields.
     fn own_branch(&self, branches: &[Id], schema: Option<&Schema>, value: &Value) -> Option<usize> {
         let schema = value.as_struct().map(Struct::schema).or(schema);
-        let has = |parameter| schema.is_some_and(|it| it.parameters().contains_key(parameter));
+        let has =
+            |parameter| schema.is_some_and(|schema| schema.parameters().contains_key(parameter));
         let kind = schema.map(Schema::kind).or(value.kind())?;
+
         let is_of_kind = |of: &Type| match (&of.kind, kind) {
             (
                 Kind::Primitive("int"),
@@ -308,27 +316,30 @@ impl Encoder<'_> {
             (Kind::Array(_), ConnectType::Array) => true,
             _ => false,
         };
+
         let fields = schema.map_or(&[][..], Schema::fields);
+        // A branch ranks by its name first, and then by whether it has exactly the same fields.
         let distance = |of: &Type| {
             let by_name = schema.and_then(|schema| self.name_distance(of, schema));
             let has_same = of
                 .fields()
                 .iter()
-                .map(|it| &it.name)
-                .eq(fields.iter().map(|it| &it.name));
+                .map(|field| &field.name)
+                .eq(fields.iter().map(|field| &field.name));
             let has = |name: String| {
                 of.fields()
                     .iter()
-                    .any(|it| it.name == name || it.notes.aliases.contains(&name))
+                    .any(|field| field.name == name || field.notes.aliases.contains(&name))
             };
             let has_all = || {
                 fields
                     .iter()
-                    .all(|it| has(self.format.naming.simple(&it.name).unwrap_or_default()))
+                    .all(|field| has(self.format.naming.simple(&field.name).unwrap_or_default()))
             };
             (by_name.is_some() || has_all())
                 .then_some((by_name.unwrap_or(UNNAMED_DISTANCE), !has_same))
         };
+
         let candidates = branches
             .iter()
             .map(|id| &self.avro.types[*id])
@@ -354,6 +365,7 @@ fn integer(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<i64, Str
     {
         number = units::convert(number, name, logical_type)?;
     }
+
     match of.kind {
         Kind::Primitive("int") if i32::try_from(number).is_err() => {
             Err("the number is too large for int".to_owned())
@@ -370,6 +382,7 @@ fn bytes(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, S
                 .unwrap_or(0)
                 .try_into()
                 .unwrap_or(i32::MAX);
+
             let number = values::rescaled(number, scale)?;
             let precision = number_property(of, "precision");
             match precision.filter(|precision| values::digits(&number) as i64 > *precision) {
@@ -385,7 +398,7 @@ fn bytes(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, S
                 .notes
                 .properties
                 .get("connect.parameters")
-                .and_then(|it| it["scale"].as_str()?.parse().ok());
+                .and_then(|parameters| parameters["scale"].as_str()?.parse().ok());
             Ok(values::rescaled(
                 number,
                 scale.or(schema.and_then(Schema::scale)).unwrap_or(0),

@@ -1,5 +1,5 @@
-//! From a Connect schema to a JSON Schema. Keywords and properties stand in Confluent's order, since the
-//! order is part of the registered text.
+//! From a Connect schema to a JSON Schema. Keywords and properties are in Confluent's order, since
+//! the order is part of the registered text.
 
 use klamm_connect_api::data::{DECIMAL, Schema, Type};
 use klamm_serdes::unstable::{hash_order, hash_order_from};
@@ -10,7 +10,8 @@ use super::{ENUM, JsonFormat, NULL_SYMBOL, UNION};
 use crate::format::within;
 use crate::values::{has_text_keys, inner, symbols};
 
-/// `index` is the place of a field in its struct, since the properties of an object have no order.
+/// Describes a schema. `index` is the position of a field in its struct. It is written down, since
+/// the properties of an object have no order.
 pub(super) fn any(
     format: &JsonFormat,
     schema: &Schema,
@@ -23,7 +24,7 @@ pub(super) fn any(
                 .fields()
                 .iter()
                 .enumerate()
-                .map(|(at, it)| required(format, &it.schema, Some(at)));
+                .map(|(at, member)| required(format, &member.schema, Some(at)));
             null.into_iter().chain(members).collect()
         }
         _ if null.is_some() => null
@@ -32,6 +33,7 @@ pub(super) fn any(
             .collect(),
         _ => return required(format, schema, index),
     };
+
     let index = index.map(|index| ("connect.index", index.into()));
     Ok(index.into_iter().chain([("oneOf", branches?)]).collect())
 }
@@ -54,6 +56,7 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
         schema.kind(),
         Type::Boolean | Type::String | Type::Array | Type::Struct
     );
+
     let mut json = Map::new();
     let mut set =
         |name: &str, value: Option<Json>| json.extend(value.map(|value| (name.to_owned(), value)));
@@ -72,11 +75,12 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
         (!is_plain).then(|| schema.kind().name().into()),
     );
     set("connect.parameters", parameters(schema));
+
     match schema.kind() {
         Type::Boolean => set("type", Some("boolean".into())),
         Type::String if is_enum => {
             let values = symbols(schema, ENUM)
-                .map(|(symbol, _)| Some(symbol).filter(|it| *it != NULL_SYMBOL));
+                .map(|(symbol, _)| Some(symbol).filter(|symbol| *symbol != NULL_SYMBOL));
             set("enum", Some(values.collect()))
         }
         Type::Array => set(
@@ -123,7 +127,7 @@ fn parameters(schema: &Schema) -> Option<Json> {
         16,
         names.filter(|name| !name.starts_with("io.confluent.connect.json")),
     );
-    // Java copies them into a second map, which is only as large as it has to be.
+    // Java copies the names into a second map, which is only as large as it has to be.
     let names = hash_order_from(names.len(), names);
     (!names.is_empty()).then(|| {
         names
@@ -137,11 +141,13 @@ fn default(format: &JsonFormat, schema: &Schema) -> Result<Option<Json>, String>
     let Some(value) = schema.default_value() else {
         return Ok(None);
     };
+
     let mut encoder = Encoder {
         format,
         out: String::new(),
     };
     encoder.any(Some(schema), value, None)?;
+
     // The tree would round a long decimal, so such a default is left out. Records have its value anyway.
     let text = klamm_connect_api::data::json::with_long_numbers_quoted(encoder.out.as_bytes());
     if text.len() == encoder.out.len() {

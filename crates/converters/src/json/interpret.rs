@@ -12,7 +12,7 @@ use super::{ENUM, JsonFormat, NULL_SYMBOL, UNION, read};
 use crate::format::Source;
 use crate::limits::Budget;
 
-/// `None` if Connect's schemas cannot express it.
+/// Returns the Connect schema of a JSON Schema; `None` if Connect's schemas cannot express it.
 pub(super) fn schema(format: &JsonFormat, source: &Source) -> Result<Option<Schema>, String> {
     let parse = |text: &str| text.parse::<Json>().map_err(|error| error.to_string());
     let imports = source
@@ -21,6 +21,7 @@ pub(super) fn schema(format: &JsonFormat, source: &Source) -> Result<Option<Sche
         .map(|import| Ok((import.name.as_str(), parse(&import.text)?)));
     let root = parse(&source.text)?;
     let imports = imports.collect::<Result<Vec<_>, String>>()?;
+
     let mut interpreter = Interpreter {
         format,
         addresses: Addresses::new(&root, &imports),
@@ -49,13 +50,17 @@ impl<'a> Interpreter<'a> {
         self.budget.enter().ok()?;
         let mut properties = Vec::new();
         self.collect(json, &mut properties)?;
+
         let alternatives = json["oneOf"].as_array().or(json["anyOf"].as_array());
         let schema = match (alternatives, json["allOf"].as_array().map(Vec::as_slice)) {
             _ if json.get("$ref").is_some() && json.get("properties").is_none() => {
                 self.any(self.addresses.target(json)?)?
             }
             (Some(branches), _) if properties.is_empty() => {
-                let others: Vec<_> = branches.iter().filter(|it| it["type"] != "null").collect();
+                let others: Vec<_> = branches
+                    .iter()
+                    .filter(|branch| branch["type"] != "null")
+                    .collect();
                 let members = others
                     .iter()
                     .map(|branch| self.any(branch))
@@ -65,13 +70,14 @@ impl<'a> Interpreter<'a> {
             (Some(branches), _)
                 if branches
                     .iter()
-                    .any(|it| it.get("properties").or(it.get("$ref")).is_some()) =>
+                    .any(|branch| branch.get("properties").or(branch.get("$ref")).is_some()) =>
             {
                 return None;
             }
             (_, Some([only])) if json.get("type").is_none() => self.any(only)?,
             _ => self.typed(json, &properties)?,
         };
+
         self.budget.leave();
         Some(schema)
     }
@@ -83,12 +89,13 @@ impl<'a> Interpreter<'a> {
         for part in self.addresses.target(json).into_iter().chain(parts) {
             self.collect(part, found)?;
         }
+
         if let Some(own) = json["properties"].as_object() {
             self.budget.spend(own.len()).ok()?;
             let is_required = |name: &str| {
                 json["required"]
                     .as_array()
-                    .is_some_and(|all| all.iter().any(|it| it == name))
+                    .is_some_and(|all| all.iter().any(|required| required == name))
             };
             for name in hash_order(own.keys()) {
                 found.retain(|(known, ..)| *known != name);
@@ -105,6 +112,7 @@ impl<'a> Interpreter<'a> {
                 .pop()
                 .map(|only| if has_null { only.optional() } else { only });
         }
+
         let union = Schema::structure().named(UNION).set_optional(has_null);
         let add = |union: Schema, (index, member): (usize, Schema)| {
             union.field(format!("{UNION}.field.{index}"), member.optional())
@@ -124,10 +132,12 @@ impl<'a> Interpreter<'a> {
             _ if json.get("items").is_some() => vec!["array"],
             _ => symbols?.iter().map(type_name).collect(),
         };
+
         names.sort_unstable();
         names.dedup();
         let has_null = names.contains(&"null");
         names.retain(|name| *name != "null");
+
         let members = names
             .iter()
             .map(|name| self.plain(name, json, properties))
@@ -176,19 +186,16 @@ impl<'a> Interpreter<'a> {
     fn object(&mut self, properties: &[Property<'a>]) -> Option<Schema> {
         let mut properties = properties.to_vec();
         properties.sort_by_key(|(_, json, _)| json["connect.index"].as_u64().unwrap_or(u64::MAX));
-        properties
-            .into_iter()
-            .try_fold(Schema::structure(), |object, (name, json, is_required)| {
-                let schema = self.any(json)?;
-                Some(object.field(
-                    name,
-                    if self.format.follows_required && !is_required {
-                        schema.optional()
-                    } else {
-                        schema
-                    },
-                ))
-            })
+
+        let mut object = Schema::structure();
+        for (name, json, is_required) in properties {
+            let mut schema = self.any(json)?;
+            if self.format.follows_required && !is_required {
+                schema = schema.optional();
+            }
+            object = object.field(name, schema);
+        }
+        Some(object)
     }
 
     fn annotated(&mut self, mut schema: Schema, json: &Json) -> Option<Schema> {
@@ -204,10 +211,11 @@ impl<'a> Interpreter<'a> {
                 notes
                     .iter()
                     .filter_map(|name| json.get(name))
-                    .map(|it| it.to_string().len() / 256)
+                    .map(|note| note.to_string().len() / 256)
                     .sum(),
             )
             .ok()?;
+
         if let (None, Some(title)) = (
             schema.name(),
             json["title"].as_str().filter(|title| *title != UNION),
@@ -216,7 +224,7 @@ impl<'a> Interpreter<'a> {
         }
         if let Some(version) = json["connect.version"]
             .as_i64()
-            .and_then(|it| it.try_into().ok())
+            .and_then(|number| number.try_into().ok())
         {
             schema = schema.version(version);
         }
@@ -226,16 +234,20 @@ impl<'a> Interpreter<'a> {
         for (name, value) in json["connect.parameters"].as_object().into_iter().flatten() {
             schema = schema.parameter(name, value.as_str()?);
         }
+
         let is_sound = match schema.name() {
             Some(DATE | TIME) => schema.kind() == Type::Int32,
             Some(TIMESTAMP) => schema.kind() == Type::Int64,
             Some(DECIMAL) => schema.kind() == Type::Bytes && schema.scale().is_some(),
             _ => true,
         };
-        is_sound.then_some(())?;
+        if !is_sound {
+            return None;
+        }
+
         let default = json
             .get("default")
-            .filter(|it| !it.is_null())
+            .filter(|default| !default.is_null())
             .map(Json::to_string);
         let default = default.and_then(|text| {
             read::whole(self.format, &schema, Raw::whole(text.as_bytes()).ok()?).ok()

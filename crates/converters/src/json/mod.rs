@@ -102,16 +102,17 @@ impl Format for JsonFormat {
         })
     }
 
-    /// As in Confluent's converter, a schema that allows null has it written as JSON.
+    /// As in Confluent's converter, null is written as JSON if the schema allows it.
     fn is_null(&self, data: &SchemaAndValue) -> bool {
         let has_form = |schema: &Schema| schema.is_optional() || schema.default_value().is_some();
         data.value.is_null() && !data.schema.as_ref().is_some_and(has_form)
     }
 
     fn describe(&self, schema: Option<&Schema>) -> Result<Described, String> {
-        let json = schema.map_or(Ok(serde_json::json!({})), |schema| {
-            describe::any(self, schema, None)
-        })?;
+        let json = match schema {
+            Some(schema) => describe::any(self, schema, None)?,
+            None => serde_json::json!({}),
+        };
         Ok(Described {
             text: json.to_string(),
             name: json["title"].as_str().map(str::to_owned),
@@ -156,6 +157,7 @@ impl Format for JsonFormat {
                 parsed: written.parsed,
             });
         };
+
         let schema = interpret::schema(self, &latest)?;
         if own
             .as_ref()
@@ -177,6 +179,7 @@ impl Format for JsonFormat {
                 .map(SchemaAndValue::schemaless)
                 .map_err(|error| error.to_string());
         };
+
         let text = Raw::whole(bytes).map_err(|error| format!("it is not JSON: {error}"))?;
         Ok(match read::whole(self, schema, text)? {
             Value::Null => SchemaAndValue::null(),

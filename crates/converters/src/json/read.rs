@@ -116,6 +116,7 @@ impl Decoder<'_> {
             |value: &Value| self.format.rounds && value.as_f64().is_some_and(f64::is_finite);
         let is_exact =
             is_not_finite(text) || Digits::parse(text).is_some_and(|digits| fits(&digits));
+
         let advice = || {
             format!(
                 "{} cannot hold all digits of the number; rounding.enabled=true rounds it",
@@ -131,6 +132,7 @@ impl Decoder<'_> {
         let Ok(Level::Object(members)) = pair.open() else {
             return Err("expected a key and a value".to_owned());
         };
+
         let part = |name: &str| {
             members
                 .iter()
@@ -150,6 +152,7 @@ impl Decoder<'_> {
     fn object(&mut self, schema: &Schema, members: &Members<'_>) -> Result<Value, String> {
         let fields = schema.fields();
         self.budget.spend(fields.len() * VALUE_BYTES)?;
+
         let mut given = vec![None; fields.len()];
         for (place, (name, text)) in members.iter().enumerate() {
             let in_place = fields
@@ -166,6 +169,7 @@ impl Decoder<'_> {
                 None => {}
             }
         }
+
         let values = fields.iter().zip(given).map(|(field, text)| match text {
             Some(text) => self.any(&field.schema, text).map_err(within(&field.name)),
             None => self.copy(field.schema.default_value().unwrap_or(&Value::Null)),
@@ -173,7 +177,8 @@ impl Decoder<'_> {
         Ok(Struct::from_values(schema, values.collect::<Result<_, _>>()?).into())
     }
 
-    /// Takes the first member that holds the value. Of structs, the one with most of its properties is first.
+    /// Takes the first member that holds the value. Among structs, the one that has most of the
+    /// value's properties is tried first.
     fn union(&mut self, schema: &Schema, text: Raw<'_>, node: &Level<'_>) -> Result<Value, String> {
         let members: &Members<'_> = if let Level::Object(members) = node {
             members
@@ -186,6 +191,7 @@ impl Decoder<'_> {
                 .filter(|(name, _)| of.field_index(name).is_none())
                 .count()
         };
+
         let mut order: Vec<_> = schema
             .fields()
             .iter()
@@ -198,6 +204,7 @@ impl Decoder<'_> {
             Type::Float32 | Type::Float64 => usize::from(matches!(node, Level::String(_))),
             _ => 0,
         });
+
         for (index, member) in order {
             self.budget.spend(VALUE_BYTES + text.as_str().len() / 8)?;
             if let Ok(value) = self.any(member, text) {
@@ -210,18 +217,20 @@ impl Decoder<'_> {
 
 /// JSON Schema counts `1.0` and `1e2` as integers.
 fn integer(digits: &str) -> Option<i64> {
-    digits.parse().ok().or_else(|| {
-        (-19..=0)
-            .contains(&Digits::parse(digits)?.scale())
-            .then_some(())?;
-        digits
-            .parse::<Decimal>()
-            .ok()?
-            .with_scale(0)?
-            .unscaled()
-            .try_into()
-            .ok()
-    })
+    if let Ok(integer) = digits.parse() {
+        return Some(integer);
+    }
+    if !(-19..=0).contains(&Digits::parse(digits)?.scale()) {
+        return None;
+    }
+
+    digits
+        .parse::<Decimal>()
+        .ok()?
+        .with_scale(0)?
+        .unscaled()
+        .try_into()
+        .ok()
 }
 
 fn is_not_finite(word: &str) -> bool {

@@ -27,7 +27,7 @@ impl Encoder<'_> {
         match value {
             Value::Null => match schema
                 .and_then(Schema::default_value)
-                .filter(|it| !it.is_null())
+                .filter(|default| !default.is_null())
             {
                 Some(default)
                     if !(self.format.keeps_nulls && schema.is_some_and(Schema::is_optional)) =>
@@ -74,10 +74,11 @@ impl Encoder<'_> {
                 let unit = registered
                     .and_then(Schema::name)
                     .and_then(units::logical_type);
-                let names = schema.and_then(Schema::name).zip(unit);
-                self.plain(names.map_or(Ok(number), |(name, unit)| {
-                    units::convert(number, name, unit)
-                })?)
+                let number = match schema.and_then(Schema::name).zip(unit) {
+                    Some((name, unit)) => units::convert(number, name, unit)?,
+                    None => number,
+                };
+                self.plain(number)
             }
         }
         Ok(())
@@ -92,9 +93,10 @@ impl Encoder<'_> {
             .iter()
             .zip(of.values())
             .filter(|(field, value)| !value.is_null() || has_form(&field.schema));
+
         self.list(['{', '}'], fields, |encoder, (field, value)| {
             encoder.name(&field.name);
-            let registered = registered.and_then(|it| it.field_schema(&field.name));
+            let registered = registered.and_then(|schema| schema.field_schema(&field.name));
             encoder
                 .any(Some(&field.schema), value, registered)
                 .map_err(within(&field.name))
@@ -108,14 +110,17 @@ impl Encoder<'_> {
         registered: Option<&Schema>,
     ) -> Result<(), String> {
         let [keys, registered_keys] =
-            [schema, registered].map(|it| it.and_then(Schema::key_schema));
-        let [values, registered] = [schema, registered].map(|it| it.and_then(Schema::value_schema));
+            [schema, registered].map(|schema| schema.and_then(Schema::key_schema));
+        let [values, registered] =
+            [schema, registered].map(|schema| schema.and_then(Schema::value_schema));
+
         if schema.is_none_or(has_text_keys) && map.iter().all(|(key, _)| key.as_str().is_some()) {
             return self.list(['{', '}'], in_java_order(map), |encoder, (key, value)| {
                 encoder.name(key.as_str().unwrap_or_default());
                 encoder.any(values, value, registered)
             });
         }
+
         self.list(['[', ']'], in_java_order(map), |encoder, (key, value)| {
             encoder.plain("{\"key\":");
             encoder.any(keys, key, registered_keys)?;
@@ -134,7 +139,9 @@ impl Encoder<'_> {
     ) -> Result<(), String> {
         self.out.push(open);
         for (index, item) in items.into_iter().enumerate() {
-            self.out.extend((index > 0).then_some(','));
+            if index > 0 {
+                self.out.push(',');
+            }
             write(self, item)?;
         }
         self.out.push(close);

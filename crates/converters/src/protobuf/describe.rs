@@ -19,6 +19,7 @@ pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Describ
     if schema.kind() != Type::Struct {
         return wrappers(schema);
     }
+
     let mut describer = Describer {
         format,
         imports: Vec::new(),
@@ -34,6 +35,7 @@ pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Describ
              optional.for.nullables=true keeps them apart"
         );
     }
+
     let package = if package.is_empty() {
         String::new()
     } else {
@@ -57,6 +59,7 @@ fn wrappers(schema: &Schema) -> Result<Described, String> {
     let name = scalar(schema.kind()).filter(|_| !is_logical).map(wrapper);
     let name = name
         .ok_or("Protobuf holds an array, a map, a decimal or a time only as a field of a struct")?;
+
     let messages = WRAPPERS.map(|(name, of)| {
         format!(
             "message {} {{ {of} value = 1 [json_name = \"value\"]; }}",
@@ -95,14 +98,11 @@ struct Scope {
 
 impl Describer<'_> {
     fn name_of(&mut self, schema: &Schema) -> String {
-        schema
-            .name()
-            .filter(|name| !name.is_empty())
-            .map(str::to_owned)
-            .unwrap_or_else(|| {
-                self.unnamed += 1;
-                format!("ConnectDefault{}", self.unnamed)
-            })
+        if let Some(name) = schema.name().filter(|name| !name.is_empty()) {
+            return name.to_owned();
+        }
+        self.unnamed += 1;
+        format!("ConnectDefault{}", self.unnamed)
     }
 
     fn last_name(&mut self, schema: &Schema) -> Result<String, String> {
@@ -124,6 +124,7 @@ impl Describer<'_> {
                     .map_err(within(&field.name))?;
                 continue;
             }
+
             text += &format!("oneof {} {{", self.last_name(&field.schema)?);
             for member in field.schema.fields() {
                 text += &self
@@ -132,6 +133,7 @@ impl Describer<'_> {
             }
             text.push('}');
         }
+
         let types: String = scope
             .types
             .into_iter()
@@ -156,6 +158,7 @@ impl Describer<'_> {
                 scope.number
             }
         };
+
         let (label, item) = match schema.kind() {
             Type::Array => ("repeated", inner(schema.value_schema())?),
             Type::Map => ("repeated", schema),
@@ -164,6 +167,7 @@ impl Describer<'_> {
             }
             _ => ("", schema),
         };
+
         let name = self.format.naming.simple(name)?;
         let of = self.type_of(scope, &name, item)?;
         if has_label
@@ -173,6 +177,7 @@ impl Describer<'_> {
         {
             self.nullable.get_or_insert_with(|| name.clone());
         }
+
         Ok(format!(
             "{label} {of} {name} = {number} {};\n",
             options(item)
@@ -191,6 +196,7 @@ impl Describer<'_> {
         {
             return Ok(self.imported(message, file));
         }
+
         if let Some(name) = schema.parameters().get(ENUM) {
             let values: String = symbols(schema, ENUM)
                 .map(|(symbol, number)| format!("{symbol} = {number};"))
@@ -201,6 +207,7 @@ impl Describer<'_> {
                 &format!("{{ {values} }}"),
             ));
         }
+
         if let Some(usual) = scalar(schema.kind()) {
             let own = schema.parameters().get(TYPE).map_or(usual, String::as_str);
             return if self.format.uses_wrappers && schema.is_optional() {
@@ -209,6 +216,7 @@ impl Describer<'_> {
                 self.format.naming.simple(own)
             };
         }
+
         let name = match schema.kind() {
             Type::Array => return Err("Protobuf has no arrays of arrays".to_owned()),
             Type::Map => entry_name(&self.last_name(schema)?),
@@ -224,6 +232,7 @@ impl Describer<'_> {
         if schema.kind() == Type::Map {
             return Ok(scope.define("message", name, &self.entry(schema)?));
         }
+
         // Describing a struct again would give new names to the unnamed types within it.
         let earlier = scope
             .structs
@@ -232,13 +241,15 @@ impl Describer<'_> {
         if let Some((.., defined)) = earlier {
             return Ok(defined.clone());
         }
+
         let defined = scope.define("message", name.clone(), &self.body(schema, true)?);
         scope.structs.push((schema.clone(), name, defined.clone()));
         Ok(defined)
     }
 
     fn entry(&mut self, map: &Schema) -> Result<String, String> {
-        let part = |schema, number| inner(schema).map(|it| it.clone().parameter(TAG, number));
+        let part =
+            |schema, number| inner(schema).map(|schema| schema.clone().parameter(TAG, number));
         let pair = Schema::structure().field("key", part(map.key_schema(), "1")?);
         self.body(&pair.field("value", part(map.value_schema(), "2")?), false)
     }
@@ -320,6 +331,7 @@ fn options(schema: &Schema) -> String {
         }
         _ => return String::new(),
     };
+
     format!(
         "[(confluent.field_meta) = {{params: [{}]}}]",
         parameters.join(", ")

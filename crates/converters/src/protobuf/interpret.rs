@@ -1,5 +1,5 @@
-//! From a Protobuf message to a Connect schema. As in Confluent's converter, oneofs stand before the other
-//! fields.
+//! From a Protobuf message to a Connect schema. As in Confluent's converter, oneofs come before the
+//! other fields.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ pub(super) struct Interpreted {
 }
 
 pub(super) enum Member {
-    /// With whether it is null when it is absent.
+    /// A field, and whether it is null when it is absent.
     Field(FieldDescriptor, bool),
     Oneof(OneofDescriptor),
 }
@@ -35,15 +35,15 @@ impl Interpreted {
         file: &Linked,
         message: MessageDescriptor,
     ) -> Result<Self, String> {
-        let (open, members, recursive) = Default::default();
         let mut interpreter = Interpreter {
             format,
             file,
-            open,
-            members,
-            recursive,
+            open: Vec::new(),
+            members: HashMap::new(),
+            recursive: HashMap::new(),
             budget: Budget::for_schema(),
         };
+
         let mut schema = match wrapped(&message).filter(|_| format.unwraps) {
             Some(field) => unwrapped(&field),
             None => interpreter.message(&message)?,
@@ -51,6 +51,7 @@ impl Interpreted {
         if let Some(version) = file.version {
             schema = schema.version(version);
         }
+
         Ok(Self {
             message,
             schema,
@@ -83,6 +84,7 @@ impl Interpreter<'_> {
                 .or_insert_with(Schema::structure);
             return Ok(Schema::structure());
         }
+
         self.open.push(message.clone());
         let mut schema = Schema::structure().named(self.name(&full_name, message.name()));
         let members = self.members(message);
@@ -99,6 +101,7 @@ impl Interpreter<'_> {
                 .map_err(|error| error.to_string())?;
         }
         self.open.pop();
+
         self.recursive
             .entry(full_name.clone())
             .and_modify(|whole| *whole = schema.clone());
@@ -115,11 +118,12 @@ impl Interpreter<'_> {
                 members.push(Member::Oneof(oneof))
             }
         }
+
         let declared = message
             .descriptor_proto()
             .field
             .iter()
-            .filter_map(|it| message.get_field(it.number() as u32));
+            .filter_map(|proto| message.get_field(proto.number() as u32));
         members.extend(declared.filter(|field| !is_in_oneof(field)).map(|field| {
             let is_proto2 = field.parent_file().syntax() == Syntax::Proto2;
             let is_marked =
@@ -144,6 +148,7 @@ impl Interpreter<'_> {
                 self.field(&field).map_err(within(field.name()))?,
             );
         }
+
         let index = oneof.path().last().filter(|_| self.format.numbers_unions);
         Ok((
             index.map_or(oneof.name().to_owned(), |index| {
@@ -168,6 +173,7 @@ impl Interpreter<'_> {
             }
             kind => scalar(&kind),
         };
+
         if is_repeated(field) && schema.kind() != Type::Map {
             schema = Schema::array(schema.optional()).optional();
         }
@@ -175,6 +181,7 @@ impl Interpreter<'_> {
         if !says_null || is_in_oneof(field) || is_marked_optional(field) {
             schema = schema.optional();
         }
+
         self.budget.leave();
         Ok(schema.parameter(TAG, field.number().to_string()))
     }
@@ -192,10 +199,11 @@ impl Interpreter<'_> {
         {
             return Ok(unwrapped(&inner));
         }
+
         let is_pair = message
             .fields()
-            .map(|it| (it.name().to_owned(), is_repeated(&it)))
-            .eq(PAIR.map(|it| (it.to_owned(), false)));
+            .map(|part| (part.name().to_owned(), is_repeated(&part)))
+            .eq(PAIR.map(|name| (name.to_owned(), false)));
         let stem = self
             .name(message.full_name(), message.name())
             .strip_suffix("Entry");
@@ -240,6 +248,7 @@ impl Interpreter<'_> {
     fn enumeration(&mut self, symbols: &EnumDescriptor) -> Result<Schema, String> {
         let declared = &symbols.enum_descriptor_proto().value;
         self.budget.spend(declared.len() / 8)?;
+
         let schema = if self.format.has_int_enums {
             Schema::int32()
         } else {
@@ -248,8 +257,11 @@ impl Interpreter<'_> {
         let schema = schema
             .named(self.name(symbols.full_name(), symbols.name()))
             .parameter(ENUM, symbols.name());
-        Ok(declared.iter().fold(schema, |schema, it| {
-            schema.parameter(format!("{ENUM}.{}", it.name()), it.number().to_string())
+        Ok(declared.iter().fold(schema, |schema, symbol| {
+            schema.parameter(
+                format!("{ENUM}.{}", symbol.name()),
+                symbol.number().to_string(),
+            )
         }))
     }
 
@@ -311,7 +323,9 @@ fn map_name(stem: &str) -> String {
     let (scope, last) = stem.split_at(stem.rfind('.').map_or(0, |dot| dot + 1));
     let mut name = scope.to_owned();
     for (index, c) in last.char_indices() {
-        name.extend((index > 0 && c.is_ascii_uppercase()).then_some('_'));
+        if index > 0 && c.is_ascii_uppercase() {
+            name.push('_');
+        }
         name.push(c.to_ascii_lowercase());
     }
     name

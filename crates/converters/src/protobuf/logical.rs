@@ -1,5 +1,7 @@
 //! The well-known messages that stand for Connect's logical types.
 
+use std::ops::RangeInclusive;
+
 use klamm_connect_api::data::{
     DATE, DAY_MS, DECIMAL, Schema, TIME, TIMESTAMP, Value, civil_from_ms, ms_from_civil,
 };
@@ -8,12 +10,14 @@ use prost_reflect::DynamicMessage;
 use crate::values::{self, mismatch};
 
 const NANOS_PER_MS: i64 = 1_000_000;
+/// The seconds since 1970 that Protobuf's timestamps can have: the years 1 to 9999.
+const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 
 /// The schemas that `klamm.fine.times` reads times as.
 pub(super) const FINE_TIME: &str = "io.debezium.time.MicroTime";
 pub(super) const FINE_TIMESTAMP: &str = "io.debezium.time.ZonedTimestamp";
 
-/// Each logical type with its message and the file of that.
+/// Each logical type with its message, and the file that defines the message.
 pub(super) const LOGICAL_TYPES: [(&str, &str, &str); 4] = [
     (
         DECIMAL,
@@ -65,6 +69,9 @@ pub(super) fn fields(name: &str, value: &Value) -> Result<Vec<Value>, String> {
     Ok(numbers.into_iter().map(Value::Int64).collect())
 }
 
+/// Reads a well-known message as a value of `schema`. A time of day has the fields hours, minutes,
+/// seconds and nanoseconds, numbered from 1. A timestamp has seconds and nanoseconds. A decimal has
+/// the unscaled bytes, the precision and the scale.
 pub(super) fn value(
     schema: &Schema,
     message: &DynamicMessage,
@@ -73,7 +80,7 @@ pub(super) fn value(
     let number = |field| {
         let value = message.get_field_by_number(field);
         value
-            .and_then(|it| it.as_i64().or(it.as_i32().map(i64::from)))
+            .and_then(|value| value.as_i64().or(value.as_i32().map(i64::from)))
             .unwrap_or(0)
     };
     let ms = |nanos: i64| match nanos % NANOS_PER_MS {
@@ -84,6 +91,7 @@ pub(super) fn value(
             .contains(&nanos)
             .then_some(nanos / NANOS_PER_MS)),
     };
+
     let value = match schema.name() {
         Some(DATE) => {
             let year = number(1);
@@ -91,9 +99,10 @@ pub(super) fn value(
             let day = number(3);
             let ms = (year.abs() < 1_000_000)
                 .then(|| ms_from_civil(year, month.clamp(1, 12), day.clamp(1, 31), [0; 4]));
+            // A date that does not exist comes back from the calendar as another one.
             let civil = ms
                 .map(civil_from_ms)
-                .map(|it| (it.year, i64::from(it.month), i64::from(it.day)));
+                .map(|date| (date.year, i64::from(date.month), i64::from(date.day)));
             ms.filter(|_| civil == Some((year, month, day)))
                 .map(Value::Date)
         }
@@ -110,14 +119,13 @@ pub(super) fn value(
         Some(FINE_TIME) => {
             let is_valid = (1..)
                 .zip([24, 60, 60, 1000 * NANOS_PER_MS])
-                .all(|(it, end)| (0..end).contains(&number(it)));
+                .all(|(field, end)| (0..end).contains(&number(field)));
             is_valid.then(|| {
                 (((number(1) * 60 + number(2)) * 60 + number(3)) * 1_000_000 + number(4) / 1000)
                     .into()
             })
         }
-        // Protobuf's timestamps have the years 1 to 9999.
-        Some(FINE_TIMESTAMP) => ((-62_135_596_800..=253_402_300_799).contains(&number(1))
+        Some(FINE_TIMESTAMP) => (TIMESTAMP_SECONDS.contains(&number(1))
             && (0..1000 * NANOS_PER_MS).contains(&number(2)))
         .then(|| {
             let day = civil_from_ms(number(1) * 1000);
@@ -141,7 +149,7 @@ pub(super) fn value(
         _ => {
             let unscaled = message
                 .get_field_by_number(1)
-                .and_then(|it| it.as_bytes().cloned())
+                .and_then(|value| value.as_bytes().cloned())
                 .unwrap_or_default();
             let decimal = values::decimal(&unscaled, number(3) as i32)?;
             // A field need not state a scale, and then each value has its own.
@@ -152,5 +160,6 @@ pub(super) fn value(
             )
         }
     };
+
     value.ok_or_else(|| "there is no such date or time".to_owned())
 }

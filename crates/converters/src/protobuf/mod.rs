@@ -220,9 +220,13 @@ impl Format for ProtobufFormat {
     fn reader(&self, written: Source, latest: Option<Source>) -> Result<Reader, String> {
         let own = link(&written)?;
         let written = own.descriptor.clone();
+        let file = match &latest {
+            Some(latest) => link(latest)?,
+            None => own,
+        };
         Ok(Reader {
             written,
-            file: latest.as_ref().map_or(Ok(own), link)?,
+            file,
             messages: Mutex::default(),
         })
     }
@@ -231,6 +235,7 @@ impl Format for ProtobufFormat {
         let named = take_message(&reader.written, &mut bytes)
             .ok_or("its message indexes name no message")?;
         let interpreted = reader.interpreted(self, named.full_name())?;
+
         // The only message of the latest version may be a renamed one, but it cannot stand for several.
         if interpreted.message.name() != named.name() && reader.written.messages().len() > 1 {
             return Err(format!(
@@ -238,6 +243,7 @@ impl Format for ProtobufFormat {
                 named.full_name()
             ));
         }
+
         let message = decode_message(
             interpreted.message.clone(),
             bytes,
@@ -253,6 +259,7 @@ impl Reader {
         if let Some(known) = messages.get(name) {
             return Ok(Arc::clone(known));
         }
+
         let new = Arc::new(Interpreted::new(
             format,
             &self.file,

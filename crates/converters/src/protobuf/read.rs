@@ -49,6 +49,7 @@ impl Decoder<'_> {
                 ),
             };
         }
+
         if let Some((extension, _)) = message.extensions().next() {
             return Err(format!(
                 "Connect has no place for the extension {}",
@@ -66,6 +67,7 @@ impl Decoder<'_> {
                 field.number()
             ));
         }
+
         let of = self.of;
         let name = descriptor.full_name();
         let schema = of.recursive.get(name).unwrap_or(schema);
@@ -95,6 +97,7 @@ impl Decoder<'_> {
         else {
             return Ok(Value::Null);
         };
+
         self.budget.spend(
             schema
                 .fields()
@@ -170,6 +173,7 @@ impl Decoder<'_> {
                     .ok_or("a map has no entries")?
                     .map_entry_value_field()
                     .kind();
+
                 // The decoder's order differs from run to run.
                 let mut pairs: Vec<_> = map.iter().collect();
                 pairs.sort_by_key(|(key, _)| *key);

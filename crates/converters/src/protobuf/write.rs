@@ -24,6 +24,7 @@ pub(super) fn message(
         collect(format, of, value, &mut given)?;
         return fields(format, of, given, out);
     }
+
     match (logical::name_of(of.full_name()), wrapped(of)) {
         (Some(name), _) => fields(
             format,
@@ -80,20 +81,23 @@ fn fields(
     {
         return Err(format!("the required field {} is missing", missing.name()));
     }
+
     // A reader keeps only the last member of a oneof.
     if let Some(oneof) = of
         .oneofs()
-        .find(|it| it.fields().len() > 1 && it.fields().filter(is_given).count() > 1)
+        .find(|oneof| oneof.fields().len() > 1 && oneof.fields().filter(is_given).count() > 1)
     {
         return Err(format!(
             "several members of the oneof {} have a value",
             oneof.name()
         ));
     }
+
     given.sort_by_key(|(field, _)| field.number());
-    given
-        .iter()
-        .try_for_each(|(own, value)| field(format, own, value, out).map_err(within(own.name())))
+    for (own, value) in &given {
+        field(format, own, value, out).map_err(within(own.name()))?;
+    }
+    Ok(())
 }
 
 fn field(
@@ -106,7 +110,7 @@ fn field(
     let is_repeated = of.is_list() || of.is_map();
     match (value, &kind) {
         (Value::Map(map), Kind::Message(entry)) if is_repeated => {
-            in_java_order(map).into_iter().try_for_each(|(key, value)| {
+            for (key, value) in in_java_order(map) {
                 let parts = [("key", key), ("value", value)]
                     .into_iter()
                     .filter(|(_, part)| !part.is_null());
@@ -114,22 +118,31 @@ fn field(
                     .map(|(name, part)| Some((entry.get_field_by_name(name)?, part)))
                     .collect::<Option<_>>();
                 let given = given.ok_or("expected an array, found map")?;
-                delimited(of, out, |out| fields(format, entry, given, out))
-            })
+                delimited(of, out, |out| fields(format, entry, given, out))?;
+            }
+            Ok(())
         }
         (Value::Array(items), _) if of.is_packed() && !items.is_empty() => {
             delimited(of, out, |out| {
-                items.iter().try_for_each(|item| scalar(&kind, item, out))
+                for item in items {
+                    scalar(&kind, item, out)?;
+                }
+                Ok(())
             })
         }
-        (Value::Array(items), _) if is_repeated => items
-            .iter()
-            .try_for_each(|item| single(format, of, item, out)),
+        (Value::Array(items), _) if is_repeated => {
+            for item in items {
+                single(format, of, item, out)?;
+            }
+            Ok(())
+        }
         _ if is_repeated => Err(mismatch("an array", value)),
         _ => {
             let start = out.len();
             single(format, of, value, out)?;
-            // The default of every type is a number of zero bytes after the key.
+
+            // A field without presence leaves out its default. In every type, that is only zero
+            // bytes after the key.
             let key_bytes = prost_reflect::prost::encoding::key_len(of.number());
             if !of.supports_presence() && out[start + key_bytes..].iter().all(|byte| *byte == 0) {
                 out.truncate(start);
