@@ -3,7 +3,7 @@
 use crate::{Plugins, converters, file_stream, predicates, transforms};
 
 impl Plugins {
-    /// Those that come with Connect itself.
+    /// Returns the plug-ins that come with Connect itself.
     pub fn built_in() -> Self {
         Self::none()
             .with_all(converters::plugins())

@@ -1,4 +1,4 @@
-//! What a running connector tells the worker.
+//! The requests that a running connector sends to the worker.
 
 #![allow(missing_docs)]
 
@@ -11,10 +11,10 @@ use crate::Error;
 
 /// Requests of one connector, kept until the worker takes them.
 #[derive(Clone, Default)]
-pub struct ConnectorEvents(Arc<Shared>);
+pub struct ConnectorEvents(Arc<Mailbox>);
 
 #[derive(Default)]
-struct Shared {
+struct Mailbox {
     waiting: Mutex<Waiting>,
     changed: Notify,
 }

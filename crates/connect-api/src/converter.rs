@@ -8,10 +8,10 @@ use crate::{Error, Record};
 
 /// Turns keys and values into bytes of a format and back.
 pub trait Converter: Send + Sync + 'static {
-    /// The bytes for data of a record of this topic; `None` is a null.
+    /// Encodes the data of a record of this topic; `None` is a null.
     fn encode(&self, topic: &str, data: &SchemaAndValue) -> Result<Option<Vec<u8>>, Error>;
 
-    /// The data of a record of this topic.
+    /// Decodes the bytes of a record of this topic.
     fn decode(&self, topic: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error>;
 
     /// Returns work that has to end before [`encode`](Self::encode) gets these arguments, such as a call to a
@@ -27,7 +27,7 @@ pub trait Converter: Send + Sync + 'static {
         None
     }
 
-    /// The same for [`decode`](Self::decode).
+    /// Like [`prepare_encode`](Self::prepare_encode), but for [`decode`](Self::decode).
     fn prepare_decode<'a>(
         &'a self,
         _topic: &'a str,
@@ -36,8 +36,8 @@ pub trait Converter: Send + Sync + 'static {
         None
     }
 
-    /// The name of a header that may hold the beginning of the bytes, such as the id of their schema. The
-    /// worker puts its value in front of them before it decodes.
+    /// Returns the name of a header that may hold the beginning of the bytes, such as the id of
+    /// their schema. The worker puts its value in front of them before it decodes.
     fn prefix_header(&self) -> Option<&str> {
         None
     }
@@ -45,40 +45,40 @@ pub trait Converter: Send + Sync + 'static {
 
 /// A converter that can be registered in [`Plugins`](crate::Plugins).
 pub trait ConverterPlugin: Converter + Sized {
-    /// The settings that the converter accepts.
+    /// Returns the settings that the converter accepts.
     fn config() -> ConfigDef;
 
-    /// A converter for keys or for values.
+    /// Creates a converter for keys or for values.
     fn new(config: &Config, is_key: bool) -> Result<Self, Error>;
 }
 
 /// Changes records one at a time, or drops them.
 pub trait Transform: Send + Sync + 'static {
-    /// The record that takes the place of this one; `None` drops it. `offset` is its offset if it comes from
-    /// a topic.
+    /// Returns the record that replaces this one; `None` drops it. `offset` is its offset if it
+    /// comes from a topic.
     fn apply(&self, record: Record, offset: Option<i64>) -> Result<Option<Record>, Error>;
 }
 
 /// A transform that can be registered in [`Plugins`](crate::Plugins).
 pub trait TransformPlugin: Transform + Sized {
-    /// The settings that the transform accepts.
+    /// Returns the settings that the transform accepts.
     fn config() -> ConfigDef;
 
-    /// A transform with these settings.
+    /// Creates a transform with these settings.
     fn new(config: &Config) -> Result<Self, Error>;
 }
 
 /// Decides which records a transform is for.
 pub trait Predicate: Send + Sync + 'static {
-    /// Whether the record is meant.
+    /// Whether the predicate selects the record.
     fn test(&self, record: &Record) -> Result<bool, Error>;
 }
 
 /// A predicate that can be registered in [`Plugins`](crate::Plugins).
 pub trait PredicatePlugin: Predicate + Sized {
-    /// The settings that the predicate accepts.
+    /// Returns the settings that the predicate accepts.
     fn config() -> ConfigDef;
 
-    /// A predicate with these settings.
+    /// Creates a predicate with these settings.
     fn new(config: &Config) -> Result<Self, Error>;
 }

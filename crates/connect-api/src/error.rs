@@ -34,24 +34,24 @@ const RETRIABLE: &str = "org.apache.kafka.connect.errors.RetriableException";
 const CONFIG: &str = "org.apache.kafka.common.config.ConfigException";
 
 impl Error {
-    /// Something does not work, and trying again right away would not help.
+    /// Returns an error for a failure that an immediate retry would not fix.
     pub fn new(message: impl Into<String>) -> Self {
         Self::of_class(CONNECT, message)
     }
 
-    /// Something does not work now and may work soon: a sink's `put` is called again with the same records, a
-    /// source's `poll` is called again.
+    /// Returns an error for a transient failure. A sink's `put` is called again with the same
+    /// records, and a source's `poll` is called again.
     pub fn retriable(message: impl Into<String>) -> Self {
         Self::of_class(RETRIABLE, message)
     }
 
-    /// A record holds what it should not.
+    /// Returns an error for a record with bad content.
     pub fn data(message: impl Into<String>) -> Self {
         Self::of_class(DATA, message)
     }
 
-    /// Going on would lose, change or expose data. The worker does not restart the task by itself, so the
-    /// message has to say how to go on.
+    /// Returns an error for a state in which continuing would lose, change or expose data. The
+    /// worker does not restart the task by itself, so the message has to say how to continue.
     pub fn halt(message: impl Into<String>) -> Self {
         Self {
             restart: Restart::ByOperator,
@@ -59,19 +59,19 @@ impl Error {
         }
     }
 
-    /// A setting is missing or wrong.
+    /// Returns an error for a setting that is missing or wrong.
     pub fn config(message: impl Into<String>) -> Self {
         Self::of_class(CONFIG, message)
     }
 
-    /// A setting has a value that it cannot have.
+    /// Returns an error for a setting with an invalid value.
     pub fn invalid_value(name: &str, value: &str, message: impl fmt::Display) -> Self {
         Self::config(format!(
             "{INVALID_VALUE} {value} for configuration {name}: {message}"
         ))
     }
 
-    /// An error with the name of a Java exception, package included.
+    /// Returns an error with the name of a Java exception, package included.
     pub fn of_class(class: &'static str, message: impl Into<String>) -> Self {
         Self {
             class,
@@ -81,15 +81,15 @@ impl Error {
         }
     }
 
-    /// The same with what led to it.
+    /// Returns this error with a cause.
     #[must_use]
     pub fn caused_by(mut self, cause: impl Into<Self>) -> Self {
         self.cause = Some(Box::new(cause.into()));
         self
     }
 
-    /// The same with the time that the other system has asked to wait, of which at most an hour counts.
-    /// Neither a [`Writer`](crate::Writer)'s retry nor the restart of a task comes earlier.
+    /// Sets the time that the other system has asked to wait, capped at an hour. Neither a
+    /// [`Writer`](crate::Writer)'s retry nor the restart of a task comes earlier.
     #[must_use]
     pub fn retry_after(self, wait: Duration) -> Self {
         match self.restart {
@@ -119,12 +119,12 @@ impl Error {
             .any(|error| error.restart == Restart::ByOperator)
     }
 
-    /// Returns this error, and then what led to it.
+    /// Returns this error, and then its causes.
     pub fn chain(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(Some(self), |error| error.cause())
     }
 
-    /// Whether the same may work when it is tried again.
+    /// Whether the failed work may succeed when it is retried.
     pub fn is_retriable(&self) -> bool {
         self.class == RETRIABLE
     }
@@ -134,22 +134,22 @@ impl Error {
         self.class == DATA
     }
 
-    /// The name of the Java exception, package included.
+    /// Returns the name of the Java exception, package included.
     pub fn class(&self) -> &'static str {
         self.class
     }
 
-    /// The message alone, without what led to it.
+    /// Returns the message alone, without the causes.
     pub fn message(&self) -> &str {
         self.message.as_deref().unwrap_or("null")
     }
 
-    /// What led to it.
+    /// Returns the direct cause.
     pub fn cause(&self) -> Option<&Self> {
         self.cause.as_deref()
     }
 
-    /// All of it as a status shows it: one line for each error of the chain.
+    /// Returns the trace that a status shows: one line for each error of the chain.
     pub fn trace(&self) -> String {
         let mut trace = format!("{}: {}", self.class, self.message());
         let mut next = self.cause();
@@ -165,7 +165,7 @@ impl Error {
     }
 }
 
-/// The message, and after colons what led to it.
+/// Prints the message, and then the causes after colons.
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = self.message().to_owned();
@@ -213,7 +213,7 @@ fn whole_text(error: &(dyn std::error::Error + 'static)) -> String {
     text
 }
 
-/// Says what was being done when an error of any kind came up.
+/// Adds a description of the failed work to an error of any kind.
 ///
 /// ```
 /// use klamm_connect_api::{Context, Error};
@@ -227,7 +227,7 @@ pub trait Context<T> {
     /// Puts this message before the error's own.
     fn context(self, message: impl Into<String>) -> Result<T, Error>;
 
-    /// The same for what may work when it is tried again.
+    /// Like [`context`](Self::context), but the error is retriable.
     fn retriable(self, message: impl Into<String>) -> Result<T, Error>;
 }
 

@@ -51,7 +51,8 @@
 //!     }
 //!
 //!     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-//!         let lines: String = records.iter().map(|it| json::to_unquoted(&it.value.value) + "\n").collect();
+//!         let lines: String =
+//!             records.iter().map(|record| json::to_unquoted(&record.value.value) + "\n").collect();
 //!         std::io::stdout().write_all(lines.as_bytes()).retriable("cannot print")
 //!     }
 //! }

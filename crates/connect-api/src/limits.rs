@@ -14,5 +14,5 @@ pub(crate) const NAME_BYTES_MAX: usize = 10_000;
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// Warnings in the status of one connector or task.
 pub(crate) const WARNINGS_MAX: usize = 50;
-/// The length of one of them. All have to fit into one record of the status topic.
+/// The length of one warning. All of them have to fit into one record of the status topic.
 pub(crate) const WARNING_BYTES_MAX: usize = 1000;

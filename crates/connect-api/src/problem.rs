@@ -1,6 +1,6 @@
-//! Findings of a look at the other side of a connector, before anything starts.
+//! Findings of a check of the system that a connector reads or writes, before anything starts.
 
-/// Something on the other side that keeps a connector from working, or that its user should know.
+/// A fact about the other system that keeps a connector from working, or that its user should know.
 ///
 /// ```
 /// use klamm_connect_api::Problem;
@@ -18,7 +18,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A problem with which the connector would fail.
+    /// Returns a problem with which the connector would fail.
     pub fn error(message: impl Into<String>) -> Self {
         Self {
             is_error: true,
@@ -27,7 +27,7 @@ impl Problem {
         }
     }
 
-    /// A problem with which the connector would run, and do less than its user may expect.
+    /// Returns a problem with which the connector would run, and do less than its user may expect.
     pub fn warning(message: impl Into<String>) -> Self {
         Self {
             is_error: false,
@@ -35,7 +35,7 @@ impl Problem {
         }
     }
 
-    /// Adds a statement or command that would mend the problem. Klamm shows it and never runs it.
+    /// Adds a statement or command that would fix the problem. Klamm shows it and never runs it.
     #[must_use]
     pub fn remedy(mut self, statement: impl Into<String>) -> Self {
         self.remedies.push(statement.into());
@@ -47,12 +47,12 @@ impl Problem {
         self.is_error
     }
 
-    /// Says what is wrong.
+    /// Returns the description of the problem.
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// The statements that would mend it, in their order.
+    /// Returns the statements that would fix the problem, in their order.
     pub fn remedies(&self) -> &[String] {
         &self.remedies
     }

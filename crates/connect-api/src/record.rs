@@ -11,20 +11,20 @@ use crate::data::{Map, SchemaAndValue};
 /// No topic can have this name.
 const NO_TOPIC: &str = "\0";
 
-/// A record with decoded key, value and headers: what transforms change.
+/// A record with decoded key, value and headers. Transforms work on this form.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Record {
     /// Its topic.
     pub topic: Arc<str>,
     /// Its partition. `None` leaves the choice to the producer, by the key.
     pub partition: Option<i32>,
-    /// What it is about.
+    /// Its key.
     pub key: SchemaAndValue,
-    /// What it says.
+    /// Its value.
     pub value: SchemaAndValue,
     /// Milliseconds since 1970. `None` means now.
     pub timestamp_ms: Option<i64>,
-    /// Further facts, in their order. A name may occur more than once.
+    /// Its headers, in their order. A name may occur more than once.
     pub headers: Vec<Header>,
 }
 
@@ -51,9 +51,10 @@ pub struct Header {
 pub struct SourceRecord {
     /// The record itself; its fields can be used as if they were this one's.
     pub record: Record,
-    /// Which part of the source it comes from. Empty if the source cannot go on where it stopped.
+    /// The part of the source that it comes from. Empty if the source cannot resume where it
+    /// stopped.
     pub source_partition: Map,
-    /// Where in that part to go on after this record.
+    /// The position in that part at which to resume after this record.
     pub source_offset: Map,
     /// The fetched records that this one stands for; see [`SourceRecord::of_batch`].
     pub batch: Option<SourceBatch>,
@@ -77,7 +78,7 @@ impl PartialEq for SourceBatch {
 }
 
 impl SourceRecord {
-    /// A record for this topic without a key.
+    /// Returns a record for this topic without a key.
     pub fn new(topic: impl Into<Arc<str>>, value: impl Into<SchemaAndValue>) -> Self {
         let record = Record {
             topic: topic.into(),
@@ -101,14 +102,14 @@ impl SourceRecord {
         &*self.topic == NO_TOPIC
     }
 
-    /// The same with a key.
+    /// Returns this record with a key.
     #[must_use]
     pub fn key(mut self, key: impl Into<SchemaAndValue>) -> Self {
         self.record.key = key.into();
         self
     }
 
-    /// The same with the place in the source from which to go on after this record. Connect stores it once
+    /// Sets the position in the source at which to resume after this record. Connect stores it once
     /// the record is in its topic; the next start of the task finds it with
     /// [`SourceTaskContext::offset`](crate::SourceTaskContext).
     #[must_use]
@@ -126,13 +127,13 @@ pub struct SinkRecord {
     pub record: Record,
     /// Its offset in the topic that it was read from.
     pub offset: i64,
-    /// Where it was read from, whatever transforms made of its topic.
+    /// The topic that it was read from, even if transforms have changed its topic.
     pub original_topic: Arc<str>,
     /// The partition that it was read from.
     pub original_partition: i32,
     /// Whether the timestamp is that of the broker's append, not the producer's.
     pub is_log_append_time: bool,
-    /// As it was read, for the dead-letter queue.
+    /// The record as it was read, for the dead-letter queue.
     pub(crate) raw: Option<Arc<RawRecord>>,
     leader_epoch: Option<i32>,
 }
@@ -182,7 +183,7 @@ impl RawRecord {
             value: read.value.map(Vec::from),
             headers: read
                 .headers
-                .map(|it| (it.key_str().into_owned(), it.value.map(Vec::from)))
+                .map(|header| (header.key_str().into_owned(), header.value.map(Vec::from)))
                 .collect(),
             timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
         }
@@ -190,7 +191,7 @@ impl RawRecord {
 }
 
 impl SinkRecord {
-    /// A record read at this place, for tests of connectors.
+    /// Returns a record as if it were read at this offset, for tests of connectors.
     pub fn new(topic: &str, partition: i32, offset: i64, value: impl Into<SchemaAndValue>) -> Self {
         let topic: Arc<str> = topic.into();
         let record = Record {
@@ -243,7 +244,7 @@ impl SinkRecord {
         self.leader_epoch
     }
 
-    /// The same with the leader epoch of its batch, which is negative if there is none.
+    /// Sets the leader epoch of the record's batch, which is negative if there is none.
     #[must_use]
     pub fn in_leader_epoch(self, epoch: i32) -> Self {
         Self {

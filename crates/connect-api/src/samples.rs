@@ -51,8 +51,9 @@ impl Samples {
 
 impl fmt::Display for Samples {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .values()
-            .try_for_each(|lines| f.write_str(lines.as_str()))
+        for lines in self.0.values() {
+            f.write_str(lines.as_str())?;
+        }
+        Ok(())
     }
 }

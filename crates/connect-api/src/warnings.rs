@@ -1,4 +1,4 @@
-//! What a running task tells its operator.
+//! The warnings that a running task shows to its operator.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -13,7 +13,7 @@ const AT_OFFSET: &str = "at offset ";
 const OF: &str = " of ";
 const CANNOT_BE: &str = " cannot be ";
 
-/// Returns the place of a consumed record. `partition` is shown as `TOPIC-NUMBER`.
+/// Returns the words that locate a consumed record. `partition` is shown as `TOPIC-NUMBER`.
 pub fn at_offset(offset: i64, partition: impl Display) -> String {
     format!("{AT_OFFSET}{offset}{OF}{partition}")
 }

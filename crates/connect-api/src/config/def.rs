@@ -1,4 +1,4 @@
-//! What settings a plug-in accepts.
+//! Definitions of the settings that a plug-in accepts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ pub struct ConfigDef {
     settings: Vec<Setting>,
 }
 
-/// What a setting's text is read as.
+/// The type that a setting's text is parsed as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Kind {
@@ -33,7 +33,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Kafka's name in capitals.
+    /// Returns Kafka's name in capitals.
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -59,7 +59,7 @@ pub enum Importance {
 }
 
 impl Importance {
-    /// Kafka's name in capitals.
+    /// Returns Kafka's name in capitals.
     pub fn name(self) -> &'static str {
         match self {
             Self::High => "HIGH",
@@ -80,7 +80,7 @@ pub enum Width {
 }
 
 impl Width {
-    /// Kafka's name in capitals.
+    /// Returns Kafka's name in capitals.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "NONE",
@@ -91,7 +91,7 @@ impl Width {
     }
 }
 
-/// Says what is wrong with a value; it is called with `None` where there is none.
+/// Returns the problem with a value. It is called with `None` if there is no value.
 type Check = Arc<dyn Fn(Option<&str>) -> Result<(), String> + Send + Sync>;
 
 /// One setting: required, unless it has a default or is optional.
@@ -118,7 +118,7 @@ pub struct Setting {
     pub display_name: String,
     pub(crate) recommended: Vec<String>,
     pub(crate) checks: Vec<Check>,
-    /// Its value counts if the present name has none.
+    /// The value under this name is used if the present name has none.
     pub(crate) former_name: Option<&'static str>,
 }
 
@@ -139,7 +139,7 @@ impl Setting {
         list List "texts between commas", class Class "the name of a plug-in",
         password Password "a text that is never shown");
 
-    /// A required setting of this kind.
+    /// Returns a required setting of this kind.
     pub fn new(name: impl Into<String>, kind: Kind) -> Self {
         let name = name.into();
         Self {
@@ -159,7 +159,7 @@ impl Setting {
         }
     }
 
-    /// The same, but it may be missing, and then there is no value.
+    /// Allows the setting to be missing. It then has no value.
     #[must_use]
     pub fn optional(self) -> Self {
         Self {
@@ -168,7 +168,7 @@ impl Setting {
         }
     }
 
-    /// The same with a value for those who do not set it.
+    /// Sets the value that is used if the setting is missing.
     #[must_use]
     pub fn default(self, value: impl Into<String>) -> Self {
         Self {
@@ -178,7 +178,7 @@ impl Setting {
         }
     }
 
-    /// The same with a description: what it is for, in a sentence or two.
+    /// Sets the description: the setting's purpose, in a sentence or two.
     #[must_use]
     pub fn doc(self, doc: impl Into<String>) -> Self {
         Self {
@@ -187,13 +187,14 @@ impl Setting {
         }
     }
 
-    /// The same with another importance; medium is what it has from the start.
+    /// Sets the importance. The default is medium.
     #[must_use]
     pub fn importance(self, importance: Importance) -> Self {
         Self { importance, ..self }
     }
 
-    /// The same in a group of a form: its name, the place in it, the field's width and its label.
+    /// Sets how a form shows the setting: its group, its position there, the field's width and its
+    /// label.
     #[must_use]
     pub fn shown(self, group: &str, order: i32, width: Width, display_name: &str) -> Self {
         Self {
@@ -205,7 +206,7 @@ impl Setting {
         }
     }
 
-    /// The same with values that tools propose.
+    /// Sets the values that tools propose.
     #[must_use]
     pub fn recommended(self, values: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
@@ -214,14 +215,17 @@ impl Setting {
         }
     }
 
-    /// The same with a check, which says what is wrong with a value. It sees only values that are of the
-    /// setting's kind.
+    /// Adds a check, which returns the problem with a value. The check sees only values that are of
+    /// the setting's kind.
     #[must_use]
     pub fn check(self, check: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) -> Self {
-        self.check_any(move |value| value.map_or(Ok(()), &check))
+        self.check_any(move |value| match value {
+            Some(value) => check(value),
+            None => Ok(()),
+        })
     }
 
-    /// The same with a check that also sees that there is no value.
+    /// Adds a check that is also called if there is no value.
     #[must_use]
     pub fn check_any(
         self,
@@ -236,7 +240,7 @@ impl Setting {
         })
     }
 
-    /// The same with a check that returns the whole message, without `Invalid value` before it.
+    /// Adds a check that returns the whole message, without `Invalid value` before it.
     #[must_use]
     pub fn check_whole(
         mut self,
@@ -246,7 +250,7 @@ impl Setting {
         self
     }
 
-    /// The same, limited to these values.
+    /// Limits the setting to these values.
     #[must_use]
     pub fn one_of(self, values: &'static [&'static str]) -> Self {
         self.check_any(move |value| {
@@ -258,7 +262,7 @@ impl Setting {
         })
     }
 
-    /// The same, limited to numbers from `min` on.
+    /// Limits the setting to numbers of at least `min`.
     #[must_use]
     pub fn at_least(self, min: i64) -> Self {
         self.check_any(move |value| match value.map(str::parse::<f64>) {
@@ -268,7 +272,7 @@ impl Setting {
         })
     }
 
-    /// The same, but its text may not be empty.
+    /// Refuses an empty text.
     #[must_use]
     pub fn non_empty(self) -> Self {
         self.check(|value| {
@@ -280,7 +284,7 @@ impl Setting {
         })
     }
 
-    /// The setting's name.
+    /// Returns the setting's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -298,12 +302,12 @@ impl fmt::Debug for Setting {
 }
 
 impl ConfigDef {
-    /// No settings yet.
+    /// Returns a definition without settings.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The same with one more setting. One of the same name is replaced where it stands.
+    /// Adds a setting. An earlier one of the same name is replaced, and its position is kept.
     #[must_use]
     pub fn define(mut self, setting: Setting) -> Self {
         match self
@@ -317,13 +321,13 @@ impl ConfigDef {
         self
     }
 
-    /// The same with all settings of another definition.
+    /// Adds all settings of another definition.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         other.settings.into_iter().fold(self, Self::define)
     }
 
-    /// The same with a former name for the setting `name`, if it is defined.
+    /// Gives the setting `name` a former name, if it is defined.
     #[doc(hidden)]
     #[must_use]
     pub fn formerly(mut self, name: &str, former_name: &'static str) -> Self {
@@ -337,12 +341,12 @@ impl ConfigDef {
         self
     }
 
-    /// All settings in their order.
+    /// Returns all settings in their order.
     pub fn settings(&self) -> &[Setting] {
         &self.settings
     }
 
-    /// The setting of this name.
+    /// Returns the setting of this name.
     pub fn setting(&self, name: &str) -> Option<&Setting> {
         self.settings.iter().find(|setting| setting.name == name)
     }
@@ -374,8 +378,8 @@ impl Setting {
             .or_else(|| settings.get(self.former_name?))
     }
 
-    /// The given text or the default in its plain form: numbers without blanks, lists without blanks around
-    /// items.
+    /// Returns the given text or the default in its normal form: numbers without blanks, lists
+    /// without blanks around items.
     pub(crate) fn read(&self, given: Option<&str>) -> Result<Option<String>, String> {
         match given.or(self.default_text()) {
             Some(text) => parse::normal(self.kind, text).map(Some).map_err(|problem| {
@@ -406,6 +410,9 @@ impl Setting {
         if value.is_none() && !self.is_required && self.default.is_none() {
             return Ok(());
         }
-        self.checks.iter().try_for_each(|check| check(value))
+        for check in &self.checks {
+            check(value)?;
+        }
+        Ok(())
     }
 }

@@ -25,7 +25,8 @@ use crate::Error;
 /// Settings as they were written: names and values.
 pub type Settings = BTreeMap<String, String>;
 
-/// What a plug-in was given, with the defaults of what it defines. Cheap to clone. Its `Debug` hides secrets.
+/// A plug-in's settings, with the defaults of its definition. Cheap to clone. Its `Debug` hides
+/// secrets.
 #[derive(Clone)]
 pub struct Config {
     definition: Arc<ConfigDef>,
@@ -33,8 +34,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Settings for a plug-in that accepts `definition`. Fails with the first setting that is missing or
-    /// wrong.
+    /// Checks the settings of a plug-in against its `definition`. Fails with the first setting that
+    /// is missing or wrong.
     pub fn new(definition: ConfigDef, settings: Settings) -> Result<Self, Error> {
         definition.check(&settings)?;
         Ok(Self {
@@ -43,7 +44,7 @@ impl Config {
         })
     }
 
-    /// A setting's value, or its default. `Option` stands for settings that may be missing.
+    /// Returns a setting's value, or its default. `Option` stands for settings that may be missing.
     ///
     /// Settings that are not defined can be read too: a task is given what its connector's `task_configs`
     /// wrote.
@@ -69,12 +70,12 @@ impl Config {
         T::from_setting(name, given.or_else(otherwise))
     }
 
-    /// All settings as they were written, without defaults.
+    /// Returns all settings as they were written, without defaults.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// The settings whose names begin with `prefix`, without it.
+    /// Returns the settings whose names begin with `prefix`, without it.
     pub fn with_prefix(&self, prefix: &str) -> Settings {
         let matching = self
             .settings

@@ -5,13 +5,14 @@ use std::time::Duration;
 use super::Kind;
 use crate::Error;
 
-/// What [`Config::get`](super::Config::get) can return.
+/// A type that [`Config::get`](super::Config::get) can return.
 pub trait FromSetting: Sized {
     /// Reads the text of the setting `name`; `None` if it is neither given nor has a default.
     fn from_setting(name: &str, text: Option<&str>) -> Result<Self, Error>;
 }
 
-/// The text in the form that its kind has: without blanks around it, and booleans in lower case.
+/// Returns the text in the normal form of its kind: without blanks around it, and booleans in lower
+/// case.
 pub(super) fn normal(kind: Kind, text: &str) -> Result<String, String> {
     let trimmed = text.trim_ascii();
     let number = |is_right: bool, kind: &str| {
@@ -21,6 +22,7 @@ pub(super) fn normal(kind: Kind, text: &str) -> Result<String, String> {
             Err(format!("Not a number of type {kind}"))
         }
     };
+
     match kind {
         Kind::Boolean => match trimmed.to_ascii_lowercase().as_str() {
             truth @ ("true" | "false") => Ok(truth.to_owned()),
@@ -35,7 +37,7 @@ pub(super) fn normal(kind: Kind, text: &str) -> Result<String, String> {
     }
 }
 
-/// What stands between commas, without blanks around it.
+/// Returns the texts between commas, without blanks around them.
 pub fn items(text: &str) -> impl Iterator<Item = &str> {
     let items = if text.trim().is_empty() {
         None

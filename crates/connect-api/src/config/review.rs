@@ -31,10 +31,11 @@ const CONVERTERS: &str = "converters";
 pub enum Harm {
     /// Validation and the status warn.
     Unknown,
-    /// It decides what is copied, in which form or where to. Validation refuses it. A connector that was stored
-    /// before keeps running, with a warning.
+    /// The setting decides what is copied, in which form or where to. Validation refuses it. A
+    /// connector that was stored before keeps running, with a warning.
     Misleads,
-    /// It keeps data out of the destination. Validation refuses it, and a stored connector does not start.
+    /// The setting keeps data out of the destination. Validation refuses it, and a stored connector
+    /// does not start.
     Exposes,
 }
 
@@ -50,12 +51,14 @@ pub struct NameRule {
 }
 
 impl NameRule {
-    /// Names that the connector reads without defining them, or that have no effect on its data.
+    /// Returns a rule for names that the connector reads without defining them, or that have no
+    /// effect on its data.
     pub const fn accepted(names: &'static [&'static str]) -> Self {
         Self::ignored(names, Harm::Unknown, "").unless(|_, _| true)
     }
 
-    /// Names that the connector obeys and that keep data out, so a misspelling [exposes](Harm::Exposes) it.
+    /// Returns a rule for names that the connector obeys and that keep data out, so a misspelling
+    /// [exposes](Harm::Exposes) it.
     pub const fn hiding(names: &'static [&'static str]) -> Self {
         Self {
             harm: Harm::Exposes,
@@ -63,7 +66,7 @@ impl NameRule {
         }
     }
 
-    /// Names that the connector does not obey. `advice` says what to do instead.
+    /// Returns a rule for names that the connector does not obey. `advice` says what to do instead.
     pub const fn ignored(names: &'static [&'static str], harm: Harm, advice: &'static str) -> Self {
         Self {
             names,
@@ -74,13 +77,13 @@ impl NameRule {
         }
     }
 
-    /// The same, except for these values, which say what the connector does anyway. Case does not count.
+    /// Exempts these values, which describe what the connector does anyway. Case is ignored.
     #[must_use]
     pub const fn unless_is(self, values: &'static [&'static str]) -> Self {
         Self { values, ..self }
     }
 
-    /// The same, except if the function accepts the value among these settings.
+    /// Exempts a value that the function accepts, given all settings.
     #[must_use]
     pub const fn unless(self, is_obeyed: fn(&str, &Settings) -> bool) -> Self {
         Self { is_obeyed, ..self }
@@ -102,13 +105,14 @@ impl NameRule {
 pub struct Remark {
     /// The setting's name.
     pub name: String,
-    /// What ignoring it does.
+    /// The harm of ignoring it.
     pub harm: Harm,
     /// What is wrong, and what to do.
     pub message: String,
 }
 
-/// `defined` has the settings of the connector and those that Connect defines for it.
+/// Returns a remark for each setting that would be ignored. `defined` has the settings of the
+/// connector and those that Connect defines for it.
 pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Settings) -> Vec<Remark> {
     let rule_for = |name: &str| rules.iter().find(|rule| covers(rule.names, name));
     let is_of_converter = |name: &str| {
@@ -122,6 +126,7 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
                 .any(|listed| Some(listed.trim()) == alias)
         })
     };
+
     let remark = |(name, value): (&String, &String)| {
         let renamed = defined
             .settings()
@@ -148,7 +153,7 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
                 ),
                 Some(meant) => {
                     let hides = meant == TRANSFORMS
-                        || rule_for(meant).is_some_and(|it| it.harm == Harm::Exposes);
+                        || rule_for(meant).is_some_and(|rule| rule.harm == Harm::Exposes);
                     let harm = if hides { Harm::Exposes } else { Harm::Misleads };
                     (
                         harm,
@@ -157,12 +162,14 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
                 }
             },
         };
+
         Some(Remark {
             name: name.clone(),
             harm,
             message,
         })
     };
+
     settings.iter().filter_map(remark).collect()
 }
 
@@ -180,6 +187,7 @@ fn resembled<'n>(name: &str, defined: &'n ConfigDef, rules: &[NameRule]) -> Opti
     if name.starts_with(['_', '#', '/']) {
         return None;
     }
+
     let plain = name.trim().to_lowercase().replace(['_', '-'], ".");
     let ruled = rules
         .iter()
@@ -191,6 +199,7 @@ fn resembled<'n>(name: &str, defined: &'n ConfigDef, rules: &[NameRule]) -> Opti
         .map(|setting| setting.name())
         .collect();
     names.extend(ruled.copied());
+
     let prefixed = names.iter().copied().find(|known| {
         known.strip_suffix('*').is_some_and(|prefix| {
             plain

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::Settings;
 
-/// What is shown in the place of a secret.
+/// The text that is shown instead of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
 const SHORT_BYTES_MAX: usize = 5;
@@ -35,6 +35,7 @@ pub fn is_secret(name: &str, value: &str) -> bool {
     if matches!(value.trim(), "true" | "false") {
         return false;
     }
+
     SECRET_WORDS.iter().any(|word| name.contains(word))
         || name.ends_with("key")
         || ["password=", "pwd=", "key=", "secret=", "token="]
@@ -64,11 +65,12 @@ impl Secrets {
                     .push(std::mem::replace(value, HIDDEN.to_owned()));
             }
         }
+
         secrets.values.sort_by_key(|secret| Reverse(secret.len()));
         secrets
     }
 
-    /// Returns the settings with [`HIDDEN`] in the place of each secret.
+    /// Returns the settings with [`HIDDEN`] instead of each secret.
     pub fn shown(&self) -> &Settings {
         &self.shown
     }

@@ -27,20 +27,19 @@ pub struct Report {
 impl Report {
     /// Adds a problem to a setting, which may be one that is not defined.
     ///
-    /// A connector's own `validate` uses it for what no single setting can say: two that exclude each other,
-    /// a server that cannot be reached.
+    /// A connector's own `validate` uses it for problems that no single setting shows, such as two
+    /// settings that exclude each other, or a server that cannot be reached.
     pub fn error(&mut self, name: &str, message: impl Into<String>) {
-        let index = self
-            .values
-            .iter()
-            .position(|value| value.name == name)
-            .unwrap_or_else(|| {
+        let index = match self.values.iter().position(|value| value.name == name) {
+            Some(index) => index,
+            None => {
                 self.values.push(ConfigValue {
                     name: name.to_owned(),
                     ..ConfigValue::default()
                 });
                 self.values.len() - 1
-            });
+            }
+        };
         self.values[index].errors.push(message.into());
     }
 
@@ -57,6 +56,7 @@ impl Report {
         else {
             return;
         };
+
         let message = error.to_string();
         let name = message
             .split([' ', ':', '=', ','])
@@ -64,19 +64,19 @@ impl Report {
         self.error(name.unwrap_or("connector.class"), &message);
     }
 
-    /// All settings in the order of their definition.
+    /// Returns all settings in the order of their definition.
     pub fn values(&self) -> &[ConfigValue] {
         &self.values
     }
 
-    /// How many problems there are.
+    /// Returns the number of problems.
     pub fn error_count(&self) -> usize {
         self.values.iter().map(|value| value.errors.len()).sum()
     }
 }
 
 impl ConfigDef {
-    /// Reads and checks every defined setting. A value of `None` is a null that somebody wrote.
+    /// Reads and checks every defined setting. A value of `None` is an explicit null.
     pub fn validate(&self, settings: &BTreeMap<String, Option<String>>) -> Report {
         Report {
             values: self
@@ -93,14 +93,16 @@ impl Setting {
         let mut errors = Vec::new();
         let value = match self.given(settings) {
             Some(None) => None,
-            given => self
-                .read(given.and_then(Option::as_deref))
-                .unwrap_or_else(|problem| {
+            given => match self.read(given.and_then(Option::as_deref)) {
+                Ok(value) => value,
+                Err(problem) => {
                     errors.push(problem);
                     None
-                }),
+                }
+            },
         };
         errors.extend(self.run_checks(value.as_deref()).err());
+
         ConfigValue {
             name: self.name.clone(),
             value,

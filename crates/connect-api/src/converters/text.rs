@@ -41,7 +41,8 @@ impl ConverterPlugin for StringConverter {
         let mut encoding = Setting::string("converter.encoding")
             .default("UTF-8")
             .importance(Importance::High);
-        (encoding.width, encoding.display_name) = (Width::Medium, "Encoding".to_owned());
+        encoding.width = Width::Medium;
+        encoding.display_name = "Encoding".to_owned();
         base_config()
             .define(encoding.doc("UTF-8, UTF-16, UTF-16BE, UTF-16LE, ISO-8859-1 or US-ASCII."))
     }
@@ -124,6 +125,7 @@ impl Charset {
                 .collect();
             String::from_utf16_lossy(&units)
         };
+
         match (self, bytes) {
             // Validation alone is several times faster than the lossy conversion.
             (Self::Utf8, _) => str::from_utf8(bytes)

@@ -55,17 +55,17 @@ pub(super) const MONTHS: [&str; 12] = [
 ];
 
 impl Civil {
-    /// The weekday's English name.
+    /// Returns the weekday's English name.
     pub fn weekday_name(&self) -> &'static str {
         WEEKDAYS[self.weekday as usize % 7]
     }
 
-    /// The month's English name.
+    /// Returns the month's English name.
     pub fn month_name(&self) -> &'static str {
         MONTHS[(self.month as usize + 11) % 12]
     }
 
-    /// The day's number in its year, from 1.
+    /// Returns the day's number in its year, from 1.
     pub fn day_of_year(&self) -> i64 {
         days_from_civil(self.year, self.month.into(), self.day.into())
             - days_from_civil(self.year, 1, 1)
@@ -73,7 +73,7 @@ impl Civil {
     }
 }
 
-/// The moment this many milliseconds after the beginning of 1970.
+/// Returns the moment this many milliseconds after the beginning of 1970.
 pub fn civil_from_ms(ms: i64) -> Civil {
     let days = ms.div_euclid(DAY_MS);
     let of_day = ms.rem_euclid(DAY_MS);
@@ -86,11 +86,13 @@ pub fn civil_from_ms(ms: i64) -> Civil {
         minute: (of_day / 60_000 % 60) as u32,
         second: (of_day / 1000 % 60) as u32,
         ms: (of_day % 1000) as u32,
+        // 1 January 1970 was a Thursday.
         weekday: (days + 3).rem_euclid(7) as u32,
     }
 }
 
-/// Milliseconds since 1970 of a moment. Numbers beyond their range count on: February 30 is March 1 or 2.
+/// Returns the milliseconds since 1970 of a moment. Numbers beyond their range roll over: February
+/// 30 is March 1 or 2.
 pub fn ms_from_civil(year: i64, month: i64, day: i64, [hour, minute, second, ms]: [i64; 4]) -> i64 {
     let days = days_from_civil(year, month, day);
     days * DAY_MS + hour * 3_600_000 + minute * 60_000 + second * 1000 + ms

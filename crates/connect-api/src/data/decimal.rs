@@ -22,12 +22,11 @@ pub struct Decimal {
     scale: i32,
 }
 
-/// Digits that a text may have, its exponent written out. Beyond that it is an attack on memory, not a
-/// number.
+/// The most digits that a text may have with its exponent written out. The bound protects memory.
 const DIGITS_MAX: i64 = 100_000;
 
 impl Decimal {
-    /// `unscaled` divided by ten to the power of `scale`.
+    /// Returns `unscaled` divided by ten to the power of `scale`.
     pub fn new(unscaled: impl Into<BigInt>, scale: i32) -> Self {
         Self {
             unscaled: unscaled.into(),
@@ -35,7 +34,8 @@ impl Decimal {
         }
     }
 
-    /// From Kafka's stored form: the unscaled number's two's complement, most significant byte first.
+    /// Reads Kafka's stored form: the unscaled number's two's complement, most significant byte
+    /// first.
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Self {
         Self {
             unscaled: BigInt::from_signed_bytes_be(bytes),
@@ -43,7 +43,7 @@ impl Decimal {
         }
     }
 
-    /// The unscaled number's two's complement, most significant byte first.
+    /// Returns the unscaled number's two's complement, most significant byte first.
     pub fn to_bytes(&self) -> Vec<u8> {
         let Ok(small) = i64::try_from(&self.unscaled) else {
             return self.unscaled.to_signed_bytes_be();
@@ -52,22 +52,23 @@ impl Decimal {
         small.to_be_bytes()[(sign_bits - 1) / 8..].to_vec()
     }
 
-    /// How many digits stand after the point.
+    /// Returns the number of digits after the point.
     pub fn scale(&self) -> i32 {
         self.scale
     }
 
-    /// The number without its point.
+    /// Returns the number without its point.
     pub fn unscaled(&self) -> &BigInt {
         &self.unscaled
     }
 
-    /// The same number with another scale; `None` if digits would be lost.
+    /// Returns this number with another scale; `None` if digits would be lost.
     pub fn with_scale(&self, scale: i32) -> Option<Self> {
         let more = i64::from(scale) - i64::from(self.scale);
         if more == 0 || more.abs() > DIGITS_MAX {
             return (more == 0).then(|| self.clone());
         }
+
         let factor = BigInt::from(10).pow(more.unsigned_abs() as u32);
         if more >= 0 {
             return Some(Self {
@@ -82,7 +83,7 @@ impl Decimal {
         })
     }
 
-    /// The number without what stands after the point.
+    /// Returns the number without its fraction.
     pub fn to_integer(&self) -> BigInt {
         let power = BigInt::from(10).pow(self.scale.unsigned_abs().min(DIGITS_MAX as u32));
         if self.scale >= 0 {
@@ -92,14 +93,15 @@ impl Decimal {
         }
     }
 
-    /// The nearest double.
+    /// Returns the nearest double.
     pub fn to_f64(&self) -> f64 {
         format!("{}e{}", self.unscaled, -i64::from(self.scale))
             .parse()
             .unwrap_or(f64::NAN)
     }
 
-    /// The number without an exponent, as in `0.00000012`, unless that takes more than 100,000 zeros.
+    /// Returns the number without an exponent, as in `0.00000012`, unless that takes more than
+    /// 100,000 zeros.
     pub fn to_plain_string(&self) -> String {
         let (sign, digits) = self.digits();
         if i64::from(self.scale).abs() > DIGITS_MAX {
@@ -113,6 +115,7 @@ impl Decimal {
             };
             return format!("{sign}{digits}{}", "0".repeat(zeros));
         }
+
         let scale = self.scale as usize;
         let padded = format!("{digits:0>width$}", width = scale + 1);
         let point = padded.len() - scale;
@@ -137,6 +140,7 @@ impl fmt::Display for Decimal {
         if self.scale >= 0 && exponent >= -6 {
             return f.write_str(&self.to_plain_string());
         }
+
         let point = if digits.len() > 1 { "." } else { "" };
         write!(f, "{sign}{}{point}{}", &digits[..1], &digits[1..])?;
         if exponent == 0 {
@@ -160,6 +164,7 @@ fn parse(text: &str) -> Option<Decimal> {
         Some(at) => (&text[..at], text[at + 1..].parse::<i32>().ok()?),
         None => (text, 0),
     };
+
     let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let digits = || whole.bytes().chain(fraction.bytes());
@@ -167,6 +172,7 @@ fn parse(text: &str) -> Option<Decimal> {
     if !(1..=DIGITS_MAX).contains(&count) || !digits().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let unscaled: BigInt = if count <= u64::MAX.ilog10().into() {
         digits()
             .fold(0, |number: u64, digit| {

@@ -16,7 +16,7 @@ pub struct Digits {
 }
 
 impl Digits {
-    /// `None` unless the text is digits with an optional sign, point and exponent.
+    /// Parses a number; `None` unless the text is digits with an optional sign, point and exponent.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.strip_prefix(['-', '+']).unwrap_or(text);
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
@@ -25,6 +25,7 @@ impl Digits {
         if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
+
         let exponent = i64::from(exponent.parse::<i32>().ok()?);
         let significant = all.trim_matches('0');
         let zeros = all.len() - all.trim_end_matches('0').len();
@@ -39,7 +40,7 @@ impl Digits {
         })
     }
 
-    /// Returns the digits that it needs after the point; negative for a multiple of ten.
+    /// Returns how many digits the number needs after the point; negative for a multiple of ten.
     pub fn scale(&self) -> i64 {
         -self.exponent
     }
@@ -53,7 +54,8 @@ impl Digits {
                 .is_ok_and(|float: f64| self.is_print_of(float, 17))
     }
 
-    /// The same for a float of 32 bits, which may also have been widened to a double.
+    /// Like [`fits_f64`](Self::fits_f64), for a float of 32 bits, which may also have been widened
+    /// to a double.
     pub fn fits_f32(&self) -> bool {
         self.is_short(f32::DIGITS, 30)
             || self.text().parse().is_ok_and(|float: f32| {

@@ -118,8 +118,8 @@ fn separated<T>(
     Ok(())
 }
 
-/// Java prints an array's identity, which says nothing; a number made of its content at least tells two
-/// apart.
+/// Java prints an array's identity hash. A hash of the content replaces it here, which at least
+/// tells two arrays apart.
 fn identity(bytes: &[u8]) -> u32 {
     bytes.iter().fold(1, |hash: u32, byte| {
         hash.wrapping_mul(31).wrapping_add(u32::from(*byte))
@@ -155,8 +155,8 @@ fn special_text(value: f64) -> String {
     .to_owned()
 }
 
-/// From the shortest digits as in `-1.25e-7`. Java writes numbers from a thousandth to ten million without an
-/// exponent.
+/// Converts the shortest digits, as in `-1.25e-7`, to Java's form. Java writes numbers from a
+/// thousandth to ten million without an exponent.
 fn number_text(scientific: &str) -> String {
     let (sign, scientific) = scientific
         .strip_prefix('-')
@@ -167,6 +167,7 @@ fn number_text(scientific: &str) -> String {
     if digits == "0" {
         return format!("{sign}0.0");
     }
+
     let or_zero = |text: &str| {
         if text.is_empty() {
             "0".to_owned()

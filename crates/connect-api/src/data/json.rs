@@ -50,7 +50,7 @@ pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
         } else if byte == b'-' || byte.is_ascii_digit() {
             at += json[at..]
                 .iter()
-                .take_while(|it| matches!(it, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'))
+                .take_while(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'))
                 .count();
             // In quotes, a number would be a valid name of a member.
             if is_long(&json[start..at]) && !json[at..].trim_ascii_start().starts_with(b":") {
@@ -59,6 +59,7 @@ pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
             }
         }
     }
+
     if copied == 0 {
         Cow::Borrowed(json)
     } else {
@@ -117,6 +118,7 @@ pub fn to_unquoted(value: &Value) -> String {
             at.hour, at.minute, at.second, at.ms
         )
     };
+
     match value {
         Value::String(text) => text.clone(),
         Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes),

@@ -26,7 +26,7 @@ const fn is_escaped(byte: u8) -> bool {
     (byte < 0x20) | (byte == b'"') | (byte == b'\\') | (byte >= 0xf0)
 }
 
-/// Returns the place of the first byte that needs an escape.
+/// Returns the index of the first byte that needs an escape.
 #[inline]
 pub(crate) fn find_escaped(text: &str) -> Option<usize> {
     const TABLE: [bool; 256] = {
@@ -38,11 +38,12 @@ pub(crate) fn find_escaped(text: &str) -> Option<usize> {
         }
         table
     };
+
     // Without an early exit, the bytes of a chunk are tested at once.
     let is_plain = |chunk: &&[u8; 16]| {
         chunk
             .iter()
-            .fold(0, |found, it| found | u8::from(is_escaped(*it)))
+            .fold(0, |found, byte| found | u8::from(is_escaped(*byte)))
             == 0
     };
     let start = 16
@@ -53,6 +54,7 @@ pub(crate) fn find_escaped(text: &str) -> Option<usize> {
             .iter()
             .take_while(is_plain)
             .count();
+
     text.as_bytes()[start..]
         .iter()
         .position(|byte| TABLE[usize::from(*byte)])

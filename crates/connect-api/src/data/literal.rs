@@ -85,11 +85,15 @@ struct Tokens<'t>(&'t str);
 impl<'t> Tokens<'t> {
     fn next(&mut self) -> Option<&'t str> {
         let mut is_escaped = false;
-        let mark = self.0.bytes().position(|byte| {
-            let is_mark = !is_escaped && b":,{}[]\"".contains(&byte);
+        let mut mark = None;
+        for (at, byte) in self.0.bytes().enumerate() {
+            if !is_escaped && b":,{}[]\"".contains(&byte) {
+                mark = Some(at);
+                break;
+            }
             is_escaped = byte == b'\\' && !is_escaped;
-            is_mark
-        });
+        }
+
         let (token, rest) = self.0.split_at(mark.map_or(self.0.len(), |at| at.max(1)));
         self.0 = rest;
         Some(token).filter(|token| !token.is_empty())
@@ -120,6 +124,7 @@ impl<'t> Tokens<'t> {
         if self.accept("{") {
             return self.map(depth + 1);
         }
+
         let token = self.next()?.trim();
         let is_whole = depth > 0 || self.0.is_empty();
         match token {
@@ -139,7 +144,9 @@ impl<'t> Tokens<'t> {
     fn time_with_colons(&mut self, head: &str) -> Option<SchemaAndValue> {
         let mut ahead = *self;
         let tail: String = (0..4).map(|_| ahead.next()).collect::<Option<_>>()?;
-        temporal(&format!("{head}{tail}")).inspect(|_| *self = ahead)
+        let parsed = temporal(&format!("{head}{tail}"))?;
+        *self = ahead;
+        Some(parsed)
     }
 
     fn quoted(&mut self) -> SchemaAndValue {
@@ -156,6 +163,7 @@ impl<'t> Tokens<'t> {
                 return None;
             }
         }
+
         let schema = widest(&items);
         let items = widened(items, schema.as_ref())?;
         Some(SchemaAndValue::new(
@@ -168,13 +176,15 @@ impl<'t> Tokens<'t> {
         let mut keys = Vec::new();
         let mut values = Vec::new();
         while !self.accept("}") {
-            keys.push(
-                self.value(depth)
-                    .filter(|key| !key.value.is_null() && self.accept(":"))?,
-            );
+            let key = self.value(depth)?;
+            if key.value.is_null() || !self.accept(":") {
+                return None;
+            }
+            keys.push(key);
             values.push(self.value(depth)?);
             self.accept(",");
         }
+
         let schema = match (widest(&keys), widest(&values)) {
             (Some(keys), Some(values)) => Schema::map(keys, values),
             (Some(keys), None) => Schema::map_of_keys(keys),
@@ -237,6 +247,7 @@ fn number(text: &str) -> Option<SchemaAndValue> {
             .and_then(|whole| i64::try_from(whole.unscaled()).ok()),
         _ => None,
     };
+
     let scale = decimal.scale();
     let exact = Value::Decimal(decimal);
     let narrowest = WIDTHS.into_iter().find_map(|kind| {

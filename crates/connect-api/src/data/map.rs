@@ -44,19 +44,19 @@ impl MapModel {
 }
 
 impl Map {
-    /// An empty map.
+    /// Returns an empty map.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The value of this text key.
+    /// Returns the value of this text key.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.iter()
             .find(|(known, _)| known.as_str() == Some(key))
             .map(|(_, value)| value)
     }
 
-    /// The value of this key.
+    /// Returns the value of this key.
     pub fn get_value(&self, key: &Value) -> Option<&Value> {
         self.iter()
             .find(|(known, _)| *known == key)
@@ -77,7 +77,7 @@ impl Map {
         }
     }
 
-    /// Takes out the value of this text key.
+    /// Removes and returns the value of this text key.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let index = self
             .iter()
@@ -85,12 +85,13 @@ impl Map {
         Some(self.own().remove(index).1)
     }
 
-    /// Collects pairs whose keys may repeat: a key keeps its first place and its last value.
+    /// Collects pairs whose keys may repeat: a key keeps its first position and its last value.
     pub fn merged(pairs: impl IntoIterator<Item = (Value, Value)>) -> Self {
         /// Up to this many pairs, a search is faster than an index.
         const SEARCHED_MAX: usize = 32;
         let pairs: Vec<_> = pairs.into_iter().collect();
         let is_small = pairs.len() <= SEARCHED_MAX;
+
         let mut map = Self(Pairs::Own(Vec::with_capacity(pairs.len())));
         let mut places = HashMap::new();
         for (key, value) in pairs {
@@ -100,7 +101,7 @@ impl Map {
             }
             let place = *places.entry(format!("{key:?}")).or_insert(map.len());
             match map.own().get_mut(place) {
-                Some(pair) => pair.1 = value,
+                Some((_, earlier)) => *earlier = value,
                 None => map.own().push((key, value)),
             }
         }
@@ -130,7 +131,7 @@ impl Map {
         self
     }
 
-    /// All pairs in their order.
+    /// Returns all pairs in their order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Value, &Value)> {
         let (pairs, values) = self.parts();
         pairs.iter().enumerate().map(|(index, (key, value))| {
@@ -144,12 +145,12 @@ impl Map {
         })
     }
 
-    /// How many pairs there are.
+    /// Returns the number of pairs.
     pub fn len(&self) -> usize {
         self.parts().0.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no pairs.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -38,14 +38,14 @@ pub(crate) const DEPTH_MAX: usize = 128;
 /// A value with the schema that describes it; `schema` is `None` for data without one.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct SchemaAndValue {
-    /// What the value means.
+    /// The description of the value.
     pub schema: Option<Schema>,
     /// The data.
     pub value: Value,
 }
 
 impl SchemaAndValue {
-    /// A value with its schema.
+    /// Returns a value with its schema.
     pub fn new(schema: Schema, value: impl Into<Value>) -> Self {
         Self {
             schema: Some(schema),
@@ -53,7 +53,7 @@ impl SchemaAndValue {
         }
     }
 
-    /// A value without a schema.
+    /// Returns a value without a schema.
     pub fn schemaless(value: impl Into<Value>) -> Self {
         Self {
             schema: None,
@@ -61,7 +61,8 @@ impl SchemaAndValue {
         }
     }
 
-    /// Neither schema nor value: the key of a record without one, or the value of a tombstone.
+    /// Returns neither schema nor value: the key of a record without one, or the value of a
+    /// tombstone.
     pub fn null() -> Self {
         Self::default()
     }

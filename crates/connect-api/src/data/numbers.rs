@@ -16,6 +16,7 @@ pub(crate) fn convert(value: &Value, target: Type) -> Option<Value> {
         Value::Float32(_) | Value::Float64(_) => Some((value.as_f64()? as i32).into()),
         _ => value.as_i64(),
     };
+
     Some(match (target, value) {
         (Type::Int8, _) => Value::Int8(whole()? as i8),
         (Type::Int16, _) => Value::Int16(whole()? as i16),

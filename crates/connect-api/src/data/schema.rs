@@ -20,7 +20,7 @@ pub const TIMESTAMP: &str = "org.apache.kafka.connect.data.Timestamp";
 /// Name of the logical type for exact decimals: bytes, with the parameter `scale`.
 pub const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 
-/// What a value physically is.
+/// The physical type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[allow(missing_docs)]
 pub enum Type {
@@ -63,7 +63,7 @@ impl Type {
             .find(|kind| kind.name() == name)
     }
 
-    /// The name in lower case, as in `int32`.
+    /// Returns the name in lower case, as in `int32`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Int8 => "int8",
@@ -170,7 +170,8 @@ impl Schema {
         string String, bytes Bytes
     );
 
-    /// A required value of this type. Arrays and maps made like this say nothing of what they hold.
+    /// Returns a required value of this type. Arrays and maps made like this say nothing of what
+    /// they hold.
     pub fn new(kind: Type) -> Self {
         Self(Arc::new(Definition {
             kind,
@@ -188,17 +189,17 @@ impl Schema {
         }))
     }
 
-    /// A struct without fields; add them with [`Schema::field`].
+    /// Returns a struct without fields; add them with [`Schema::field`].
     pub fn structure() -> Self {
         Self::new(Type::Struct)
     }
 
-    /// An array of such items.
+    /// Returns an array of such items.
     pub fn array(items: Self) -> Self {
         Self::new(Type::Array).changed(|definition| definition.values = Some(items))
     }
 
-    /// A map from such keys to such values.
+    /// Returns a map from such keys to such values.
     pub fn map(keys: Self, values: Self) -> Self {
         Self::new(Type::Map).changed(|definition| {
             definition.keys = Some(keys);
@@ -206,22 +207,23 @@ impl Schema {
         })
     }
 
-    /// A calendar day; its values are [`Value::Date`].
+    /// Returns a calendar day; its values are [`Value::Date`].
     pub fn date() -> Self {
         Self::int32().named(DATE).version(1)
     }
 
-    /// A time of day; its values are [`Value::Time`].
+    /// Returns a time of day; its values are [`Value::Time`].
     pub fn time() -> Self {
         Self::int32().named(TIME).version(1)
     }
 
-    /// A moment; its values are [`Value::Timestamp`].
+    /// Returns a moment; its values are [`Value::Timestamp`].
     pub fn timestamp() -> Self {
         Self::int64().named(TIMESTAMP).version(1)
     }
 
-    /// An exact decimal with this many digits after the point; its values are [`Value::Decimal`].
+    /// Returns an exact decimal with this many digits after the point; its values are
+    /// [`Value::Decimal`].
     pub fn decimal(scale: i32) -> Self {
         Self::bytes()
             .named(DECIMAL)
@@ -229,46 +231,46 @@ impl Schema {
             .parameter("scale", scale.to_string())
     }
 
-    /// The same, but null is allowed.
+    /// Returns this schema with null allowed.
     #[must_use]
     pub fn optional(self) -> Self {
         self.set_optional(true)
     }
 
-    /// The same, optional or not.
+    /// Returns this schema with null allowed or not.
     #[must_use]
     pub fn set_optional(self, is_optional: bool) -> Self {
         self.changed(|definition| definition.is_optional = is_optional)
     }
 
-    /// The same with a value that stands in for null.
+    /// Returns this schema with a default, which replaces null.
     #[must_use]
     pub fn with_default(self, value: impl Into<Value>) -> Self {
         let value = value.into();
         self.changed(|definition| definition.default = Some(value))
     }
 
-    /// The same with a name.
+    /// Returns this schema with a name.
     #[must_use]
     pub fn named(self, name: impl Into<String>) -> Self {
         let name = name.into();
         self.changed(|definition| definition.name = Some(name))
     }
 
-    /// The same with a version.
+    /// Returns this schema with a version.
     #[must_use]
     pub fn version(self, version: i32) -> Self {
         self.changed(|definition| definition.version = Some(version))
     }
 
-    /// The same with a description.
+    /// Returns this schema with a description.
     #[must_use]
     pub fn doc(self, doc: impl Into<String>) -> Self {
         let doc = doc.into();
         self.changed(|definition| definition.doc = Some(doc))
     }
 
-    /// The same with one more parameter.
+    /// Returns this schema with one more parameter.
     #[must_use]
     pub fn parameter(self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let name = name.into();
@@ -280,7 +282,7 @@ impl Schema {
         })
     }
 
-    /// The same struct with one more field.
+    /// Returns this struct schema with one more field.
     #[must_use]
     pub fn field(self, name: impl Into<String>, schema: Self) -> Self {
         let name = name.into();
@@ -314,7 +316,7 @@ impl Schema {
         })
     }
 
-    /// A map with such keys, whose values may be of any type.
+    /// Returns a map with such keys, whose values may be of any type.
     pub fn map_of_keys(keys: Self) -> Self {
         Self::new(Type::Map).changed(|definition| definition.keys = Some(keys))
     }
@@ -334,8 +336,8 @@ impl Schema {
         })
     }
 
-    /// Whether a struct belongs to this schema. The default is older than the schema that holds it, so its
-    /// own differs.
+    /// Whether a struct belongs to this schema. A default was built before the schema that holds
+    /// it, so its own schema differs.
     pub(crate) fn describes(&self, value: &super::Struct) -> bool {
         value.schema() == self || self.default_value().and_then(Value::as_struct) == Some(value)
     }
@@ -345,7 +347,7 @@ impl Schema {
         self
     }
 
-    /// The physical type.
+    /// Returns the physical type.
     pub fn kind(&self) -> Type {
         self.0.kind
     }
@@ -355,32 +357,33 @@ impl Schema {
         self.0.is_optional
     }
 
-    /// What stands in for null.
+    /// Returns the default, which replaces null.
     pub fn default_value(&self) -> Option<&Value> {
         self.0.default.as_ref()
     }
 
-    /// The name, which for logical types says what the value means.
+    /// Returns the name, which for logical types says what the value means.
     pub fn name(&self) -> Option<&str> {
         self.0.name.as_deref()
     }
 
-    /// The version, if it has one.
+    /// Returns the version, if it has one.
     pub fn schema_version(&self) -> Option<i32> {
         self.0.version
     }
 
-    /// The description.
+    /// Returns the description.
     pub fn documentation(&self) -> Option<&str> {
         self.0.doc.as_deref()
     }
 
-    /// Further properties, such as a decimal's `scale`.
+    /// Returns further properties, such as a decimal's `scale`.
     pub fn parameters(&self) -> &BTreeMap<String, String> {
         &self.0.parameters
     }
 
-    /// The parameters in the order in which they were added, which for an enum is that of its symbols.
+    /// Returns the parameters in the order in which they were added, which for an enum is that of
+    /// its symbols.
     pub fn parameters_in_order(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0
             .parameter_order
@@ -389,7 +392,7 @@ impl Schema {
             .map(|name| (name.as_str(), self.0.parameters[name].as_str()))
     }
 
-    /// The fields of a struct, in their order.
+    /// Returns the fields of a struct, in their order.
     pub fn fields(&self) -> &[Field] {
         &self.0.fields
     }
@@ -398,33 +401,33 @@ impl Schema {
         &self.0.labels
     }
 
-    /// Where the field of this name stands in a struct.
+    /// Returns the index of the field of this name in a struct.
     pub fn field_index(&self, name: &str) -> Option<usize> {
         self.0.fields.iter().position(|field| field.name == name)
     }
 
-    /// The schema of the field of this name.
+    /// Returns the schema of the field of this name.
     pub fn field_schema(&self, name: &str) -> Option<&Self> {
         self.field_index(name)
             .map(|index| &self.0.fields[index].schema)
     }
 
-    /// The schema of a map's keys.
+    /// Returns the schema of a map's keys.
     pub fn key_schema(&self) -> Option<&Self> {
         self.0.keys.as_ref()
     }
 
-    /// The schema of a map's values or an array's items.
+    /// Returns the schema of a map's values or an array's items.
     pub fn value_schema(&self) -> Option<&Self> {
         self.0.values.as_ref()
     }
 
-    /// Whether both are the same object, so that what was worked out for one holds for the other.
+    /// Whether both are the same object, so that anything derived from one holds for the other.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// The digits after the point of a decimal schema.
+    /// Returns the digits after the point of a decimal schema.
     pub fn scale(&self) -> Option<i32> {
         self.0.parameters.get("scale")?.parse().ok()
     }

@@ -35,6 +35,7 @@ impl<T: Clone> SchemaCache<T> {
             entries[index].0 = schema.clone();
             return Ok(entries[index].1.clone());
         }
+
         let derived = derive()?;
         entries.push_front((schema.clone(), derived.clone()));
         entries.truncate(self.capacity);

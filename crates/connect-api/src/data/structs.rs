@@ -20,7 +20,7 @@ pub struct Struct {
 }
 
 impl Struct {
-    /// A struct whose fields are all null.
+    /// Returns a struct whose fields are all null.
     pub fn new(schema: &Schema) -> Self {
         Self {
             schema: schema.clone(),
@@ -28,7 +28,8 @@ impl Struct {
         }
     }
 
-    /// A struct with these values, which must be as many as the schema has fields. They are not validated.
+    /// Returns a struct with these values, which must be as many as the schema has fields. They are
+    /// not validated.
     pub fn from_values(schema: &Schema, values: Vec<Value>) -> Self {
         assert_eq!(
             schema.fields().len(),
@@ -41,7 +42,7 @@ impl Struct {
         }
     }
 
-    /// The same with this field set.
+    /// Returns this struct with the field set.
     pub fn with(mut self, field: &str, value: impl Into<Value>) -> Result<Self, Error> {
         self.put(field, value)?;
         Ok(self)
@@ -58,36 +59,37 @@ impl Struct {
         Ok(())
     }
 
-    /// The schema.
+    /// Returns the schema.
     pub fn schema(&self) -> &Schema {
         &self.schema
     }
 
-    /// All values in the order of the fields, null where nothing was set.
+    /// Returns all values in the order of the fields, null where nothing was set.
     pub fn values(&self) -> &[Value] {
         &self.values
     }
 
-    /// All values in the order of the fields.
+    /// Returns all values in the order of the fields.
     pub fn into_values(self) -> Vec<Value> {
         self.values
     }
 
-    /// A field's value, or its schema's default if it is null. `None` if there is no such field.
+    /// Returns a field's value, or its schema's default if it is null. `None` if there is no such
+    /// field.
     pub fn get(&self, field: &str) -> Option<&Value> {
         self.schema
             .field_index(field)
             .map(|index| self.value_at(index))
     }
 
-    /// A field's value as it was set. `None` if there is no such field.
+    /// Returns a field's value as it was set. `None` if there is no such field.
     pub fn get_without_default(&self, field: &str) -> Option<&Value> {
         self.schema
             .field_index(field)
             .map(|index| &self.values[index])
     }
 
-    /// The value of the field at this place, or its schema's default if it is null.
+    /// Returns the value of the field at this index, or its schema's default if it is null.
     pub fn value_at(&self, index: usize) -> &Value {
         match &self.values[index] {
             Value::Null => self.schema.fields()[index]
@@ -98,7 +100,7 @@ impl Struct {
         }
     }
 
-    /// Fails if a field is null that may not be.
+    /// Fails if a required field is null.
     pub fn validate(&self) -> Result<(), Error> {
         for (field, value) in self.schema.fields().iter().zip(&self.values) {
             if value.is_null()

@@ -24,6 +24,7 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
         );
         return Err(Error::data(message));
     }
+
     if !has_type(schema, value) {
         let name = schema
             .name()
@@ -36,6 +37,7 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
             place()
         )));
     }
+
     match value {
         Value::Struct(value) if !schema.describes(value) => {
             Err(Error::data("Struct schemas do not match."))
@@ -44,19 +46,21 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
         Value::Array(items) => {
             let place = || format!("element of array {}", place());
             let schema = present(schema.value_schema(), &place)?;
-            items
-                .iter()
-                .try_for_each(|item| validate_at(schema, item, &place))
+            for item in items {
+                validate_at(schema, item, &place)?;
+            }
+            Ok(())
         }
         Value::Map(map) => {
             let key_place = || format!("key of map {}", place());
             let value_place = || format!("value of map {}", place());
             let keys = present(schema.key_schema(), &key_place)?;
             let values = present(schema.value_schema(), &value_place)?;
-            map.iter().try_for_each(|(key, value)| {
+            for (key, value) in map.iter() {
                 validate_at(keys, key, &key_place)?;
-                validate_at(values, value, &value_place)
-            })
+                validate_at(values, value, &value_place)?;
+            }
+            Ok(())
         }
         _ => Ok(()),
     }
@@ -81,7 +85,8 @@ fn has_type(schema: &Schema, value: &Value) -> bool {
 }
 
 impl Value {
-    /// The physical type whose schema this value fits. `None` for null and for values of logical types.
+    /// Returns the physical type whose schema this value fits. `None` for null and for values of
+    /// logical types.
     pub fn kind(&self) -> Option<Type> {
         Some(match self {
             Self::Boolean(_) => Type::Boolean,

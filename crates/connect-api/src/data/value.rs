@@ -49,7 +49,7 @@ impl Value {
         matches!(self, Self::Null)
     }
 
-    /// The text, if it is one.
+    /// Returns the text, if it is one.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::String(text) => Some(text),
@@ -57,7 +57,7 @@ impl Value {
         }
     }
 
-    /// The number, if it is an integer of any size.
+    /// Returns the number, if it is an integer of any size.
     pub fn as_i64(&self) -> Option<i64> {
         match *self {
             Self::Int8(number) => Some(number.into()),
@@ -68,7 +68,7 @@ impl Value {
         }
     }
 
-    /// The number, if it is an integer or a float of any size.
+    /// Returns the number, if it is an integer or a float of any size.
     pub fn as_f64(&self) -> Option<f64> {
         match *self {
             Self::Float32(number) => Some(number.into()),
@@ -77,7 +77,7 @@ impl Value {
         }
     }
 
-    /// The truth, if it is a boolean.
+    /// Returns the boolean, if it is one.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Self::Boolean(truth) => Some(*truth),
@@ -85,7 +85,7 @@ impl Value {
         }
     }
 
-    /// The bytes of a text or of bytes.
+    /// Returns the bytes of a text or of bytes.
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Bytes(bytes) => Some(bytes),
@@ -94,7 +94,7 @@ impl Value {
         }
     }
 
-    /// The milliseconds of a date, a time or a timestamp.
+    /// Returns the milliseconds of a date, a time or a timestamp.
     pub fn as_ms(&self) -> Option<i64> {
         match *self {
             Self::Date(ms) | Self::Time(ms) | Self::Timestamp(ms) => Some(ms),
@@ -102,7 +102,7 @@ impl Value {
         }
     }
 
-    /// The field of a struct or the entry of a map with this name.
+    /// Returns the field of a struct or the entry of a map with this name.
     pub fn field(&self, name: &str) -> Option<&Self> {
         match self {
             Self::Struct(value) => value.get(name),
@@ -111,7 +111,7 @@ impl Value {
         }
     }
 
-    /// The struct, if it is one.
+    /// Returns the struct, if it is one.
     pub fn as_struct(&self) -> Option<&Struct> {
         match self {
             Self::Struct(value) => Some(value),
@@ -119,7 +119,7 @@ impl Value {
         }
     }
 
-    /// The map, if it is one.
+    /// Returns the map, if it is one.
     pub fn as_map(&self) -> Option<&Map> {
         match self {
             Self::Map(map) => Some(map),

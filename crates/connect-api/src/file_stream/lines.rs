@@ -11,7 +11,7 @@ const LINE_BYTES_MAX: usize = 64 << 20;
 pub(super) struct Lines<R> {
     input: R,
     chunk: Vec<u8>,
-    /// The beginning of a line whose end is not there yet.
+    /// The beginning of a line whose end has not been read yet.
     pending: Vec<u8>,
     position: i64,
     start: i64,
@@ -38,9 +38,11 @@ impl<R: Read> Lines<R> {
                 self.position
             )));
         }
+
         let count = self.input.read(&mut self.chunk)?;
         let searched = self.pending.len().saturating_sub(1);
         self.pending.extend_from_slice(&self.chunk[..count]);
+
         // A carriage return at the very end may be the first half of a line end.
         let fresh = &self.pending[searched..];
         let last = fresh
@@ -51,6 +53,7 @@ impl<R: Read> Lines<R> {
         let rest = self
             .pending
             .split_off(last.map_or(0, |last| searched + last + 1));
+
         let finished = String::from_utf8(std::mem::replace(&mut self.pending, rest));
         let finished =
             finished.unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
@@ -79,6 +82,7 @@ impl<R: Read> Lines<R> {
         } else {
             line.encode_utf16().count()
         } as i64;
+
         let line = line.trim_end_matches(['\r', '\n']);
         match skipped {
             ..=0 => Some((line.to_owned(), self.position)),

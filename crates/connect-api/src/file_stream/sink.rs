@@ -55,6 +55,7 @@ impl SinkTask for Task {
                 file,
             });
         };
+
         let file = tokio::fs::File::options()
             .create(true)
             .append(true)
@@ -76,6 +77,7 @@ impl SinkTask for Task {
         if records.is_empty() {
             return Ok(());
         }
+
         let mut text = String::new();
         for record in records {
             writeln!(text, "{}", record.value.value).expect("a string takes any text");

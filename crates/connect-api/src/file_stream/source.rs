@@ -68,10 +68,14 @@ impl SourceConnector for FileStreamSource {
                  for input and offsets are not tracked.",
             ));
         }
+
         let problem = offsets
             .iter()
             .find_map(|(partition, offset)| offset_problem(partition, offset.as_ref()?));
-        problem.map_or(Ok(true), |problem| Err(Error::new(problem)))
+        match problem {
+            Some(problem) => Err(Error::new(problem)),
+            None => Ok(true),
+        }
     }
 }
 
@@ -115,6 +119,7 @@ impl SourceTask for Task {
                 .as_i64()
                 .ok_or_else(|| Error::new("Offset position is the incorrect type"))?,
         };
+
         let (sender, chunks) = mpsc::channel(2);
         let name = file.clone();
         std::thread::Builder::new()
@@ -124,6 +129,7 @@ impl SourceTask for Task {
                     let _ = sender.blocking_send(Err(error));
                 }
             })?;
+
         let topic = config.get::<String>("topic")?.into();
         let batch_size = config.get::<i32>("batch.size")?.max(1) as usize;
         Ok(Self {
@@ -150,6 +156,7 @@ impl SourceTask for Task {
                 ))?
                 .into_iter();
         }
+
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let records = self
             .lines
@@ -176,6 +183,7 @@ fn follow(name: Option<&str>, start: i64, sender: &mpsc::Sender<Chunk>) -> io::R
         }),
         None => Box::new(io::stdin()),
     };
+
     let mut lines = Lines::new(TextReader::new(input), start);
     while !sender.is_closed() {
         match lines.read()? {
@@ -199,7 +207,11 @@ impl Read for Growing<'_> {
             if self.file.is_none() && std::fs::exists(self.name)? {
                 self.file = Some(File::open(self.name)?);
             }
-            match self.file.as_mut().map_or(Ok(0), |file| file.read(buffer))? {
+            let count = match &mut self.file {
+                Some(file) => file.read(buffer)?,
+                None => 0,
+            };
+            match count {
                 0 => std::thread::sleep(PAUSE),
                 count => return Ok(count),
             }

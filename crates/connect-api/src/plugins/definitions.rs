@@ -212,7 +212,7 @@ fn sink() -> Vec<Setting> {
     ]
 }
 
-/// The settings that every transform has.
+/// Returns the settings that every transform has.
 pub fn for_any_transform() -> ConfigDef {
     ConfigDef::new()
         .define(
@@ -266,7 +266,12 @@ fn word(name: &str, words: &'static [&'static str]) -> Setting {
 
 fn has_duplicates(list: &str) -> bool {
     let mut seen = BTreeSet::new();
-    !list.split(',').all(|item| seen.insert(item))
+    for item in list.split(',') {
+        if !seen.insert(item) {
+            return true;
+        }
+    }
+    false
 }
 
 fn check_topics(list: Option<&str>) -> Result<(), String> {
@@ -287,6 +292,7 @@ fn check_name(name: &str) -> Result<(), String> {
         .filter(|c| c.is_control())
         .map(|c| u32::from(c).to_string())
         .collect();
+
     match name.len() {
         0 => Err("String may not be empty".to_owned()),
         NAME_BYTES_MAX.. => Err(format!(

@@ -53,8 +53,10 @@ impl Plugin {
         let Some(name) = settings.keys().find(|name| !known.contains(&name.as_str())) else {
             return Ok(());
         };
-        let advice = nearest(name, known, 3)
-            .map_or("remove it".to_owned(), |it| format!("did you mean {it}?"));
+
+        let advice = nearest(name, known, 3).map_or("remove it".to_owned(), |meant| {
+            format!("did you mean {meant}?")
+        });
         Err(Error::config(format!(
             "{name} is no setting of {}; {advice}",
             self.class()

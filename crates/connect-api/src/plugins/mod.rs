@@ -40,7 +40,7 @@ type ConverterFactory = dyn Fn(&Config, bool) -> Result<Arc<dyn Converter>, Erro
 type TransformFactory = dyn Fn(&Config) -> Result<Arc<dyn Transform>, Error> + Send + Sync;
 type PredicateFactory = dyn Fn(&Config) -> Result<Arc<dyn Predicate>, Error> + Send + Sync;
 
-/// What a plug-in is, and how one is made.
+/// The kind of a plug-in, with its factory.
 #[derive(Clone)]
 #[allow(missing_docs)]
 pub enum PluginKind {
@@ -52,40 +52,40 @@ pub enum PluginKind {
 }
 
 impl Plugin {
-    /// A source connector of this class.
+    /// Returns a source connector of this class.
     pub fn source<C: SourceConnector>(class: &str) -> Self {
         Self::new(class, C::config, PluginKind::Source(source::factory::<C>()))
     }
 
-    /// A sink connector of this class.
+    /// Returns a sink connector of this class.
     pub fn sink<C: SinkConnector>(class: &str) -> Self {
         Self::new(class, C::config, PluginKind::Sink(sink::factory::<C>()))
     }
 
-    /// A source connector of this class that runs a [`Reader`].
+    /// Returns a source connector of this class that runs a [`Reader`].
     pub fn reader<R: Reader>(class: &str) -> Self {
         Self::source::<ReaderConnector<R>>(class)
     }
 
-    /// A sink connector of this class that runs a [`Writer`].
+    /// Returns a sink connector of this class that runs a [`Writer`].
     pub fn writer<W: Writer>(class: &str) -> Self {
         Self::sink::<WriterConnector<W>>(class)
     }
 
-    /// A converter of this class.
+    /// Returns a converter of this class.
     pub fn converter<C: ConverterPlugin>(class: &str) -> Self {
         let new =
             |config: &Config, is_key| Ok(Arc::new(C::new(config, is_key)?) as Arc<dyn Converter>);
         Self::new(class, C::config, PluginKind::Converter(Arc::new(new)))
     }
 
-    /// A transform of this class.
+    /// Returns a transform of this class.
     pub fn transform<T: TransformPlugin>(class: &str) -> Self {
         let new = |config: &Config| Ok(Arc::new(T::new(config)?) as Arc<dyn Transform>);
         Self::new(class, T::config, PluginKind::Transform(Arc::new(new)))
     }
 
-    /// A predicate of this class.
+    /// Returns a predicate of this class.
     pub fn predicate<P: PredicatePlugin>(class: &str) -> Self {
         let new = |config: &Config| Ok(Arc::new(P::new(config)?) as Arc<dyn Predicate>);
         Self::new(class, P::config, PluginKind::Predicate(Arc::new(new)))
@@ -112,14 +112,14 @@ impl Plugin {
         }
     }
 
-    /// The same with one more name under which configurations may ask for it.
+    /// Adds a name under which configurations may ask for the plug-in.
     #[must_use]
     pub fn alias(mut self, name: &str) -> Self {
         self.aliases.push(name.to_owned());
         self
     }
 
-    /// The same with a version of its own.
+    /// Sets the plug-in's own version.
     #[must_use]
     pub fn version(self, version: &str) -> Self {
         Self {
@@ -128,9 +128,9 @@ impl Plugin {
         }
     }
 
-    /// The same for a connector that reads only the settings that it defines or that these rules accept. The
-    /// worker then reports every other name, and refuses near misses. A strict transform refuses all names that it
-    /// does not define, and validation creates it.
+    /// Declares that a connector reads only the settings that it defines or that these rules
+    /// accept. The worker then reports every other name, and refuses near misses. A strict
+    /// transform refuses all names that it does not define, and validation creates it.
     #[must_use]
     pub fn strict(self, rules: &'static [NameRule]) -> Self {
         Self {
@@ -151,17 +151,17 @@ impl Plugin {
         )
     }
 
-    /// The class name that tools are shown.
+    /// Returns the class name that tools are shown.
     pub fn class(&self) -> &str {
         &self.class
     }
 
-    /// The version that tools are shown.
+    /// Returns the version that tools are shown.
     pub fn plugin_version(&self) -> &str {
         &self.version
     }
 
-    /// What it is in Kafka's words, such as `source` or `transformation`.
+    /// Returns the kind in Kafka's words, such as `source` or `transformation`.
     pub fn type_name(&self) -> &'static str {
         match self.kind {
             PluginKind::Source(_) => "source",
@@ -177,7 +177,7 @@ impl Plugin {
         matches!(self.kind, PluginKind::Source(_) | PluginKind::Sink(_))
     }
 
-    /// The settings that it accepts.
+    /// Returns the settings that it accepts.
     pub fn config(&self) -> ConfigDef {
         (self.config)()
     }
@@ -196,6 +196,7 @@ impl Plugin {
         if self.class == name || self.aliases.iter().any(|alias| alias == name) {
             return true;
         }
+
         let simple = self.class.rsplit('.').next().unwrap_or(&self.class);
         let is_short = self.is_connector() && simple.strip_suffix("Connector") == Some(name);
         // Transforms need their whole name, as in Kafka.
@@ -223,12 +224,12 @@ pub struct Plugins {
 }
 
 impl Plugins {
-    /// No plug-ins at all.
+    /// Returns an empty set of plug-ins.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// The same with one more. One of the same class is replaced.
+    /// Adds a plug-in. An earlier one of the same class is replaced.
     #[must_use]
     pub fn with(mut self, plugin: Plugin) -> Self {
         self.plugins.retain(|known| known.class != plugin.class);
@@ -236,27 +237,27 @@ impl Plugins {
         self
     }
 
-    /// The same with these as well.
+    /// Adds all of these plug-ins.
     #[must_use]
     pub fn with_all(self, plugins: impl IntoIterator<Item = Plugin>) -> Self {
         plugins.into_iter().fold(self, Self::with)
     }
 
-    /// All of them, by class name.
+    /// Returns all plug-ins, sorted by class name.
     pub fn iter(&self) -> impl Iterator<Item = &Plugin> {
         let mut sorted: Vec<_> = self.plugins.iter().collect();
         sorted.sort_by(|a, b| a.class.cmp(&b.class));
         sorted.into_iter()
     }
 
-    /// The connector of this name.
+    /// Returns the connector of this name.
     pub fn connector(&self, name: &str) -> Option<&Plugin> {
         self.plugins
             .iter()
             .find(|plugin| plugin.is_connector() && plugin.is_named(name))
     }
 
-    /// The plug-in of this name, whatever it is.
+    /// Returns the plug-in of this name, of any kind.
     pub fn any(&self, name: &str) -> Option<&Plugin> {
         self.plugins.iter().find(|plugin| plugin.is_named(name))
     }

@@ -28,6 +28,7 @@ impl VersionRange {
                 intervals: vec![(exactly.clone(), exactly)],
             });
         }
+
         let interval = |part: &str| {
             let part = part.trim_start_matches([',', ' ']);
             let inner = part.strip_prefix(['[', '('])?.strip_suffix([']', ')'])?;
@@ -37,6 +38,7 @@ impl VersionRange {
                 bound(high, part.ends_with(']')),
             ))
         };
+
         let intervals = text
             .split_inclusive([']', ')'])
             .map(interval)
@@ -79,6 +81,7 @@ fn numbers(version: &str) -> Numbers {
         .split(['.', '-'])
         .map_while(|part| part.parse().ok())
         .collect();
+    // Trailing zeros are dropped, so that `1.2` equals `1.2.0`.
     while numbers.pop_if(|last| *last == 0).is_some() {}
     numbers
 }

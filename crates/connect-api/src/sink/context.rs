@@ -1,4 +1,4 @@
-//! What Connect offers to sink connectors and their tasks.
+//! The contexts through which sink connectors and their tasks call Connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::{Error, SinkRecord, Warnings};
 pub struct SinkConnectorContext(ConnectorEvents);
 
 impl SinkConnectorContext {
-    /// A context whose requests nobody answers, for tests of connectors.
+    /// Returns a context whose requests nobody answers, for tests of connectors.
     pub fn detached() -> Self {
         Self::default()
     }
@@ -34,7 +34,7 @@ impl SinkConnectorContext {
         self.0.request_task_reconfiguration();
     }
 
-    /// Tells that the connector cannot go on: its status becomes FAILED.
+    /// Reports that the connector cannot continue: its status becomes FAILED.
     pub fn raise_error(&self, error: Error) {
         self.0.raise_error(error);
     }
@@ -50,7 +50,7 @@ pub struct SinkTaskContext {
     warnings: Warnings,
 }
 
-/// What a task wants of its consumer; the worker carries it out after each call of the task.
+/// A task's requests to its consumer. The worker carries them out after each call of the task.
 #[derive(Debug, Default)]
 #[allow(missing_docs)]
 pub struct Wishes {
@@ -89,7 +89,7 @@ pub enum Question {
 }
 
 impl SinkTaskContext {
-    /// A context without a consumer behind it, for tests of connectors.
+    /// Returns a context without a consumer behind it, for tests of connectors.
     pub fn detached() -> Self {
         Self::new("test", 0, None)
     }
@@ -105,8 +105,9 @@ impl SinkTaskContext {
         }
     }
 
-    /// Takes records that alone are bad, so that the task can go on without them. `None` if the connector has
-    /// neither a dead-letter queue nor `errors.log.enable`: then the task has to fail.
+    /// Returns the reporter for single bad records, so that the task can continue without them.
+    /// `None` if the connector has neither a dead-letter queue nor `errors.log.enable`: then the
+    /// task has to fail.
     pub fn errant_records(&self) -> Option<&ErrantRecordReporter> {
         self.errant.as_ref()
     }
@@ -126,7 +127,7 @@ impl SinkTaskContext {
         }
     }
 
-    /// Reads on from these offsets after the running call.
+    /// Continues reading at these offsets after the running call.
     pub fn seek(&self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) {
         self.wishes.lock().seek.extend(offsets);
     }
@@ -148,8 +149,8 @@ impl SinkTaskContext {
         self.wishes.lock().keeps_offsets = true;
     }
 
-    /// Returns the offset behind all that `put` has been given, the running call included. It also passes
-    /// transaction markers and records that were dropped or skipped. `None` without
+    /// Returns the offset after all records that `put` has been given, the running call included.
+    /// It also passes transaction markers and records that were dropped or skipped. `None` without
     /// [`keep_offsets`](Self::keep_offsets), and until the offset is known.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.wishes.lock().positions.get(partition).copied()
@@ -172,17 +173,17 @@ impl SinkTaskContext {
         self.wishes.lock().is_commit_due = true;
     }
 
-    /// Sets after which time `put` is called again if it now returns a retriable error.
+    /// Sets the delay before `put` is called again if it now returns a retriable error.
     pub fn retry_after(&self, delay: Duration) {
         self.wishes.lock().retry_after = Some(delay);
     }
 
-    /// Reads nothing of these partitions until [`SinkTaskContext::resume`].
+    /// Stops reading these partitions until [`SinkTaskContext::resume`].
     pub fn pause(&self, partitions: &[TopicPartition]) {
         self.wishes.lock().pause.extend(partitions.iter().cloned());
     }
 
-    /// Goes on reading these partitions.
+    /// Resumes reading these partitions.
     pub fn resume(&self, partitions: &[TopicPartition]) {
         self.wishes
             .lock()
@@ -190,7 +191,7 @@ impl SinkTaskContext {
             .retain(|partition| !partitions.contains(partition));
     }
 
-    /// The partitions that are this task's now.
+    /// Returns the partitions that are assigned to this task now.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.wishes.lock().assignment.iter().cloned().collect()
     }
@@ -203,14 +204,14 @@ impl SinkTaskContext {
     ///
     /// # Errors
     ///
-    /// A retriable one if the partitions are lost or the coordinator is away. It works only within `put`, and
-    /// always succeeds in a [detached](Self::detached) context.
+    /// A retriable one if the partitions are lost or the coordinator is unavailable. It works only
+    /// within `put`, and always succeeds in a [detached](Self::detached) context.
     pub async fn confirm_assignment(&self) -> Result<(), Error> {
         self.ask(Question::Assignment).await.map(drop)
     }
 
-    /// Asks a partition's leader for the offset behind its last record. It works only within `put`, and returns
-    /// `None` in a [detached](Self::detached) context.
+    /// Asks a partition's leader for the offset after its last record. It works only within `put`,
+    /// and returns `None` in a [detached](Self::detached) context.
     pub async fn end_offset(&self, partition: &TopicPartition) -> Result<Option<i64>, Error> {
         self.ask(|reply| Question::End(partition.clone(), reply))
             .await
@@ -259,9 +260,9 @@ impl SinkTaskContext {
             .map(Some)
     }
 
-    /// Returns the id of an assigned topic as it was when its partitions were opened; `None` if the brokers are
-    /// too old to tell. A sink that keeps offsets itself stores it, since a topic that was made again or is in
-    /// another cluster has another one.
+    /// Returns the id of an assigned topic as it was when its partitions were opened; `None` if the
+    /// brokers are too old to tell. A sink that keeps offsets itself stores it, since a topic that
+    /// was recreated or is in another cluster has another id.
     pub fn topic_id(&self, topic: &str) -> Option<String> {
         self.wishes.lock().topic_ids.get(topic).cloned()
     }
@@ -271,17 +272,17 @@ impl SinkTaskContext {
         self.wishes.lock().topic_ids.insert(topic.into(), id);
     }
 
-    /// The warnings in the task's status.
+    /// Returns the warnings in the task's status.
     pub fn warnings(&self) -> &Warnings {
         &self.warnings
     }
 
-    /// The connector's name.
+    /// Returns the connector's name.
     pub fn connector(&self) -> &str {
         &self.connector
     }
 
-    /// The task's number among those of its connector.
+    /// Returns the task's number among those of its connector.
     pub fn task(&self) -> usize {
         self.task
     }
@@ -308,8 +309,9 @@ impl ErrantRecordReporter {
         Self(sink)
     }
 
-    /// Reports a record with what is wrong with it. Returns once it is safe in the dead-letter queue, or an
-    /// error if the connector tolerates none (`errors.tolerance=none`): then the task has to fail with it.
+    /// Reports a record with its error. Returns once it is safe in the dead-letter queue, or an
+    /// error if the connector tolerates none (`errors.tolerance=none`): then the task has to fail
+    /// with it.
     pub async fn report(&self, record: SinkRecord, error: Error) -> Result<(), Error> {
         self.0.report(record, error).await
     }

@@ -24,7 +24,8 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
     /// Writes the records.
     type Task: SinkTask;
 
-    /// The settings that the connector accepts, besides those that Connect has for every connector.
+    /// Returns the settings that the connector accepts, besides those that Connect has for every
+    /// connector.
     fn config() -> ConfigDef;
 
     /// Starts the connector with settings that passed validation.
@@ -33,7 +34,7 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
         context: SinkConnectorContext,
     ) -> impl Future<Output = Result<Self, Error>> + Send;
 
-    /// Settings for each task, at most `max_tasks` of them.
+    /// Returns the settings of each task, for at most `max_tasks` tasks.
     fn task_configs(
         &self,
         max_tasks: usize,
@@ -44,7 +45,8 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
         async {}
     }
 
-    /// Adds problems to the report of the single settings: what they contradict, whom they cannot reach.
+    /// Adds problems that no single setting shows to the report, such as a contradiction or an
+    /// unreachable server.
     fn validate(
         _config: &Settings,
         _report: &mut config::Report,
@@ -52,7 +54,7 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
         async {}
     }
 
-    /// Looks at the other side for `klamm connect validate`, and changes nothing there.
+    /// Inspects the other system for `klamm connect validate`, and changes nothing there.
     fn check(_config: Config) -> impl Future<Output = Result<Vec<Problem>, Error>> + Send {
         async { Ok(Vec::new()) }
     }
@@ -84,7 +86,8 @@ pub trait SinkTask: Sized + Send + 'static {
         context: SinkTaskContext,
     ) -> impl Future<Output = Result<Self, Error>> + Send;
 
-    /// These partitions are this task's from now on. A sink that keeps offsets itself seeks here.
+    /// Called when these partitions are assigned to the task. A sink that keeps offsets itself
+    /// seeks here.
     fn open(
         &mut self,
         _partitions: &[TopicPartition],
@@ -92,11 +95,12 @@ pub trait SinkTask: Sized + Send + 'static {
         async { Ok(()) }
     }
 
-    /// Takes records, at once or until the next `flush`. May be called with none, so that a task can do what
-    /// is due.
+    /// Takes records, and writes them at once or by the next `flush`. It may be called without
+    /// records, so that a task can do work that is due.
     ///
-    /// After a [retriable](Error::retriable) error the same records come again, after any other the task
-    /// fails. A record that alone is bad can be handed to [`SinkTaskContext::errant_records`].
+    /// After a [retriable](Error::retriable) error the same records come again. After any other
+    /// error the task fails. A single bad record can be handed to
+    /// [`SinkTaskContext::errant_records`].
     fn put(&mut self, records: Vec<SinkRecord>) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Makes all records taken so far durable.
@@ -118,8 +122,8 @@ pub trait SinkTask: Sized + Send + 'static {
         }
     }
 
-    /// These partitions are given to others. Offsets were committed before, unless the partitions are lost
-    /// already.
+    /// Called when these partitions are revoked. Offsets were committed before, unless the
+    /// partitions are lost already.
     fn close(
         &mut self,
         _partitions: &[TopicPartition],

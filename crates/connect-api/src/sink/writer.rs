@@ -26,13 +26,14 @@ pub trait Writer: Sized + Send + 'static {
     /// The most tasks that may write at once.
     const TASKS_MAX: usize = usize::MAX;
 
-    /// The settings that the connector accepts, besides those that Connect has for every connector.
+    /// Returns the settings that the connector accepts, besides those that Connect has for every
+    /// connector.
     fn config() -> ConfigDef;
 
     /// Checks the settings. Validation calls it too, so it changes nothing and connects to nothing.
     fn new(config: &Config) -> Result<Self, Error>;
 
-    /// Looks at the other side for `klamm connect validate`, and changes nothing there.
+    /// Inspects the other system for `klamm connect validate`, and changes nothing there.
     fn check(self) -> impl Future<Output = Result<Vec<Problem>, Error>> + Send {
         async { Ok(Vec::new()) }
     }
@@ -85,6 +86,7 @@ impl<W: Writer> SinkConnector for WriterConnector<W> {
                     .at_least(1)
                     .doc("First pause; each further one is twice as long."),
             )
+            // Defining the writer's own settings again lets their defaults replace those above.
             .and(W::config())
     }
 
@@ -127,6 +129,7 @@ impl<W: Writer> SinkTask for WriterTask<W> {
         let mut writer = W::new(&config)?;
         writer.attach(&context);
         writer.connect().await?;
+
         Ok(Self {
             writer,
             context,
@@ -144,11 +147,13 @@ impl<W: Writer> SinkTask for WriterTask<W> {
         if let Some((error, _)) = &self.failure {
             return Err(error.clone());
         }
+
         records.retain(|record| {
             self.written
                 .get(&record.origin())
                 .is_none_or(|next| record.offset >= *next)
         });
+
         let mut rest = records.as_slice();
         if let Err(error) = self.write_all(&mut rest).await {
             let done = &records[..records.len() - rest.len()];
@@ -156,26 +161,27 @@ impl<W: Writer> SinkTask for WriterTask<W> {
                 done.iter()
                     .map(|record| (record.origin(), record.offset + 1)),
             );
+
             let error = self.count_retry(error);
             if error.is_retriable() || self.written.is_empty() {
                 return Err(error);
             }
+
             let mut unwritten = Offsets::new();
             for record in rest {
                 unwritten.entry(record.origin()).or_insert(record.offset);
             }
             self.failure = Some((error, unwritten));
         }
+
         self.written.clear();
         Ok(())
     }
 
     async fn pre_commit(&mut self, mut offsets: Offsets) -> Result<Offsets, Error> {
-        offsets.extend(
-            self.failure
-                .iter()
-                .flat_map(|(_, unwritten)| unwritten.clone()),
-        );
+        if let Some((_, unwritten)) = &self.failure {
+            offsets.extend(unwritten.clone());
+        }
         Ok(offsets)
     }
 
@@ -206,6 +212,7 @@ impl<W: Writer> WriterTask<W> {
                     continue;
                 }
             }
+
             self.retries = 0;
             *rest = &rest[batch.len()..];
         }
@@ -220,6 +227,7 @@ impl<W: Writer> WriterTask<W> {
             return Error::new(format!("{error} (after {} retries)", self.retries))
                 .retry_after(error.wait());
         }
+
         let pause = self
             .backoff
             .saturating_mul(2u32.saturating_pow(self.retries));
@@ -230,11 +238,16 @@ impl<W: Writer> WriterTask<W> {
     }
 }
 
+/// Returns the leading records that fit into one write, and at least one record.
 fn first_batch(records: &[SinkRecord], count_max: usize) -> &[SinkRecord] {
     let mut bytes = 0;
-    let fitting = records.iter().take(count_max).take_while(|record| {
+    let mut count = 0;
+    for record in records.iter().take(count_max) {
         bytes += record.value.value.memory_size();
-        bytes <= WRITE_BYTES
-    });
-    &records[..fitting.count().max(1)]
+        if bytes > WRITE_BYTES {
+            break;
+        }
+        count += 1;
+    }
+    &records[..count.max(1)]
 }

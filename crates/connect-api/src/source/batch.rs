@@ -12,7 +12,7 @@ use crate::{Header, Record, RecordMetadata, SourceBatch, SourceRecord};
 pub struct Copied {
     /// Its offset in the partition that it was fetched from.
     pub source_offset: i64,
-    /// The place of the copy.
+    /// The partition, offset and timestamp of the copy.
     pub copy: RecordMetadata,
 }
 
@@ -49,9 +49,9 @@ pub fn unpack(place: &Record, read: &klamm_client::Record<'_>) -> Record {
         timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
         headers: read
             .headers
-            .map(|it| Header {
-                key: it.key_str().into_owned(),
-                value: data(it.value),
+            .map(|header| Header {
+                key: header.key_str().into_owned(),
+                value: data(header.value),
             })
             .collect(),
     }

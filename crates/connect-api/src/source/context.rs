@@ -1,4 +1,4 @@
-//! What Connect offers to source connectors and their tasks.
+//! The contexts through which source connectors and their tasks call Connect.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ type Lookup = dyn Fn(Vec<Map>) -> BoxFuture<'static, Result<Vec<Option<Map>>, Er
 pub struct OffsetReader(Arc<Lookup>);
 
 impl OffsetReader {
-    /// Offsets from wherever this function has them.
+    /// Returns a reader that looks up each offset with this function.
     pub fn new<F>(lookup: impl Fn(Map) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Option<Map>, Error>> + Send + 'static,
@@ -36,7 +36,7 @@ impl OffsetReader {
         Self(lookup)
     }
 
-    /// These offsets and no others, for tests of connectors.
+    /// Returns a reader that has only these offsets, for tests of connectors.
     pub fn fixed(offsets: impl IntoIterator<Item = (Map, Map)>) -> Self {
         let offsets: Arc<Vec<(Map, Map)>> = Arc::new(offsets.into_iter().collect());
         Self::new(move |partition| {
@@ -48,7 +48,8 @@ impl OffsetReader {
         })
     }
 
-    /// Where to go on in this part of the source; `None` if it was never read.
+    /// Returns the offset at which to resume in this part of the source; `None` if it was never
+    /// read.
     pub async fn offset(&self, partition: &Map) -> Result<Option<Map>, Error> {
         Ok((self.0)(vec![partition.clone()]).await?.pop().flatten())
     }
@@ -62,7 +63,7 @@ pub struct SourceConnectorContext {
 }
 
 impl SourceConnectorContext {
-    /// A context whose requests nobody answers, for tests of connectors.
+    /// Returns a context whose requests nobody answers, for tests of connectors.
     pub fn detached(offsets: OffsetReader) -> Self {
         Self::new(ConnectorEvents::default(), offsets)
     }
@@ -77,12 +78,12 @@ impl SourceConnectorContext {
         self.events.request_task_reconfiguration();
     }
 
-    /// Tells that the connector cannot go on: its status becomes FAILED.
+    /// Reports that the connector cannot continue: its status becomes FAILED.
     pub fn raise_error(&self, error: Error) {
         self.events.raise_error(error);
     }
 
-    /// The stored offsets of all tasks.
+    /// Returns the stored offsets of all tasks.
     pub fn offsets(&self) -> &OffsetReader {
         &self.offsets
     }
@@ -103,7 +104,7 @@ pub struct SourceTaskContext {
 }
 
 impl SourceTaskContext {
-    /// A context without transactions, for tests of connectors.
+    /// Returns a context without transactions, for tests of connectors.
     pub fn detached(offsets: OffsetReader) -> Self {
         Self::new("test", 0, offsets, None)
     }
@@ -115,17 +116,16 @@ impl SourceTaskContext {
         offsets: OffsetReader,
         transactions: Option<TransactionContext>,
     ) -> Self {
-        let (warnings, common_headers, gauges, sweeps, topics) = Default::default();
         Self {
             offsets,
             transactions,
             connector: connector.into(),
             task,
-            warnings,
-            common_headers,
-            gauges,
-            sweeps,
-            topics,
+            warnings: Warnings::default(),
+            common_headers: CommonHeaders::default(),
+            gauges: SourceGauges::default(),
+            sweeps: SweepOutcomes::default(),
+            topics: WrittenTopics::default(),
         }
     }
 
@@ -155,7 +155,8 @@ impl SourceTaskContext {
         &self.topics
     }
 
-    /// Where to go on in this part of the source; `None` if it was never read.
+    /// Returns the offset at which to resume in this part of the source; `None` if it was never
+    /// read.
     pub async fn offset(&self, partition: &Map) -> Result<Option<Map>, Error> {
         self.offsets.offset(partition).await
     }
@@ -165,12 +166,13 @@ impl SourceTaskContext {
         (self.offsets.0)(partitions).await
     }
 
-    /// Says where transactions end. Only with exactly-once delivery and `transaction.boundary=connector`.
+    /// Returns the handle that ends transactions. It exists only with exactly-once delivery and
+    /// `transaction.boundary=connector`.
     pub fn transactions(&self) -> Option<&TransactionContext> {
         self.transactions.as_ref()
     }
 
-    /// The warnings in the task's status.
+    /// Returns the warnings in the task's status.
     pub fn warnings(&self) -> &Warnings {
         &self.warnings
     }
@@ -180,18 +182,18 @@ impl SourceTaskContext {
         &self.common_headers
     }
 
-    /// The connector's name.
+    /// Returns the connector's name.
     pub fn connector(&self) -> &str {
         &self.connector
     }
 
-    /// The task's number among those of its connector.
+    /// Returns the task's number among those of its connector.
     pub fn task(&self) -> usize {
         self.task
     }
 }
 
-/// Says where a task's transactions end.
+/// Lets a task decide where its transactions end.
 #[derive(Clone, Default)]
 pub struct TransactionContext(Arc<Mutex<Option<Boundary>>>);
 

@@ -20,7 +20,7 @@ struct Known {
     ids: Option<TopicIds>,
 }
 
-/// The result of one look at the written topics.
+/// The result of one check of the written topics.
 #[derive(Debug, Clone)]
 pub struct TopicIds {
     /// A copy of a topic in another cluster has another id.
@@ -40,12 +40,12 @@ impl WrittenTopics {
         self.0.lock().earlier.clone()
     }
 
-    /// Sets the result of the latest look.
+    /// Sets the result of the latest check.
     pub fn set_ids(&self, ids: TopicIds) {
         self.0.lock().ids = Some(ids);
     }
 
-    /// `None` if there was no look since the last call.
+    /// Takes the result of the latest check; `None` if there was none since the last call.
     pub fn take_ids(&self) -> Option<TopicIds> {
         self.0.lock().ids.take()
     }

@@ -37,7 +37,7 @@ impl SourceGauges {
         self.0.lock().read_until_ms = Some(time_ms);
     }
 
-    /// Sets the size of the source's log behind the task's position.
+    /// Sets the size of the source's log after the task's position.
     pub fn set_lag_bytes(&self, bytes: u64) {
         self.0.lock().lag_bytes = Some(bytes);
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::Header;
 
-/// The worker adds them behind a record's own headers, before the transforms. Cheap to clone.
+/// The worker adds them after a record's own headers, before the transforms. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct CommonHeaders(Arc<OnceLock<(Vec<Header>, Vec<String>)>>);
 

@@ -27,7 +27,8 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
     /// Reads the source.
     type Task: SourceTask;
 
-    /// The settings that the connector accepts, besides those that Connect has for every connector.
+    /// Returns the settings that the connector accepts, besides those that Connect has for every
+    /// connector.
     fn config() -> ConfigDef;
 
     /// Starts the connector with settings that passed validation. It may watch its source in the background
@@ -37,7 +38,7 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
         context: SourceConnectorContext,
     ) -> impl Future<Output = Result<Self, Error>> + Send;
 
-    /// Settings for each task, at most `max_tasks` of them.
+    /// Returns the settings of each task, for at most `max_tasks` tasks.
     fn task_configs(
         &self,
         max_tasks: usize,
@@ -48,18 +49,19 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
         async {}
     }
 
-    /// Adds problems to the report of the single settings: what they contradict, whom they cannot reach.
+    /// Adds problems that no single setting shows to the report, such as a contradiction or an
+    /// unreachable server.
     fn validate(_config: &Settings, _report: &mut Report) -> impl Future<Output = ()> + Send {
         async {}
     }
 
-    /// Looks at the other side for `klamm connect validate`, and changes nothing there.
+    /// Inspects the other system for `klamm connect validate`, and changes nothing there.
     fn check(_config: Config) -> impl Future<Output = Result<Vec<Problem>, Error>> + Send {
         async { Ok(Vec::new()) }
     }
 
-    /// Whether every record can be delivered exactly once with these settings: its source offsets say all
-    /// about where to go on. `None` means that the connector does not know.
+    /// Whether every record can be delivered exactly once with these settings: its source offsets
+    /// say exactly where to resume. `None` means that the connector does not know.
     fn exactly_once_support(_config: &Settings) -> Option<bool> {
         None
     }
@@ -69,8 +71,8 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
         false
     }
 
-    /// Checks offsets that a user wants to set (`None` is a reset) and carries out what is to be done for
-    /// that in the source. Returns whether the connector knows that the offsets are right.
+    /// Checks offsets that a user wants to set (`None` is a reset), and makes the changes that this
+    /// needs in the source. Returns whether the connector knows that the offsets are right.
     fn alter_offsets(
         _config: &Settings,
         _offsets: &[(Map, Option<Map>)],
@@ -94,12 +96,12 @@ pub trait SourceTask: Sized + Send + 'static {
     /// `self` across an `await`.
     fn poll(&mut self) -> impl Future<Output = Result<Vec<SourceRecord>, Error>> + Send;
 
-    /// The record is in its topic, or was dropped or skipped (`None`). Calls come in the order of `poll`, and
-    /// the record has only its source partition and offset left.
+    /// Called once a record is in its topic, or was dropped or skipped (`None`). Calls come in the
+    /// order of `poll`, and the record has only its source partition and offset left.
     fn commit_record(&mut self, _record: &SourceRecord, _delivered: Option<RecordMetadata>) {}
 
-    /// The same for the records of batches that were fetched from a partition. Dropped and skipped ones are
-    /// left out.
+    /// Like `commit_record`, for the records of batches that were fetched from a partition. Dropped
+    /// and skipped ones are left out.
     fn commit_copies(&mut self, _from: &TopicPartition, _copies: &[Copied]) {}
 
     /// Returns the task's own metrics for `/metrics`. It is called once, after `start`.
@@ -107,8 +109,8 @@ pub trait SourceTask: Sized + Send + 'static {
         None
     }
 
-    /// The offsets of all records for which `commit_record` was called are stored now: the source may forget
-    /// them.
+    /// Called once the offsets of all records that `commit_record` has got are stored. The source
+    /// may forget these records.
     fn commit(&mut self) -> impl Future<Output = Result<(), Error>> + Send {
         async { Ok(()) }
     }

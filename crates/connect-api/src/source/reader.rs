@@ -29,13 +29,14 @@ const IDLE: Duration = Duration::from_secs(1);
 /// `await`. The connector has one task. Register it with [`Plugin::reader`](crate::Plugin::reader); the
 /// [crate's example](crate) is one.
 pub trait Reader: Sized + Send + 'static {
-    /// The settings that the connector accepts, besides those that Connect has for every connector.
+    /// Returns the settings that the connector accepts, besides those that Connect has for every
+    /// connector.
     fn config() -> ConfigDef;
 
     /// Checks the settings. Validation calls it too, so it changes nothing and connects to nothing.
     fn new(config: &Config) -> Result<Self, Error>;
 
-    /// Looks at the other side for `klamm connect validate`, and changes nothing there.
+    /// Inspects the other system for `klamm connect validate`, and changes nothing there.
     fn check(self) -> impl Future<Output = Result<Vec<Problem>, Error>> + Send {
         async { Ok(Vec::new()) }
     }
@@ -53,9 +54,10 @@ pub trait Reader: Sized + Send + 'static {
     ) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
-/// A reader's way to the worker.
+/// The channel through which a reader sends records to the worker.
 ///
-/// Progress is told in counts of records, since the worker acknowledges them in the order of sending.
+/// Progress is reported in counts of records, since the worker acknowledges them in the order of
+/// sending.
 pub struct Outbox {
     batches: mpsc::Sender<Vec<SourceRecord>>,
     sent: u64,
@@ -184,11 +186,13 @@ impl<R: Reader> SourceTask for ReaderTask<R> {
             stored: stored.subscribe(),
             gauges: context.gauges().clone(),
         };
+
         let metrics = Arc::new(ReaderMetrics {
             connector: context.connector().to_owned(),
             task: context.task().to_string(),
             gauges: context.gauges().clone(),
         });
+
         let running = JoinSet::from_iter([R::new(&config)?.run(context, outbox)]);
         Ok(Self {
             batches,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::SourceRecord;
 
-/// Sources store it, so this is a stored format.
+/// A source's order to mark or to sweep a topic. Sources store it, so this is a stored format.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SweepOrder {
     /// Ties a sweep to its mark, and the outcome to both.
@@ -20,7 +20,8 @@ pub struct SweepOrder {
     pub step: SweepStep,
     /// The topic before any transform.
     pub topic: String,
-    /// Fields of an event's `source` block, with their values. Records that differ in one are somebody else's.
+    /// Fields of an event's `source` block, with their values. A record that differs in one of them
+    /// has another origin.
     pub origin: Vec<(String, String)>,
     /// Whether a delete event may repeat the key's last row. That row may be older than a mask.
     pub shows_rows: bool,
@@ -32,7 +33,7 @@ pub struct SweepOrder {
 pub enum SweepStep {
     /// Stores the topic's end offsets, once the records before the order are written.
     Mark,
-    /// Deletes the keys that have no record behind the mark. The source is not polled meanwhile.
+    /// Deletes the keys that have no record after the mark. The source is not polled meanwhile.
     Sweep,
 }
 

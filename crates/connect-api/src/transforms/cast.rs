@@ -48,6 +48,7 @@ impl PartTransform for Cast {
         if part.value.is_null() {
             return Ok(part);
         }
+
         let old = part.schema.as_ref();
         let schema = old
             .map(|old| self.schemas.get(old, || self.schema(old)))
@@ -58,9 +59,10 @@ impl PartTransform for Cast {
                 value: cast(old, part.value, *target)?,
             }),
             (Spec::Fields(targets), None) => edit_map(part.value, PURPOSE, |map| {
-                targets.iter().try_for_each(|(name, target)| {
-                    update(map, name, |value| cast(None, value, *target))
-                })
+                for (name, target) in targets {
+                    update(map, name, |value| cast(None, value, *target))?;
+                }
+                Ok(())
             }),
             (Spec::Fields(targets), Some(schema)) => {
                 let change = |field: &Field, value| match targets.get(&field.name) {
@@ -116,6 +118,7 @@ fn parse(list: &str) -> Result<Spec, String> {
             }
         }
     }
+
     match (whole, items(list).count()) {
         (_, 0) => Err("Must specify at least one field to cast.".to_owned()),
         (None, _) => Ok(Spec::Fields(fields)),
@@ -146,6 +149,7 @@ fn cast(schema: Option<&Schema>, mut value: Value, target: Type) -> Result<Value
     if value.is_null() {
         return Ok(value);
     }
+
     let source =
         schema.map_or_else(|| inferred_type(&value, "Cast"), |schema| Ok(schema.kind()))?;
     if !source.is_primitive() {
@@ -153,12 +157,14 @@ fn cast(schema: Option<&Schema>, mut value: Value, target: Type) -> Result<Value
             "Cast transformation does not support casting from {source}; supported types are [{TARGETS}, BYTES]"
         )));
     }
+
     if target == Type::String {
         return Ok(literal::print(&value).into());
     }
     if let (Some(logical), Some(ms)) = (schema.and_then(Schema::name), value.as_ms()) {
         value = numbers::physical_time(logical, ms)?.into();
     }
+
     let converted = match (&value, target) {
         (Value::String(text), _) => {
             let message = || format!("Value ({text}) was out of range for requested data type");

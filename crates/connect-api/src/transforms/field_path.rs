@@ -78,6 +78,7 @@ fn steps(path: &str) -> Result<Vec<String>, Error> {
             rest = after;
             continue;
         };
+
         let Some((end, _)) = quoted
             .match_indices("`.")
             .find(|(at, _)| !quoted[..*at].ends_with('\\'))

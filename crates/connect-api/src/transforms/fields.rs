@@ -48,6 +48,7 @@ impl Nulls {
             let Some(value) = change(field, default.cloned().unwrap_or(value))? else {
                 continue;
             };
+
             let target = schema
                 .fields()
                 .get(values.len())
@@ -55,6 +56,7 @@ impl Nulls {
             validate(Some(&target.name), &target.schema, &value)?;
             values.push(value);
         }
+
         values.resize(schema.fields().len(), Value::Null);
         Ok(Struct::from_values(schema, values))
     }
@@ -66,13 +68,13 @@ pub(super) fn rebuild_schema(
     old: &Schema,
     change: impl Fn(Field) -> Result<Option<Field>, Error>,
 ) -> Result<Schema, Error> {
-    fields_of(old)?.iter().try_fold(
-        old.described_as(Type::Struct),
-        |schema, field| match change(field.clone())? {
-            Some(field) => schema.try_field(&field.name, field.schema),
-            None => Ok(schema),
-        },
-    )
+    let mut schema = old.described_as(Type::Struct);
+    for field in fields_of(old)? {
+        if let Some(field) = change(field.clone())? {
+            schema = schema.try_field(&field.name, field.schema)?;
+        }
+    }
+    Ok(schema)
 }
 
 pub(super) fn fields_of(schema: &Schema) -> Result<&[Field], Error> {

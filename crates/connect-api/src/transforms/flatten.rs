@@ -39,6 +39,7 @@ impl PartTransform for Flatten {
             self.lift_entries(into_map(part.value, PURPOSE)?, "", &mut pairs)?;
             return Ok(SchemaAndValue::schemaless(Map::merged(pairs)));
         };
+
         let nested = into_struct(part.value, PURPOSE)?;
         let mut flat = Struct::new(&self.schemas.get(old, || {
             self.lift_fields(old, "", old.described_as(Type::Struct))
@@ -97,6 +98,7 @@ impl Flatten {
             if let Some(default) = default.filter(|default| !default.is_null()) {
                 schema = schema.with_default(default.clone());
             }
+
             match schema.kind() {
                 Type::Struct => self.lift_fields(&schema, &path, flat),
                 Type::Map => Err(unsupported("MAP", "with", &path)),
@@ -106,19 +108,15 @@ impl Flatten {
     }
 
     fn lift_values(&self, nested: &Struct, prefix: &str, flat: &mut Struct) -> Result<(), Error> {
-        nested
-            .schema()
-            .fields()
-            .iter()
-            .enumerate()
-            .try_for_each(|(index, field)| {
-                let path = self.path(prefix, &field.name);
-                match nested.value_at(index) {
-                    Value::Struct(inner) => self.lift_values(inner, &path, flat),
-                    Value::Null if field.schema.kind() == Type::Struct => Ok(()),
-                    value => flat.put(&path, value.clone()),
-                }
-            })
+        for (index, field) in nested.schema().fields().iter().enumerate() {
+            let path = self.path(prefix, &field.name);
+            match nested.value_at(index) {
+                Value::Struct(inner) => self.lift_values(inner, &path, flat)?,
+                Value::Null if field.schema.kind() == Type::Struct => {}
+                value => flat.put(&path, value.clone())?,
+            }
+        }
+        Ok(())
     }
 }
 

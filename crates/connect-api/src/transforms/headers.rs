@@ -82,6 +82,7 @@ impl PartTransform for HeaderFrom {
         let operation = Setting::string("operation")
             .one_of(&["move", "copy"])
             .importance(Importance::High);
+
         ConfigDef::new()
             .define(list("fields").doc("Fields that become headers."))
             .define(list("headers").doc("One header name for each field."))
@@ -97,6 +98,7 @@ impl PartTransform for HeaderFrom {
                 "'fields' config must have the same number of elements as 'headers' config.",
             ));
         }
+
         let is_move = config.get::<String>("operation")? == "move";
         Ok(Self {
             fields,
@@ -114,18 +116,22 @@ impl PartTransform for HeaderFrom {
             "header copy"
         };
         let pairs = self.fields.iter().zip(self.headers.iter().cloned());
+
         if part.schema.is_none() {
             return edit_map(part.value, purpose, |map| {
                 rest.record.headers.extend(pairs.map(|(field, key)| Header {
                     key,
                     value: SchemaAndValue::schemaless(map.get(field).cloned()),
                 }));
-                for field in self.fields.iter().filter(|_| self.is_move) {
-                    map.remove(field);
+                if self.is_move {
+                    for field in &self.fields {
+                        map.remove(field);
+                    }
                 }
                 Ok(())
             });
         }
+
         let old = into_struct(part.value, purpose)?;
         for (field, key) in pairs {
             let schema = old
@@ -137,6 +143,7 @@ impl PartTransform for HeaderFrom {
                 value: SchemaAndValue::new(schema.clone(), self.nulls.get(&old, field).clone()),
             });
         }
+
         Ok(if self.is_move {
             self.without_fields(old)?
         } else {

@@ -56,12 +56,11 @@ impl PartTransform for InsertField {
     fn new(config: &Config) -> Result<Self, Error> {
         let mut fields = Vec::new();
         for (setting, source, _) in SOURCES {
-            fields.extend(
-                config
-                    .get::<Option<String>>(setting)?
-                    .map(|spec| (source.field(&spec), source)),
-            );
+            if let Some(spec) = config.get::<Option<String>>(setting)? {
+                fields.push((source.field(&spec), source));
+            }
         }
+
         let text: Option<String> = config.get("static.value")?;
         match fields.last() {
             None => Err(Error::config("No field insertion configured")),
@@ -91,6 +90,7 @@ impl PartTransform for InsertField {
                 })
             });
         }
+
         let old = into_struct(part.value, PURPOSE)?;
         let schema = self.schemas.get(old.schema(), || {
             let copy = rebuild_schema(old.schema(), |field| Ok(Some(field)))?;
@@ -98,6 +98,7 @@ impl PartTransform for InsertField {
                 schema.try_field(&field.name, field.schema.clone())
             })
         })?;
+
         let mut new = self
             .nulls
             .rebuild(old, &schema, |_, value| Ok(Some(value)))?;
@@ -117,7 +118,8 @@ impl InsertField {
                 "Only SinkRecord supported for [{PURPOSE}], found: org.apache.kafka.connect.source.SourceRecord"
             ))
         };
-        self.fields.iter().try_for_each(|(field, source)| {
+
+        for (field, source) in &self.fields {
             let value = match source {
                 Source::Topic => Value::from(&*rest.record.topic),
                 Source::Partition => rest.record.partition.into(),
@@ -125,12 +127,11 @@ impl InsertField {
                 Source::Timestamp => rest.record.timestamp_ms.map(Value::Timestamp).into(),
                 Source::Static => self.text.clone().into(),
             };
-            if value.is_null() {
-                Ok(())
-            } else {
-                put(&field.name, value)
+            if !value.is_null() {
+                put(&field.name, value)?;
             }
-        })
+        }
+        Ok(())
     }
 }
 

@@ -47,11 +47,13 @@ impl PartTransform for MaskField {
         };
         let Some(schema) = &part.schema else {
             return edit_map(part.value, PURPOSE, |map| {
-                self.fields
-                    .iter()
-                    .try_for_each(|name| update(map, name, mask))
+                for name in &self.fields {
+                    update(map, name, mask)?;
+                }
+                Ok(())
             });
         };
+
         let change = |field: &Field, value| {
             Ok(Some(if self.fields.contains(&field.name) {
                 mask(value)?
@@ -95,6 +97,7 @@ fn replaced(value: &Value, text: &str) -> Result<Value, Error> {
         };
         text.parse::<Decimal>().map(Value::Decimal).map_err(failed)
     };
+
     match (value, value.kind()) {
         (Value::String(_), _) => Ok(text.into()),
         (Value::Decimal(_), _) => number("number"),

@@ -94,6 +94,7 @@ impl<T: PartTransform, const IS_KEY: bool> Transform for OnPart<T, IS_KEY> {
                 offset,
             },
         )?;
+
         Ok(Some(if IS_KEY {
             Record {
                 key: part,

@@ -111,6 +111,7 @@ impl TransformPlugin for ValueToKey {
 impl Transform for ValueToKey {
     fn apply(&self, record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
         require_fields(&record.value, "copying fields from value to key")?;
+
         let read = |path: &FieldPath| path.value(&record.value.value, self.nulls);
         let key = if let Some(outer) = &record.value.schema {
             let empty = Struct::new(&self.schemas.get(outer, || self.key_schema(outer))?);

@@ -54,20 +54,21 @@ impl PartTransform for ReplaceField {
         if part.value.is_null() {
             return Ok(part);
         }
+
         if part.schema.is_none() {
             let old = into_map(part.value, PURPOSE)?;
             let capacity = old.len();
             let mut pairs = Vec::new();
             for (key, value) in old {
-                pairs.extend(
-                    self.new_name(key_name(&key)?)
-                        .map(|name| (name.into(), value)),
-                );
+                if let Some(name) = self.new_name(key_name(&key)?) {
+                    pairs.push((name.into(), value));
+                }
             }
             return Ok(SchemaAndValue::schemaless(
                 Map::merged(pairs).in_hash_order(capacity),
             ));
         }
+
         let old = into_struct(part.value, PURPOSE)?;
         let rename = |Field { name, schema }| {
             Ok(self.new_name(&name).map(|name| Field {
@@ -78,6 +79,7 @@ impl PartTransform for ReplaceField {
         let schema = self
             .schemas
             .get(old.schema(), || rebuild_schema(old.schema(), rename))?;
+
         Ok(self
             .nulls
             .rebuild(old, &schema, |field, value| {
@@ -151,6 +153,7 @@ impl PartTransform for SetSchemaMetadata {
                 ));
             }
         };
+
         let schema = self.schemas.get(old, || {
             fields_of(old)?;
             let mut new = old.clone();
@@ -163,6 +166,7 @@ impl PartTransform for SetSchemaMetadata {
                 new
             })
         })?;
+
         match part.value {
             Value::Struct(old) => Ok(self
                 .nulls

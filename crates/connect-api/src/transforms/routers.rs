@@ -128,6 +128,7 @@ fn no_timestamp(
         ),
         None => "SourceRecord".to_owned(),
     };
+
     let header = |Header { key, value }: &Header| {
         format!(
             "ConnectHeader(key={key}, value={}, schema={})",
@@ -136,6 +137,7 @@ fn no_timestamp(
         )
     };
     let headers: Vec<_> = headers.iter().map(header).collect();
+
     Error::data(format!(
         "Timestamp missing on record: {origin} ConnectRecord{{topic='{topic}', kafkaPartition={partition}, key={}, \
          keySchema={}, value={}, valueSchema={}, timestamp=null, headers=ConnectHeaders(headers={})}}",

@@ -68,6 +68,7 @@ impl PartTransform for TimestampConverter {
             "Time" => Schema::time(),
             _ => Schema::timestamp(),
         };
+
         let format = DateFormat::new(&pattern).map_err(|error| {
             Error::config(format!(
                 "{INVALID_VALUE} {}: {error} for configuration TimestampConverter requires a \
@@ -75,12 +76,14 @@ impl PartTransform for TimestampConverter {
                 error.class()
             ))
         })?;
+
         let precision: String = config.get("unix.precision")?;
         let unit_ns = PRECISIONS
             .iter()
             .take_while(|finer| **finer != precision)
             .map(|_| 1000)
             .product();
+
         Ok(Self {
             field: config.get("field")?,
             target,
@@ -134,6 +137,7 @@ impl TimestampConverter {
             }
             Ok(Some(field))
         })?;
+
         let new = new.set_optional(old.is_optional());
         let Some(Value::Struct(default)) = old.default_value() else {
             return Ok(new);
@@ -169,6 +173,7 @@ impl TimestampConverter {
                 )));
             }
         };
+
         if !fits && !value.is_null() {
             return Err(Error::data(format!(
                 "Expected {expected}, but found class {}",
@@ -191,6 +196,7 @@ impl TimestampConverter {
                 )));
             }
         };
+
         Ok(match (self.target.name(), self.target.kind()) {
             (Some(DATE), _) => Value::Date(ms.saturating_sub(ms.rem_euclid(DAY_MS))),
             (Some(TIME), _) => Value::Time(ms.rem_euclid(DAY_MS)),

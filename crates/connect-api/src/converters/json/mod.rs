@@ -24,7 +24,8 @@ const NO_ENVELOPE: &str = "JsonConverter with schemas.enable requires \"schema\"
     contain additional fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your \
     converter configuration.";
 
-/// A record gets the room of the one before it up to this length, and some more.
+/// A record's buffer starts with the length of the previous record, up to this bound, plus
+/// `SPARE_BYTES`.
 const RESERVED_BYTES_MAX: usize = 16 << 10;
 const SPARE_BYTES: usize = 128;
 
@@ -53,6 +54,7 @@ impl JsonConverter {
         if let Some(schema) = cache.get(text.as_str()) {
             return Ok(schema.clone());
         }
+
         let schema = self.rules.optional_schema(text)?;
         if cache.len() >= self.cache_size {
             cache.clear();
@@ -97,6 +99,7 @@ impl ConverterPlugin for JsonConverter {
         let decimals = Setting::string("decimal.format")
             .default("BASE64")
             .doc("Writes decimals as BASE64 or NUMERIC.");
+
         super::base_config()
             .define(schemas(enable, 0, "Enable Schemas"))
             .define(schemas(cache, 1, "Schema Cache Size"))
@@ -116,12 +119,14 @@ impl ConverterPlugin for JsonConverter {
                 .get::<String>("decimal.format")?
                 .eq_ignore_ascii_case("numeric"),
         };
+
         let content = config
             .get::<Option<String>>("schema.content")?
             .unwrap_or_default();
         let unparsed = "Failed to parse schema in converter config due to serialization error: ";
         let content =
             Text::first(content.as_bytes()).map_err(|error| node::malformed(unparsed, error))?;
+
         let has_envelope = config.get("schemas.enable")?;
         let cache_size = config.get("schemas.cache.size")?;
         let fixed_schema = rules.optional_schema(content)?.filter(|_| has_envelope);
@@ -142,6 +147,7 @@ impl Converter for JsonConverter {
         if data.schema.is_none() && data.value.is_null() {
             return Ok(None);
         }
+
         let room = self
             .last_length
             .load(Ordering::Relaxed)
@@ -151,6 +157,7 @@ impl Converter for JsonConverter {
             out: Vec::with_capacity(room),
             rules: self.rules,
         };
+
         if self.has_envelope {
             let schema = data
                 .schema
@@ -166,7 +173,10 @@ impl Converter for JsonConverter {
             }
         }
         writer.value(data.schema.as_ref(), &data.value)?;
-        writer.out.extend(self.has_envelope.then_some(b'}'));
+        if self.has_envelope {
+            writer.out.push(b'}');
+        }
+
         self.last_length.store(writer.out.len(), Ordering::Relaxed);
         Ok(Some(writer.out))
     }
@@ -175,6 +185,7 @@ impl Converter for JsonConverter {
         let Some(bytes) = bytes else {
             return Ok(SchemaAndValue::null());
         };
+
         let mut node = Node::first(bytes).map_err(node::unreadable)?;
         let mut schema = self.fixed_schema.clone();
         if self.has_envelope && schema.is_none() {
@@ -185,8 +196,10 @@ impl Converter for JsonConverter {
             ) else {
                 return Err(Error::data(NO_ENVELOPE));
             };
-            (schema, node) = (self.read_schema(text)?, node::open(payload)?);
+            schema = self.read_schema(text)?;
+            node = node::open(payload)?;
         }
+
         Ok(SchemaAndValue {
             value: self.rules.value(schema.as_ref(), node)?,
             schema,

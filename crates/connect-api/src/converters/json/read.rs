@@ -35,12 +35,14 @@ impl Rules {
         if let Node::String(doc) = get(node, "doc")? {
             schema = schema.doc(doc);
         }
+
         for (name, text) in get(node, "parameters")?.members() {
             let Node::String(value) = open(*text)? else {
                 return Err(Error::data("Schema parameters must have string values."));
             };
             schema = schema.parameter(name.as_ref(), value);
         }
+
         let Some(default) = node.member("default") else {
             return Ok(schema);
         };
@@ -52,12 +54,14 @@ impl Rules {
         let Node::String(kind) = get(node, "type")? else {
             return Err(Error::data("Schema must contain 'type' field"));
         };
+
         let part = |member, whole, part| match get(node, member)? {
             Node::Null => Err(Error::data(format!(
                 "{whole} schema did not specify the {part} type"
             ))),
             inner => self.schema(&inner),
         };
+
         match (kind.as_str(), Type::named(&kind)) {
             ("float", _) => Ok(Schema::float32()),
             ("double", _) => Ok(Schema::float64()),
@@ -80,17 +84,18 @@ impl Rules {
                 "Struct schema's \"fields\" argument is not an array.",
             ));
         };
-        fields
-            .into_iter()
-            .try_fold(Schema::structure(), |schema, field| {
-                let field = open(field)?;
-                let Node::String(name) = get(&field, "field")? else {
-                    return Err(Error::data(
-                        "Struct schema's field name not specified properly",
-                    ));
-                };
-                schema.try_field(&name, self.schema(&field)?)
-            })
+
+        let mut schema = Schema::structure();
+        for field in fields {
+            let field = open(field)?;
+            let Node::String(name) = get(&field, "field")? else {
+                return Err(Error::data(
+                    "Struct schema's field name not specified properly",
+                ));
+            };
+            schema = schema.try_field(&name, self.schema(&field)?)?;
+        }
+        Ok(schema)
     }
 
     pub(super) fn value(self, schema: Option<&Schema>, node: Node<'_>) -> Result<Value, Error> {
@@ -204,6 +209,7 @@ impl Rules {
                 "Structs should be encoded as JSON objects, but found",
             ));
         }
+
         let values = schema.fields().iter().map(|field| {
             let value = self.value(Some(&field.schema), get(node, &field.name)?)?;
             validate(Some(&field.name), &field.schema, &value).map(|()| value)
@@ -259,6 +265,7 @@ fn decimal(schema: &Schema, node: Node<'_>) -> Result<Decimal, Error> {
         bytes if bytes.is_empty() => Err(number_format(text)),
         bytes => Ok(Decimal::from_bytes(&bytes, scale(schema)?)),
     };
+
     match node {
         Node::Number(digits) => digits.parse(),
         Node::String(text) => from_text(&text)
@@ -294,6 +301,7 @@ fn temporal(logical: &str, node: &Node<'_>) -> Result<Value, Error> {
             .map(i64::from)
             .ok_or_else(|| wrong(name, "integer"))
     };
+
     match logical {
         DATE => Ok(Value::Date(int("Date")? * DAY_MS)),
         TIME => match int("Time")? {

@@ -36,9 +36,13 @@ pub(super) fn integer(out: &mut Vec<u8>, number: i64) {
     if number < 0 {
         out.push(b'-');
     }
+
+    // The number is printed in groups of eight digits.
     let rest = number.unsigned_abs();
     let groups = [rest / GROUP / GROUP, rest / GROUP % GROUP, rest % GROUP];
     let first = usize::from(rest < GROUP * GROUP) + usize::from(rest < GROUP);
+
+    // Only the first group loses its leading zeros, and it keeps at least one digit.
     let digits = eight_digits(groups[first]);
     let unused = (digits.trailing_zeros() as usize / 8).min(7);
     prefix(
@@ -46,6 +50,7 @@ pub(super) fn integer(out: &mut Vec<u8>, number: i64) {
         &((digits | ZEROS) >> (8 * unused)).to_le_bytes(),
         8 - unused,
     );
+
     for group in &groups[first + 1..] {
         out.extend_from_slice(&(eight_digits(*group) | ZEROS).to_le_bytes());
     }
@@ -82,9 +87,11 @@ fn escape(mut text: &str, mut put: impl FnMut(&str)) {
             b'\t' => put("\\t"),
             0x08 => put("\\b"),
             0x0c => put("\\f"),
-            _ => text[at..end]
-                .encode_utf16()
-                .for_each(|unit| put(&format!("\\u{unit:04X}"))),
+            _ => {
+                for unit in text[at..end].encode_utf16() {
+                    put(&format!("\\u{unit:04X}"));
+                }
+            }
         }
         text = &text[end..];
     }

@@ -25,6 +25,7 @@ impl Writer {
         let Some(schema) = schema else {
             return self.null(None);
         };
+
         self.out.extend_from_slice(b"{\"type\":");
         self.schema_type(schema)?;
         self.member("optional").plain(schema.is_optional());
@@ -37,6 +38,7 @@ impl Writer {
         if let Some(doc) = schema.documentation() {
             self.member("doc").string(doc);
         }
+
         if !schema.parameters().is_empty() {
             let pairs = schema
                 .parameters_in_order()
@@ -49,6 +51,7 @@ impl Writer {
         if let Some(field) = field {
             self.member("field").string(field);
         }
+
         self.out.push(b'}');
         Ok(())
     }
@@ -78,7 +81,9 @@ impl Writer {
     #[inline]
     pub(super) fn value(&mut self, schema: Option<&Schema>, value: &Value) -> Result<(), Error> {
         match (
-            schema.filter(|it| it.name().is_none()).map(Schema::kind),
+            schema
+                .filter(|schema| schema.name().is_none())
+                .map(Schema::kind),
             value,
         ) {
             (Some(Type::String), Value::String(text)) => self.string(text),
@@ -100,10 +105,11 @@ impl Writer {
         }
         if value
             .kind()
-            .is_none_or(|found| schema.is_some_and(|it| it.kind() != found))
+            .is_none_or(|found| schema.is_some_and(|schema| schema.kind() != found))
         {
             return Err(wrong_type(schema, value));
         }
+
         match value {
             Value::String(text) => self.string(text),
             Value::Bytes(bytes) => tokens::base64(&mut self.out, bytes),
@@ -175,6 +181,7 @@ impl Writer {
             || map.iter().all(|(key, _)| key.as_str().is_some()),
             |keys| keys.kind() == Type::String,
         );
+
         if !is_object {
             return self.list("[]", map.iter(), |writer, (key, value)| {
                 writer.list(
@@ -184,6 +191,7 @@ impl Writer {
                 )
             });
         }
+
         self.list("{}", map.iter(), |writer, (key, value)| {
             match key {
                 Value::Null if keys.is_some_and(Schema::is_optional) => writer.string("null"),
@@ -198,6 +206,8 @@ impl Writer {
         let schema = schema
             .filter(|schema| schema.describes(value))
             .ok_or_else(|| Error::data("Mismatching schema."))?;
+
+        // The first field writes the opening brace, so a struct without fields needs its own.
         if schema.fields().is_empty() {
             self.out.push(b'{');
         }
@@ -229,7 +239,9 @@ impl Writer {
     ) -> Result<(), Error> {
         self.out.push(brackets.as_bytes()[0]);
         for (index, item) in items.into_iter().enumerate() {
-            self.out.extend((index > 0).then_some(b','));
+            if index > 0 {
+                self.out.push(b',');
+            }
             write(self, item)?;
         }
         self.out.push(brackets.as_bytes()[1]);

@@ -56,6 +56,7 @@ impl DateFormat {
                 )));
             }
         }
+
         if is_quoted {
             Err(illegal_argument("Unterminated quote"))
         } else {
@@ -99,6 +100,7 @@ fn number(at: &Civil, letter: char, count: usize) -> i64 {
     let shortened = |year: i64| if count == 2 { year % 100 } else { year };
     let days_to_saturday = 6 - (at.weekday + 1) % 7;
     let is_first_week_of_next_year = at.month == 12 && at.day + days_to_saturday > 31;
+
     i64::from(match letter {
         'y' => return shortened(if at.year > 0 { at.year } else { 1 - at.year }),
         'Y' => return shortened(at.year + i64::from(is_first_week_of_next_year)),
@@ -125,6 +127,8 @@ fn historic_civil(ms: i64) -> Civil {
     if ms >= GREGORIAN_START_MS {
         return at;
     }
+
+    // The Julian calendar has 1461 days in four years. From March on, five months have 153 days.
     let quarters = 4 * (ms.div_euclid(DAY_MS) + JULIAN_EPOCH_DAYS) + 3;
     let fifths = quarters.rem_euclid(1461) / 4 * 5 + 2;
     let month = (fifths / 153 + 2) % 12 + 1;

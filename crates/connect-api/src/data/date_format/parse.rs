@@ -1,4 +1,5 @@
-//! Lenient parsing, as Java's: numbers beyond their range count on, and text after the pattern is ignored.
+//! Lenient parsing, as in Java: numbers beyond their range roll over, and text after the pattern is
+//! ignored.
 
 use super::{DateFormat, Item, historic_days};
 use crate::data::calendar::{MONTHS, WEEKDAYS};
@@ -37,6 +38,8 @@ impl DateFormat {
             match *item {
                 Item::Literal(literal) => rest.0 = rest.0.strip_prefix(literal)?,
                 Item::Field(letter, count) => {
+                    // A number that another one follows directly takes only as many digits as its
+                    // pattern has letters.
                     let is_abutting = matches!(self.0.get(index + 1), Some(&Item::Field(next, count)) if is_numeric(next, count));
                     fields.push(rest.field(
                         letter,
@@ -46,6 +49,7 @@ impl DateFormat {
                 }
             }
         }
+
         moment(|letter| {
             fields
                 .iter()
@@ -68,6 +72,7 @@ fn moment(field: impl Fn(char) -> Option<i64>) -> Option<i64> {
         year
     })
     .filter(|year| year.abs() < YEAR_MAX)?;
+
     let days = if field('w').is_some() || (field('Y').is_some() && field('y').is_none()) {
         let new_year = historic_days(year, 1, 1);
         new_year - (new_year + 4).rem_euclid(7) + (or('w', 1) - 1) * 7 + or('u', 7) % 7
@@ -76,6 +81,7 @@ fn moment(field: impl Fn(char) -> Option<i64>) -> Option<i64> {
     } else {
         historic_days(year, or('M', 1), or('d', 1))
     };
+
     let hour = or('H', or('K', 0) + 12 * or('a', 0));
     Some(
         days * DAY_MS
@@ -88,7 +94,7 @@ fn moment(field: impl Fn(char) -> Option<i64>) -> Option<i64> {
 struct Rest<'t>(&'t str);
 
 impl Rest<'_> {
-    /// Returns the value under one letter for all that mean the same.
+    /// Reads a field. Letters that mean the same field are returned as one letter.
     fn field(&mut self, letter: char, count: usize, digits_max: usize) -> Option<(char, i64)> {
         self.0 = self.0.trim_start_matches([' ', '\t']);
         if !is_numeric(letter, count) {
@@ -102,6 +108,7 @@ impl Rest<'_> {
                 _ => ('Z', self.zone_minutes()?),
             });
         }
+
         let sign = if self.skip("-") { -1 } else { 1 };
         let before = self.0.len();
         Some(match (letter, sign * self.digits(digits_max)?) {
@@ -116,18 +123,22 @@ impl Rest<'_> {
     }
 
     fn skip(&mut self, word: &str) -> bool {
-        let split = self
-            .0
-            .split_at_checked(word.len())
-            .filter(|(head, _)| head.eq_ignore_ascii_case(word));
-        split.map(|(_, tail)| self.0 = tail).is_some()
+        match self.0.split_at_checked(word.len()) {
+            Some((head, tail)) if head.eq_ignore_ascii_case(word) => {
+                self.0 = tail;
+                true
+            }
+            _ => false,
+        }
     }
 
     fn name(&mut self, names: &[&str]) -> Option<i64> {
-        let index = names
-            .iter()
-            .position(|name| self.skip(name) || self.skip(&name[..name.len().min(3)]))?;
-        Some(index as i64)
+        for (index, name) in names.iter().enumerate() {
+            if self.skip(name) || self.skip(&name[..name.len().min(3)]) {
+                return Some(index as i64);
+            }
+        }
+        None
     }
 
     fn digits(&mut self, count_max: usize) -> Option<i64> {
@@ -143,19 +154,26 @@ impl Rest<'_> {
     }
 
     fn zone_minutes(&mut self) -> Option<i64> {
-        match ZONES.iter().find(|(name, _)| self.skip(name)) {
-            Some(("GMT", _)) if self.0.starts_with(['+', '-']) => self.offset_minutes(3),
-            Some((_, hours)) => Some(hours * 60),
-            None => self.offset_minutes(2),
+        for &(name, hours) in ZONES {
+            if !self.skip(name) {
+                continue;
+            }
+            if name == "GMT" && self.0.starts_with(['+', '-']) {
+                return self.offset_minutes(3);
+            }
+            return Some(hours * 60);
         }
+        self.offset_minutes(2)
     }
 
     /// Reads `+01`, `+0100` or `+01:00`, for a `style` of 1, 2 or 3.
     fn offset_minutes(&mut self, style: usize) -> Option<i64> {
         let sign = 1 - 2 * self.name(&["+", "-"])?;
-        let hours = self
-            .digits(2)
-            .filter(|hours| *hours < 24 && (style < 3 || self.skip(":")))?;
+        let hours = self.digits(2).filter(|hours| *hours < 24)?;
+        if style >= 3 && !self.skip(":") {
+            return None;
+        }
+
         let minutes = if style == 1 {
             0
         } else {
