@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::worker_settings::WorkerSettings;
 use crate::{Context, Error};
 
-/// Makes the clients of one owner.
+/// Creates the clients of the worker, or of one connector.
 #[derive(Clone, Copy)]
 pub(crate) struct Clients<'a> {
     pub(crate) worker: &'a WorkerSettings,
@@ -105,6 +105,7 @@ impl Clients<'_> {
             config.enable_idempotence = Some(true);
         }
         config.transactional_id.clone_from(&transactional_id);
+
         let producer =
             OwnedProducer(Producer::new(config).context("Failed to construct kafka producer")?);
         if let Some(id) = transactional_id {
@@ -124,23 +125,26 @@ impl Clients<'_> {
     ) -> Result<(), Error> {
         let worker = &self.worker.config;
         let mut settings = worker.settings().clone();
+
         if let Some(connector) = self.connector {
             let overrides = connector.with_prefix(&format!("{kind}.override."));
-            overrides
-                .keys()
-                .try_for_each(|name| self.worker.check_override(name))
-                .map_err(Error::new)?;
+            for name in overrides.keys() {
+                self.worker.check_override(name).map_err(Error::new)?;
+            }
             settings = worker.with_prefix(&format!("{kind}."));
             settings.extend(overrides);
         }
+
         settings
             .entry("bootstrap.servers".to_owned())
             .or_insert(worker.get("bootstrap.servers")?);
         settings
             .entry("client.id".to_owned())
             .or_insert_with(|| client_id.to_owned());
+
         for (name, value) in &settings {
             match set(name, value) {
+                // The worker's own clients get all of its settings, most of which are no client's.
                 Err(ConfigError::Unknown { .. }) if self.connector.is_none() => {}
                 Err(error @ ConfigError::Unknown { .. }) => {
                     tracing::warn!("{client_id} ignores {error}")
@@ -163,6 +167,7 @@ pub async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Erro
     if described.iter().any(|(_, found)| found.is_ok()) {
         return Ok(());
     }
+
     if topic.replication_factor.is_none() {
         let brokers = admin
             .describe_cluster(false)
@@ -172,6 +177,7 @@ pub async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Erro
             .len();
         topic.replication_factor = Some(brokers.clamp(1, 3) as i16);
     }
+
     match admin
         .create_topics(&[topic], false)
         .await

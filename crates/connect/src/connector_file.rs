@@ -27,22 +27,26 @@ impl NewConnector {
         let failed = || format!("Cannot read {}", path.display());
         let bytes = fs::read(path).context(failed())?;
         let text = std::io::read_to_string(encoding::TextReader::new(&bytes[..]));
-        let is_json = path.extension().is_some_and(|it| it == "json")
+        let is_json = path
+            .extension()
+            .is_some_and(|extension| extension == "json")
             || text
                 .as_ref()
-                .is_ok_and(|it| it.trim_start().starts_with('{'));
+                .is_ok_and(|text| text.trim_start().starts_with('{'));
         let read = if is_json {
             from_json(&text.context(failed())?)
         } else {
-            from_properties(&marked_if_utf_8(&bytes)).map(|it| (it, None))
+            from_properties(&marked_if_utf_8(&bytes)).map(|settings| (settings, None))
         };
         let (mut settings, initial_state) = read.context(failed())?;
+
         if !settings.contains_key("connector.class") {
             return Err(Error::config(format!(
                 "{} describes no connector: it has no connector.class",
                 path.display()
             )));
         }
+
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let name = settings
             .get("name")
@@ -65,8 +69,9 @@ pub fn read_properties(path: &Path) -> Result<Settings, Error> {
         .context(format!("Cannot read {}", path.display()))
 }
 
-/// Java reads properties as ISO 8859-1, but editors save UTF-8, and a misread name in a filter matches nothing.
-/// The parser takes other characters from UTF-16 with a mark.
+/// Java reads properties as ISO 8859-1, but editors save UTF-8, and a misread name in a filter
+/// matches nothing. The parser reads other characters only from UTF-16 with a byte order mark, so
+/// UTF-8 is converted to that.
 fn marked_if_utf_8(bytes: &[u8]) -> Vec<u8> {
     let Ok(text) = str::from_utf8(bytes) else {
         return bytes.to_vec();
@@ -81,7 +86,7 @@ fn from_properties(bytes: &[u8]) -> Result<Settings, Error> {
     Ok(properties::parse(bytes)
         .context("it is not a properties file")?
         .into_iter()
-        .map(|it| (it.key, it.value))
+        .map(|property| (property.key, property.value))
         .collect())
 }
 
@@ -109,6 +114,7 @@ fn from_json(text: &str) -> Result<(Settings, Option<TargetState>), Error> {
         config.extend(members.remove_entry("name"));
         members = config;
     }
+
     let setting = |(name, value)| match value {
         Value::String(text) => Ok((name, text)),
         Value::Bool(_) | Value::Number(_) => Ok((name, value.to_string())),

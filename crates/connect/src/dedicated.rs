@@ -56,6 +56,7 @@ impl DedicatedNode {
     ) -> Result<Self, Error> {
         let state = Arc::<NodeState>::default();
         let stopping = watch::Sender::new(());
+
         let mut url = None;
         let mut advertised = None;
         let mut servers = Vec::new();
@@ -66,12 +67,11 @@ impl DedicatedNode {
         {
             let config = WorkerSettings::new(&settings, false, plugins)?.config;
             let listeners = Listeners::bind(&config).await?;
-            (url, advertised) = (
-                listeners.admin_url(),
-                serves_peers.then(|| listeners.address()),
-            );
+            url = listeners.admin_url();
+            advertised = serves_peers.then(|| listeners.address());
             servers = listeners.serve_node(&config, &state, &stopping)?;
         }
+
         let mut starts = Vec::new();
         for DedicatedWorker {
             flow,
@@ -92,6 +92,7 @@ impl DedicatedNode {
                 plugins: plugins.clone(),
             });
         }
+
         let spawn = |start: Start| {
             Background::spawn(Box::pin(
                 start.run(Arc::clone(&state), stopping.subscribe()),
@@ -138,6 +139,7 @@ fn address(advertised: Option<&Address>, flow: &[String; 2]) -> Address {
             namespace,
         };
     }
+
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()
@@ -165,6 +167,7 @@ impl Start {
             worker = self.join_with_retries() => worker,
             _ = stopping.changed() => return,
         };
+
         node.herders
             .lock()
             .insert(self.flow.clone(), Some(Arc::clone(&worker.herder)));
@@ -172,6 +175,7 @@ impl Start {
             () = self.configure_when_leading(&worker.herder) => {}
             _ = stopping.changed() => {}
         }
+
         worker.stop().await;
     }
 
@@ -231,6 +235,7 @@ impl Start {
                 records.push(connector_record(name, settings));
             }
         }
+
         if records.is_empty() {
             Ok(())
         } else {

@@ -1,5 +1,5 @@
-//! HTTPS for the REST API. The `listeners.https.ssl.*` settings count if there are any, otherwise the
-//! worker's `ssl.*`.
+//! HTTPS for the REST API. The `listeners.https.ssl.*` settings apply if there are any, otherwise
+//! the worker's `ssl.*`.
 
 use klamm_net::SecuritySettings;
 use klamm_net::tls::{TlsAcceptor, TlsConnector};
@@ -34,8 +34,8 @@ fn security(config: &Config, setting: &str) -> SecuritySettings {
     } else {
         &own
     };
-    chosen
-        .iter()
-        .for_each(|(name, value)| security.set(name, value));
+    for (name, value) in chosen {
+        security.set(name, value);
+    }
     security
 }

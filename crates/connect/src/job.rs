@@ -50,6 +50,9 @@ impl Job {
 impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.connector)?;
-        self.task.map_or(Ok(()), |task| write!(f, "-{task}"))
+        if let Some(task) = self.task {
+            write!(f, "-{task}")?;
+        }
+        Ok(())
     }
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
 /// Time for a REST request, and for reading an internal topic to its end.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
-/// Time for a connector's look at its other side, which is a part of a REST request.
+/// Time for a connector's check of the other system, which is a part of a REST request.
 pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
-/// A task that was restarted after a failure shows that failure until it has run for so long.
+/// A task that was restarted after a failure shows that failure until it has run for this long.
 pub(crate) const PROBATION: Duration = Duration::from_secs(10);
 /// Loggers that the REST API may create.
 pub(crate) const LOGGERS_MAX: usize = 1000;
@@ -16,11 +16,11 @@ pub(crate) const LOGGERS_MAX: usize = 1000;
 pub(crate) const TASKS_MAX: usize = 10_000;
 /// Length of the trace in a status or a dead letter; errors may quote whole records.
 pub(crate) const TRACE_BYTES_MAX: usize = 32 << 10;
-/// A source task with so many unacknowledged records is not polled.
+/// A source task with this many unacknowledged records is not polled.
 pub(crate) const IN_FLIGHT_RECORDS_MAX: usize = 16_000;
-/// A transaction with so many records is committed before its interval is over.
+/// A transaction with this many records is committed before its interval is over.
 pub(crate) const TRANSACTION_RECORDS_MAX: usize = 100_000;
-/// A sink's `put` gets no further batch once it has so many bytes.
+/// A sink's `put` gets no further batch once it has this many bytes.
 pub(crate) const PUT_BYTES: usize = 256 << 10;
 /// An idle sink's `put` is called this often.
 pub(crate) const IDLE_PUT_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,7 +32,8 @@ pub(crate) const TOPIC_ID_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const GAP_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The stored gaps that a status names while no task runs.
 pub(crate) const STORED_GAPS_SHOWN_MAX: usize = 20;
-/// A sweep keeps so much in memory for the keys of a topic. It reads a topic with more keys several times.
+/// A sweep keeps this much in memory for the keys of a topic. It reads a topic with more keys
+/// several times.
 pub(crate) const SWEEP_BYTES_MAX: usize = 128 << 20;
 /// The deletes of a sweep that are in flight, or in one transaction.
 pub(crate) const SWEEP_BATCH_RECORDS: usize = 10_000;
@@ -41,7 +42,7 @@ pub(crate) const SWEEP_BATCH_BYTES: usize = 8 << 20;
 pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
 /// The first pause before something is retried.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(300);
-/// The longest one, unless a setting says otherwise.
+/// The longest pause before a retry, unless a setting says otherwise.
 pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Members of one JSON object in a request.
 pub(crate) const SETTINGS_MAX: usize = 10_000;

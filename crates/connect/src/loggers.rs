@@ -76,8 +76,8 @@ impl Loggers {
         let level = level(&LevelFilter::current().to_string()).unwrap_or("OFF");
         let classes = plugins
             .iter()
-            .filter_map(|it| it.class().split('$').next())
-            .filter(|it| it.starts_with("org.apache."));
+            .filter_map(|plugin| plugin.class().split('$').next())
+            .filter(|class| class.starts_with("org.apache."));
         let names = classes.chain([ROOT, "klamm_client", "klamm_connect", "klamm_connectors"]);
         let by_name = names
             .map(|name| {
@@ -90,6 +90,7 @@ impl Loggers {
                 )
             })
             .collect();
+
         Self {
             by_name,
             set_filter: None,
@@ -109,17 +110,18 @@ impl Loggers {
                 .by_name
                 .iter()
                 .rfind(|(known, _)| name.starts_with(*known))
-                .map_or(self.by_name[ROOT], |it| *it.1);
+                .map_or(self.by_name[ROOT], |(_, logger)| *logger);
             self.by_name.entry(name.to_owned()).or_insert(Logger {
                 last_modified: None,
                 ..parent
             });
         }
+
         let mut changed = Vec::new();
         for (name, logger) in self
             .by_name
             .iter_mut()
-            .filter(|(name, it)| name.starts_with(prefix) && it.level != level)
+            .filter(|(name, logger)| name.starts_with(prefix) && logger.level != level)
         {
             *logger = Logger {
                 level,
@@ -127,6 +129,7 @@ impl Loggers {
             };
             changed.push(name.clone());
         }
+
         if let Some(set_filter) = &self.set_filter {
             set_filter(&self.directives());
         }
@@ -150,14 +153,16 @@ impl Loggers {
         self.config_offset = configs.offset;
     }
 
-    /// Of several loggers for one module, the one changed last counts.
+    /// Returns the levels in the syntax of `RUST_LOG`. Of several loggers for one module, the one
+    /// changed last wins.
     fn directives(&self) -> String {
         let mut loggers: Vec<_> = self
             .by_name
             .iter()
-            .filter(|(name, it)| *name == ROOT || it.last_modified.is_some())
+            .filter(|(name, logger)| *name == ROOT || logger.last_modified.is_some())
             .collect();
         loggers.sort_by_key(|(_, logger)| logger.last_modified);
+
         let directive = |(name, logger): (&String, &Logger)| {
             let (_, filter) = LEVELS.iter().find(|(level, _)| *level == logger.level)?;
             let is_path = name
@@ -172,6 +177,7 @@ impl Loggers {
                 None => is_path.then(|| format!("{}={filter}", name.replace('.', "::"))),
             }
         };
+
         loggers
             .into_iter()
             .filter_map(directive)

@@ -76,6 +76,7 @@ impl Counters {
                 .family(&format!("kafka_connect_{name}"), *kind, help)
                 .sample(labels, &self.get(*counter));
         }
+
         self.collect_gaps(labels, samples);
         if let Some(lag_ms) = self.source.lag_ms(now_ms()) {
             let help = "The time since the moment up to which the task has read its database.";
@@ -86,10 +87,10 @@ impl Counters {
                 lag_ms as f64 / 1000.0,
             );
         }
-        self.own
-            .lock()
-            .iter()
-            .for_each(|source| source.collect(samples));
+
+        if let Some(source) = &*self.own.lock() {
+            source.collect(samples);
+        }
     }
 
     pub(crate) fn collect_gaps(&self, labels: &[(&str, &str)], samples: &mut Samples) {

@@ -9,8 +9,9 @@ use crate::{Context, Error};
 
 pub(crate) const JSON: &str = "application/json";
 
-/// The start of each 409 that a rebalance or a concurrent change causes. A connector that exists already has the same
-/// status, and the answers of Kafka's workers and of earlier releases have no other code, so only this text tells.
+/// The start of each 409 that a rebalance or a concurrent change causes. A connector that exists
+/// already has the same status. The answers of Kafka's workers and of earlier releases have no
+/// other code, so only this text tells the cases apart.
 pub(crate) const CANNOT_COMPLETE: &str = "Cannot complete request";
 /// The start of the 500 with which Kafka's workers answer before a rebalance.
 const REBALANCE_EXPECTED: &str = "Request cannot be completed because a rebalance";
@@ -77,9 +78,12 @@ impl RestClient {
             segments.pop_if_empty().extend(path);
         }
         url.set_query((!query.is_empty()).then_some(query));
-        self.token
-            .iter()
-            .fold(self.http.request(method, url), RequestBuilder::bearer_auth)
+
+        let mut request = self.http.request(method, url);
+        if let Some(token) = &self.token {
+            request = request.bearer_auth(token);
+        }
+        request
             .header("content-type", JSON)
             .body(body.map(Value::to_string).unwrap_or_default())
     }
@@ -94,6 +98,7 @@ impl RestClient {
             .context(&failed)?;
         let status = response.status();
         let bytes = response.bytes().await.context(failed)?;
+
         let body = if bytes.is_empty() {
             Some(Value::Null)
         } else {
@@ -106,7 +111,7 @@ impl RestClient {
                 .to_owned(),
             _ => format!("{worker} answered {status} without Connect's JSON"),
         };
-        Err(if is_passing(status, &message) {
+        Err(if is_transient(status, &message) {
             Error::retriable(message)
         } else {
             Error::new(message)
@@ -115,7 +120,7 @@ impl RestClient {
 }
 
 /// Only the start of a message counts, since the rest may quote a connector's name or its settings.
-fn is_passing(status: StatusCode, message: &str) -> bool {
+fn is_transient(status: StatusCode, message: &str) -> bool {
     match status {
         StatusCode::CONFLICT => message.starts_with(CANNOT_COMPLETE),
         StatusCode::INTERNAL_SERVER_ERROR => message.starts_with(REBALANCE_EXPECTED),
@@ -134,14 +139,14 @@ mod tests {
             "Cannot complete request momentarily due to no known leader URL, likely because a rebalance was underway.",
         ];
         for message in of_earlier_releases {
-            assert!(is_passing(StatusCode::CONFLICT, message));
+            assert!(is_transient(StatusCode::CONFLICT, message));
         }
 
-        assert!(!is_passing(
+        assert!(!is_transient(
             StatusCode::CONFLICT,
             "Connector rebalance-events already exists"
         ));
-        assert!(!is_passing(
+        assert!(!is_transient(
             StatusCode::INTERNAL_SERVER_ERROR,
             "table rebalance does not exist"
         ));

@@ -1,8 +1,9 @@
 //! `klamm.topics`: the topics that a connector may write to or subscribe to.
 //!
-//! A source chooses its topics while it runs, transforms reroute its records, and a pattern matches topics that do
-//! not exist yet. So the settings cannot tell which topics a connector will use. Its author states them instead, the
-//! REST API checks her rights on that statement, and the tasks keep to it.
+//! A source chooses its topics while it runs, transforms reroute its records, and a pattern matches
+//! topics that do not exist yet. So the settings cannot tell which topics a connector will use. Its
+//! author states them instead, the REST API checks the author's rights on that statement, and the
+//! tasks keep to it.
 
 use crate::Error;
 use crate::config::{Importance, Setting, Settings, Width};

@@ -11,7 +11,7 @@ use crate::group::Membership;
 use crate::herder::{Herder, Refusal};
 use crate::metrics::Counter;
 use crate::rest::Listeners;
-use crate::store::statuses::State;
+use crate::store::statuses::JobState;
 use crate::worker_settings::WorkerSettings;
 use crate::{Background, Error, NewConnector, Plugins, runner, validation};
 
@@ -22,6 +22,7 @@ use crate::{Background, Error, NewConnector, Plugins, runner, validation};
 pub async fn run(settings: Settings, plugins: Plugins) -> Result<(), Error> {
     let _hangups = signal(SignalKind::hangup())?;
     let worker = Worker::distributed(settings, plugins).await?;
+
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
@@ -80,6 +81,7 @@ impl Worker {
             }
         }));
         self.membership = Some((member, leave));
+
         let mut role = self.herder.role.subscribe();
         tokio::select! {
             Ok(error) = refused => Err(error),
@@ -198,7 +200,7 @@ impl Worker {
                 .state()
                 .jobs
                 .get(&job)
-                .is_some_and(|it| it.state == State::Failed);
+                .is_some_and(|status| status.state == JobState::Failed);
             all.push(Progress {
                 connector: job.connector,
                 ..sum

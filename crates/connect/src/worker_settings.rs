@@ -127,10 +127,10 @@ impl WorkerSettings {
     ) -> Result<Self, Error> {
         let providers = Providers::new(|name| settings.get(name).map(String::as_str));
         let config = Config::new(definition(), resolve(&providers, settings))?;
-        settings
-            .keys()
-            .filter(|name| !is_known(name))
-            .for_each(|name| tracing::warn!("worker setting {name} has no effect"));
+        for name in settings.keys().filter(|name| !is_known(name)) {
+            tracing::warn!("worker setting {name} has no effect");
+        }
+
         let backoff = Backoff {
             pause: config.get("klamm.restart.backoff.ms")?,
             max: config.get("klamm.restart.backoff.max.ms")?,
@@ -178,12 +178,14 @@ impl WorkerSettings {
         exposure::through_variable(plugin.class(), written, resolved)
     }
 
-    /// Resolves a task's settings. A connector makes them from data that its author may control, so with rights only
-    /// values of the connector's own settings count, whose variables were checked.
+    /// Resolves a task's settings. A connector makes them from data that its author may control. So
+    /// a worker that checks rights resolves only values of the connector's own settings, whose
+    /// variables were checked.
     pub(crate) fn resolve_for_task(&self, task: &Settings, connector: &Settings) -> Settings {
         if !self.checks_rights {
             return self.resolve(task);
         }
+
         // A paused task gets here long after its connector's variables were checked.
         let resolved = self.resolve(connector);
         if let Some(opened) = self.opened_by_variable(connector, &resolved) {
@@ -193,6 +195,7 @@ impl WorkerSettings {
             );
             return task.clone();
         }
+
         let checked = |value: &String| {
             connector
                 .iter()
@@ -207,9 +210,11 @@ impl WorkerSettings {
     /// Fails if connectors may not override this client setting.
     pub(crate) fn check_override(&self, name: &str) -> Result<(), String> {
         match &self.overrides {
-            Some((policy, allowed)) if !allowed.iter().any(|it| it == name) => Err(format!(
-                "The '{policy}' policy does not allow '{name}' to be overridden in the connector configuration."
-            )),
+            Some((policy, allowed)) if !allowed.iter().any(|listed| listed == name) => {
+                Err(format!(
+                    "The '{policy}' policy does not allow '{name}' to be overridden in the connector configuration."
+                ))
+            }
             _ => Ok(()),
         }
     }

@@ -86,7 +86,7 @@ pub(super) fn deciders(name: &str) -> Vec<String> {
 fn danger_of_signals_protocol(protocol: &str, settings: &Settings) -> Option<&'static str> {
     let logs_in = !["PLAINTEXT", "SSL"]
         .iter()
-        .any(|it| it.eq_ignore_ascii_case(protocol.trim()));
+        .any(|plain| plain.eq_ignore_ascii_case(protocol.trim()));
     let modules = settings
         .get(&format!("{SIGNALS}{LOGIN}"))
         .and_then(|text| jaas::parse(text).ok());

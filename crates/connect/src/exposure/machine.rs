@@ -83,7 +83,8 @@ impl Reach {
     }
 }
 
-/// `None` if a connector cannot reach the machine. `is_set` tells which environment variables the worker has.
+/// Returns how a connector can reach the machine; `None` if it cannot. `is_set` tells which
+/// environment variables the worker has.
 pub(crate) fn reach(
     class: &str,
     settings: &Settings,
@@ -93,6 +94,7 @@ pub(crate) fn reach(
     let has_own_keys = ["", "static"].contains(&text(KEY_SOURCE))
         && !text(KEY_ID).is_empty()
         && !text(SECRET_KEY).is_empty();
+
     match class {
         _ if DIALING.contains(&class) => None,
         _ if MONGODB.contains(&class) => {
@@ -135,6 +137,7 @@ fn reach_of_sql(url: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -
             reason: "it names a file, a socket, or no server of PostgreSQL or MySQL",
         });
     };
+
     if !url.scheme().starts_with("postgres") {
         None
     } else if POSTGRES_CERTIFICATE.into_iter().any(is_set) {
@@ -150,7 +153,8 @@ fn reach_of_sql(url: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -
     }
 }
 
-/// A password can stand in three places, and an empty one erases another. Only JDBC takes the option in any case.
+/// A password can be given in three places, and an empty one erases another. Only JDBC accepts the
+/// option in any letter case.
 fn has_own_password(url: &Url, settings: &Settings) -> bool {
     let setting = settings.get(PASSWORD);
     let mut options = url

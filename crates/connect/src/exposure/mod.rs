@@ -50,6 +50,7 @@ pub(crate) fn through_variable(
             None if machine::names_file(name, value) => opened_by(name, "it names a file"),
             None => None,
         };
+
     resolved.iter().find_map(of_setting).or_else(|| {
         let reach = machine::reach(class, resolved, machine::is_in_environment)?;
         reach

@@ -31,15 +31,19 @@ impl Assignor {
         now_ms: i64,
     ) -> Vec<Assignment> {
         let mut free = configured.clone();
-        let keep = |member: &Metadata| {
-            member
-                .jobs
-                .iter()
-                .filter_map(|job| free.take(job))
-                .collect()
-        };
-        let mut wanted: Vec<Jobs> = members.iter().map(keep).collect();
+        let mut wanted: Vec<Jobs> = Vec::new();
+        for member in members {
+            // A job that two members claim stays with the first.
+            let mut kept = Jobs::new();
+            for job in &member.jobs {
+                if let Some(job) = free.take(job) {
+                    kept.insert(job);
+                }
+            }
+            wanted.push(kept);
+        }
         self.note_losses(&free, members, delay_ms, now_ms);
+
         for kind in ["connector", "task"] {
             let count = |jobs: &Jobs| jobs.iter().filter(|job| job.kind() == kind).count();
             let mut loads: BTreeSet<(usize, usize)> = wanted.iter().map(count).zip(0..).collect();
@@ -54,23 +58,25 @@ impl Assignor {
                 revoke_surplus(&mut wanted, loads, kind);
             }
         }
+
         self.owners.clear();
         let delay_ms = if self.lost.is_empty() {
             0
         } else {
             (self.lost_until_ms - now_ms) as i32
         };
-        let change = |(member, jobs): (&Metadata, &Jobs)| {
+        let mut changes = Vec::new();
+        for (member, jobs) in members.iter().zip(&wanted) {
             self.owners
                 .extend(jobs.iter().map(|job| (job.clone(), member.url.clone())));
-            Assignment {
+            changes.push(Assignment {
                 assigned: jobs - &member.jobs,
                 revoked: &member.jobs - jobs,
                 delay_ms,
                 ..Assignment::default()
-            }
-        };
-        members.iter().zip(&wanted).map(change).collect()
+            });
+        }
+        changes
     }
 
     fn note_losses(&mut self, free: &Jobs, members: &[Metadata], delay_ms: i64, now_ms: i64) {
@@ -78,6 +84,7 @@ impl Assignor {
         if self.lost.is_empty() {
             self.lost_until_ms = now_ms + delay_ms;
         }
+
         self.lost.extend(
             self.owners
                 .iter()
@@ -85,6 +92,7 @@ impl Assignor {
                 .map(|(job, _)| job.clone()),
         );
         self.lost.retain(|job| free.contains(job));
+
         if now_ms >= self.lost_until_ms || !workers.is_subset(&self.workers) {
             self.lost.clear();
         }

@@ -43,6 +43,7 @@ impl Membership {
             .admin_config(&format!("connect-{}", herder.id))?
             .client;
         let is_sessioned = config.get::<String>("connect.protocol")? == "sessioned";
+
         Ok(Self {
             member: ClassicMember::new(client, &herder.settings.group, "connect"),
             assignor: Assignor::default(),
@@ -69,6 +70,7 @@ impl Membership {
             if !error.is_retriable() && self.herder.role.borrow().rebalances == 0 {
                 return error;
             }
+
             tracing::info!("joining the group again: {error}");
             if Instant::now() >= self.expires && self.herder.role.borrow().leader_url.is_some() {
                 tracing::warn!(
@@ -113,10 +115,12 @@ impl Membership {
                 owners: self.assignor.owners.clone(),
             };
         });
+
         let ended = tokio::select! {
             ended = self.heartbeats(&generation) => ended,
             () = next_rebalance(&herder, &assignment) => Ok(()),
         };
+
         // Revoked jobs must have ended before the next join offers them to others.
         if !assignment.revoked.is_empty() {
             herder.reconcile().await;
@@ -136,6 +140,7 @@ impl Membership {
             .iter()
             .map(|(name, version)| (*name, metadata.encode(*version)))
             .collect();
+
         let joined = self
             .member
             .join(
@@ -145,6 +150,7 @@ impl Membership {
             )
             .await;
         let generation = self.answered(joined)?;
+
         let assignments = self.assign(&generation).await?;
         let synced = self.member.sync(&generation, assignments).await;
         match Assignment::decode(&self.answered(synced)?) {
@@ -159,11 +165,13 @@ impl Membership {
             self.assignor = Assignor::default();
             return Ok(Vec::new());
         }
+
         let (ids, members): (Vec<_>, Vec<_>) = generation
             .members
             .iter()
             .filter_map(|(id, bytes)| Some((id.clone(), Metadata::decode(bytes)?)))
             .unzip();
+
         let newest = members
             .iter()
             .map(|member| member.config_offset)
@@ -172,11 +180,12 @@ impl Membership {
         if self.herder.configs.state().offset < newest {
             self.herder.configs.refresh().await?;
         }
+
         let state = self.herder.configs.state();
         let version = PROTOCOLS
             .iter()
             .find(|(name, _)| *name == generation.protocol)
-            .map_or(1, |it| it.1);
+            .map_or(1, |(_, version)| *version);
         let encode = |change| {
             let leader = generation.leader.clone();
             let leader_url = self.herder.url.clone();
@@ -188,6 +197,7 @@ impl Membership {
             }
             .encode(version)
         };
+
         let changes = self
             .assignor
             .assign(&state.jobs(), &members, self.delay_ms, now_ms());
@@ -202,7 +212,8 @@ impl Membership {
         let mut pause = self.heartbeat_interval;
         loop {
             sleep(pause).await;
-            // A broker whose address has vanished never answers. Giving it up leaves time to find the next one.
+            // A broker whose address has vanished never answers. Giving up on it early leaves time
+            // to find the next one.
             let patience = (self.expires.saturating_duration_since(Instant::now()) / 2)
                 .max(self.heartbeat_interval);
             let deadline = self.expires.min(Instant::now() + patience);
@@ -211,6 +222,7 @@ impl Membership {
                 pause = Duration::ZERO;
                 continue;
             }
+
             pause = match answer
                 .retriable("the group coordinator did not answer within session.timeout.ms")?
             {

@@ -38,6 +38,7 @@ impl Metadata {
             ..Assignment::default()
         }
         .encode(version);
+
         let mut out = version.to_be_bytes().to_vec();
         put_text(&mut out, &self.url);
         out.put_i64(self.config_offset);
@@ -56,6 +57,7 @@ impl Metadata {
         } else {
             Jobs::new()
         };
+
         Some(Self {
             url,
             config_offset,
@@ -103,8 +105,9 @@ fn put_jobs(out: &mut Vec<u8>, jobs: &Jobs) {
     for jobs in connectors {
         put_text(out, &jobs[0].connector);
         out.put_i32(jobs.len() as i32);
-        jobs.iter()
-            .for_each(|job| out.put_i32(job.task.unwrap_or(CONNECTOR)));
+        for job in jobs {
+            out.put_i32(job.task.unwrap_or(CONNECTOR));
+        }
     }
 }
 

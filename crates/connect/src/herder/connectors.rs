@@ -6,7 +6,7 @@ use super::{Herder, Refusal};
 use crate::config::{Config, Settings};
 use crate::job::Job;
 use crate::store::config_state::{ConnectorState, TargetState, connector_record, target_record};
-use crate::store::statuses::State;
+use crate::store::statuses::JobState;
 use crate::validation::{self, BAD_REQUEST, Submitted, definitions};
 use crate::{Error, Plugin};
 
@@ -23,6 +23,7 @@ impl Herder {
         if let Some(opened) = self.settings.opened_by_variable(stored, &settings) {
             return Err(Error::config(opened.message()));
         }
+
         let class = settings
             .get("connector.class")
             .map_or("", |class| class.trim());
@@ -33,7 +34,7 @@ impl Herder {
         ))
     }
 
-    /// Returns the settings to store, or all that is wrong with them.
+    /// Returns the settings to store, or a refusal with all their errors.
     pub(crate) async fn accept(&self, submitted: &Submitted) -> Result<Settings, Refusal> {
         let refusal = |error: Error| {
             Refusal::new(
@@ -45,6 +46,7 @@ impl Herder {
                 error.message(),
             )
         };
+
         let findings = validation::validate(&self.settings, &self.plugins, submitted, &[])
             .await
             .map_err(refusal)?;
@@ -52,6 +54,7 @@ impl Herder {
         if errors.is_empty() {
             return Ok(validation::without_nulls(submitted));
         }
+
         let message = format!(
             "Connector configuration is invalid and contains the following {} error(s):\n{}\nYou can also find the above list of \
          errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
@@ -71,6 +74,7 @@ impl Herder {
     ) -> Result<Option<ConnectorState>, Refusal> {
         self.check_leader()?;
         let settings = self.accept(submitted).await?;
+
         let mut lead = self.lead().await?;
         let before = self.connector(name).ok();
         if before.is_some() && !may_replace {
@@ -79,6 +83,7 @@ impl Herder {
                 format!("Connector {name} already exists"),
             ));
         }
+
         // The target state comes first, so that a stopped connector never runs.
         let mut records = Vec::from_iter(initial.map(|target| target_record(name, target)));
         records.push(connector_record(name, &settings));
@@ -93,11 +98,14 @@ impl Herder {
         let job = Job::connector(name);
         let committed = configs.wait_for(|state| {
             state.target(name) != TargetState::Started
-                || state.find(&job).is_none_or(|it| it.applied == it.settings)
+                || state
+                    .find(&job)
+                    .is_none_or(|connector| connector.applied == connector.settings)
         });
+
         tokio::select! {
             _ = timeout(self.settings.shutdown_timeout, committed) => {}
-            _ = statuses.wait_for(|state| state.jobs.get(&job).is_some_and(|it| it.state == State::Failed)) => {}
+            _ = statuses.wait_for(|state| state.jobs.get(&job).is_some_and(|status| status.state == JobState::Failed)) => {}
         }
     }
 }

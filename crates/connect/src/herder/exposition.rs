@@ -14,6 +14,7 @@ impl Herder {
             .jobs()
             .into_iter()
             .partition(|(job, _)| job.task.is_some());
+
         let role = self.role.borrow();
         let worker = [
             (
@@ -54,11 +55,13 @@ impl Herder {
             ),
         ];
         drop(role);
+
         for (name, kind, help, value) in worker {
             samples
                 .family(&format!("kafka_connect_{name}"), kind, help)
                 .sample(labels, &value);
         }
+
         Counters::declare(samples);
         for (name, jobs) in [
             ("kafka_connect_connector_status", connectors),
@@ -73,13 +76,14 @@ impl Herder {
                     .state()
                     .jobs
                     .get(&job)
-                    .map(|it| format!("{:?}", it.state).to_lowercase());
+                    .map(|status| format!("{:?}", status.state).to_lowercase());
+
                 let mut labels = [labels, &[("connector", &job.connector)]].concat();
                 if let Some(task) = &task {
                     labels.push(("task", task));
                     counters.collect(&labels, samples);
                 } else if counters.source.gaps().is_some_and(|gaps| gaps > 0) {
-                    // A connector without tasks shows the stored gaps in their place.
+                    // A connector without tasks shows the stored gaps instead.
                     counters.collect_gaps(&labels, samples);
                 }
                 if let Some(state) = &state {

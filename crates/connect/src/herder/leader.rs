@@ -13,7 +13,7 @@ use crate::clients::OwnedProducer;
 use crate::config::Settings;
 use crate::job::{Job, Jobs};
 use crate::limits::HOUSEKEEPING_INTERVAL;
-use crate::store::Entry;
+use crate::store::StoreRecord;
 use crate::store::config_state::{
     SessionKey, TargetState, session_key_record, task_count_record, task_records,
 };
@@ -39,9 +39,14 @@ impl Herder {
     /// Waits for the right to write, and for the state to be current.
     pub(crate) async fn lead(&self) -> Result<Lead<'_>, Refusal> {
         let mut writer = self.writer.lock().await;
-        let rebalance = self
-            .check_leader()
-            .inspect_err(|_| writer.producer = None)?;
+        let rebalance = match self.check_leader() {
+            Ok(rebalance) => rebalance,
+            Err(refusal) => {
+                writer.producer = None;
+                return Err(refusal);
+            }
+        };
+
         let is_proven = std::mem::replace(&mut writer.rebalance, rebalance) < rebalance;
         if self.settings.exactly_once != ExactlyOnce::Disabled && writer.producer.is_none() {
             if !is_proven {
@@ -50,12 +55,14 @@ impl Herder {
                 }
                 return Err(Refusal::Forward(None));
             }
+
             let id = format!("connect-cluster-{}", self.settings.group);
             let producer = Box::pin(self.clients(None).producer(&id, Some(id.clone()))).await;
             writer.producer = Some(producer.inspect_err(|error| {
                 tracing::error!("the leader cannot write configs: {error}")
             })?);
         }
+
         self.configs.refresh().await?;
         Ok(Lead {
             herder: self,
@@ -85,6 +92,7 @@ impl Herder {
                 due = Instant::now() + HOUSEKEEPING_INTERVAL;
                 missing = self.restore_statuses(&missing).await;
             }
+
             if let Ok(mut lead) = self.lead().await {
                 if let Err(error) = lead.rotate_session_key().await {
                     tracing::warn!("cannot write a new session key, retrying: {error}");
@@ -93,13 +101,14 @@ impl Herder {
                     orphans = lead.delete_orphans(&orphans).await;
                 }
             }
+
             let _ = timeout_at(due, role.changed()).await;
         }
     }
 }
 
 impl Lead<'_> {
-    pub(crate) async fn write(&mut self, entries: &[Entry]) -> Result<(), Error> {
+    pub(crate) async fn write(&mut self, entries: &[StoreRecord]) -> Result<(), Error> {
         // The producer is put back only after a success: its transaction may be open otherwise.
         let producer = self.writer.producer.take();
         let written = Box::pin(self.herder.configs.write(producer.as_deref(), entries)).await;
@@ -135,6 +144,7 @@ impl Lead<'_> {
         if !connector.needs_fencing {
             return Ok(());
         }
+
         let earlier = herder
             .configs
             .state()
@@ -152,6 +162,7 @@ impl Lead<'_> {
                     .await?;
             }
         }
+
         Ok(self
             .write(&[task_count_record(name, connector.tasks.len())])
             .await?)
@@ -171,6 +182,7 @@ impl Lead<'_> {
         if is_fresh || !self.herder.role.borrow().is_sessioned {
             return Ok(());
         }
+
         let mut bytes = vec![0; 32];
         SystemRandom::new()
             .fill(&mut bytes)
@@ -182,8 +194,9 @@ impl Lead<'_> {
         .await
     }
 
-    /// A deleted job's worker deletes its status once it has ended. One that is still there in a second round
-    /// had no worker. Returns this round's orphans.
+    /// Deletes the statuses that have no job, and returns this round's orphans. A deleted job's
+    /// worker deletes its status once the job has ended. A status that is still there in a second
+    /// round had no worker.
     async fn delete_orphans(&self, earlier: &Jobs) -> Jobs {
         let statuses = &self.herder.statuses;
         let mut known: Jobs = statuses.state().jobs.keys().cloned().collect();
@@ -194,6 +207,7 @@ impl Lead<'_> {
                 .keys()
                 .map(|name| Job::connector(name)),
         );
+
         let orphans = &known - &self.herder.configs.state().jobs();
         for job in &orphans & earlier {
             statuses.put(&job, None).await;

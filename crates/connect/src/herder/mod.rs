@@ -28,7 +28,7 @@ use crate::loggers::Loggers;
 use crate::metrics::Metrics;
 use crate::store::configs::ConfigStore;
 use crate::store::offsets::{ConnectorOffsets, OffsetStore};
-use crate::store::statuses::{State, Status, StatusStore};
+use crate::store::statuses::{JobState, Status, StatusStore};
 use crate::worker_settings::{ExactlyOnce, WorkerSettings};
 use crate::{Context, Error, Plugins};
 
@@ -68,7 +68,7 @@ pub(crate) struct Herder {
     http: OnceLock<Result<reqwest::Client, Error>>,
 }
 
-/// The worker's place in its group.
+/// The worker's role in its group.
 #[derive(Debug, Default)]
 pub(crate) struct Role {
     pub(crate) generation: i32,
@@ -89,7 +89,7 @@ pub(crate) struct Role {
 pub(crate) enum Refusal {
     /// The HTTP status and the message for the user.
     Status(u16, String),
-    /// Another worker has to; `None` if it is not known which.
+    /// Another worker has to carry it out. Holds its URL; `None` if it is not known which.
     Forward(Option<String>),
 }
 
@@ -136,6 +136,7 @@ impl Herder {
         let cluster_id = cluster
             .context("Cannot reach the cluster; start a broker or check bootstrap.servers")?
             .cluster_id;
+
         let (configs, statuses, offsets) = tokio::try_join!(
             ConfigStore::open(clients),
             StatusStore::open(clients),
@@ -143,6 +144,7 @@ impl Herder {
         )?;
         let is_leader = settings.is_standalone;
         let loggers = Mutex::new(Loggers::new(&plugins, configs.state().offset));
+
         Ok(Arc::new(Self {
             role: watch::Sender::new(Role {
                 is_leader,
@@ -217,7 +219,7 @@ impl Herder {
     }
 
     /// Returns a status that names this worker.
-    pub(crate) fn status(&self, state: State) -> Status {
+    pub(crate) fn status(&self, state: JobState) -> Status {
         Status {
             state,
             trace: None,

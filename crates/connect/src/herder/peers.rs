@@ -77,6 +77,7 @@ impl Herder {
                 "exactly-once on several nodes needs dedicated.mode.enable.internal.rest=true on all of them",
             ));
         }
+
         let path: Vec<_> = self
             .namespace
             .iter()
@@ -85,6 +86,7 @@ impl Herder {
             .collect();
         let client = RestClient::over(self.http()?, url)?;
         let mut request = client.request(method, &path, "", body.as_ref());
+
         let algorithm: String = self
             .settings
             .config
@@ -100,22 +102,25 @@ impl Herder {
                 .header(SIGNATURE_HEADER, BASE64_STANDARD.encode(signature))
                 .header(ALGORITHM_HEADER, algorithm);
         }
+
         client.send(request).await.map(drop)
     }
 
     /// Checks an internal request's algorithm and signature.
     pub(crate) fn verify(&self, signed: Option<(&str, &str)>, body: &[u8]) -> Result<(), Refusal> {
-        // With rights, nothing but the signature stands between a stranger and a connector's tasks.
+        // If the worker checks rights, only the signature protects a connector's tasks from
+        // strangers.
         if !self.role.borrow().is_sessioned && !self.settings.checks_rights {
             return Ok(());
         }
+
         let (algorithm, signature) = signed
             .ok_or_else(|| Refusal::new(400, "Internal request missing required signature"))?;
         let allowed: Vec<String> = self
             .settings
             .config
             .get("inter.worker.verification.algorithms")?;
-        if !allowed.iter().any(|it| it == algorithm) {
+        if !allowed.iter().any(|known| known == algorithm) {
             let message = format!(
                 "This worker does not support the '{algorithm}' key signing algorithm used by other workers. This worker is \
                  currently configured to use: [{}]. Check that all workers' configuration files permit the same set of \
@@ -124,6 +129,7 @@ impl Herder {
             );
             return Err(Refusal::new(400, message));
         }
+
         let starting = "This worker is still starting up and has not been able to read a session key from the config topic yet";
         let key = self
             .signing_key(algorithm)

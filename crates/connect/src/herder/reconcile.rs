@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Herder, Refusal, RunningJob};
 use crate::job::{Job, Jobs};
-use crate::store::statuses::{State, Status};
+use crate::store::statuses::{JobState, Status};
 
 #[derive(Default)]
 pub(super) struct RunningJobs {
@@ -19,7 +19,7 @@ pub(super) struct RunningJobs {
 }
 
 /// A job to end, and the state to report then; `None` deletes its status.
-type Ending = (Job, Option<State>);
+type Ending = (Job, Option<JobState>);
 
 impl Herder {
     /// Reconciles after every change; never returns.
@@ -53,13 +53,17 @@ impl Herder {
     }
 
     /// Restarts a job on the worker that has it. Returns the state that it reaches.
-    pub(crate) async fn restart(self: &Arc<Self>, job: &Job) -> Result<State, Refusal> {
+    pub(crate) async fn restart(self: &Arc<Self>, job: &Job) -> Result<JobState, Refusal> {
         let mut running = self.running.lock().await;
         if self.owns(job) {
-            self.end(&mut running, vec![(job.clone(), Some(State::Unassigned))])
-                .await;
+            self.end(
+                &mut running,
+                vec![(job.clone(), Some(JobState::Unassigned))],
+            )
+            .await;
             self.start_missing(&mut running);
         }
+
         let Some(mut status) = running.runners.get(job).map(|runner| runner.status.clone()) else {
             self.check_leader()?;
             return Err(Refusal::Forward(
@@ -67,15 +71,17 @@ impl Herder {
             ));
         };
         drop(running);
+
         Ok(status
-            .wait_for(|it| it.state != State::Unassigned)
+            .wait_for(|status| status.state != JobState::Unassigned)
             .await
-            .map_or(State::Unassigned, |it| it.state))
+            .map_or(JobState::Unassigned, |status| status.state))
     }
 
-    /// Writes the status of a job again if a zombie of an earlier generation has overwritten it, or if it was
-    /// lost while the brokers were away. One that is missing may be on its way, so it has to be among the `earlier`
-    /// ones too. Returns the jobs whose statuses are missing.
+    /// Writes the status of a job again if a zombie of an earlier generation has overwritten it, or
+    /// if it was lost while the brokers were unavailable. A missing status may still be in flight,
+    /// so it is written only if it was missing in the `earlier` round too. Returns the jobs whose
+    /// statuses are missing.
     pub(super) async fn restore_statuses(&self, earlier: &Jobs) -> Jobs {
         let generation = self.role.borrow().generation;
         let mut missing = Jobs::new();
@@ -86,7 +92,7 @@ impl Herder {
             };
             let stored = self.statuses.state().jobs.get(job).cloned();
             let is_due = match stored {
-                _ if own.state == State::Unassigned => false,
+                _ if own.state == JobState::Unassigned => false,
                 Some(stored) if stored.worker_id != self.id => stored.generation < generation,
                 Some(stored)
                     if (Status {
@@ -96,7 +102,10 @@ impl Herder {
                 {
                     false
                 }
-                _ => missing.insert(job.clone()) && earlier.contains(job),
+                _ => {
+                    missing.insert(job.clone());
+                    earlier.contains(job)
+                }
             };
             if is_due {
                 self.statuses.put(job, Some(own)).await;
@@ -118,18 +127,18 @@ impl Herder {
         let mut outdated = Vec::new();
         for (job, runner) in &mut running.runners {
             let seen = std::mem::replace(&mut runner.config_offset, configs.offset);
-            let is_failed = runner.status.borrow().state == State::Failed;
+            let is_failed = runner.status.borrow().state == JobState::Failed;
             match configs.find(job) {
                 None => outdated.push((job.clone(), None)),
-                Some(it)
+                Some(connector)
                     if running.is_closed
                         || !self.owns(job)
-                        || it.is_reconfigured_since(seen, job) =>
+                        || connector.is_reconfigured_since(seen, job) =>
                 {
-                    outdated.push((job.clone(), Some(State::Unassigned)));
+                    outdated.push((job.clone(), Some(JobState::Unassigned)));
                 }
-                Some(it) if it.is_restarted_since(seen, job, is_failed) => {
-                    outdated.push((job.clone(), Some(State::Restarting)))
+                Some(connector) if connector.is_restarted_since(seen, job, is_failed) => {
+                    outdated.push((job.clone(), Some(JobState::Restarting)))
                 }
                 Some(_) => runner.order(Some(configs.target(&job.connector))),
             }
@@ -138,10 +147,13 @@ impl Herder {
     }
 
     async fn end(&self, running: &mut RunningJobs, endings: Vec<Ending>) {
-        endings
-            .iter()
-            .filter_map(|(job, _)| running.runners.get(job))
-            .for_each(|runner| runner.order(None));
+        // All jobs get their order before any is awaited, so they share one deadline.
+        for (job, _) in &endings {
+            if let Some(runner) = running.runners.get(job) {
+                runner.order(None);
+            }
+        }
+
         let deadline = Instant::now() + self.settings.shutdown_timeout;
         for (job, state) in endings {
             let Some(runner) = running.runners.remove(&job) else {
@@ -153,13 +165,14 @@ impl Herder {
                     job.kind()
                 );
             }
+
             self.metrics.remove(&job);
             let is_elsewhere = self
                 .statuses
                 .state()
                 .jobs
                 .get(&job)
-                .is_some_and(|it| it.worker_id != self.id);
+                .is_some_and(|status| status.worker_id != self.id);
             if !is_elsewhere {
                 self.statuses
                     .put(&job, state.map(|state| self.status(state)))

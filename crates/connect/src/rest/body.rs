@@ -87,6 +87,7 @@ impl<'a> Node<'a> {
         if !self.is_null() && !self.raw.starts_with('[') {
             return Err(self.mismatch(&format!("java.util.ArrayList<{class}>")));
         }
+
         let items: Vec<&RawValue> = if self.is_null() {
             Vec::new()
         } else {
@@ -107,6 +108,7 @@ impl<'a> Node<'a> {
         if !self.raw.starts_with('{') {
             return Err(self.no_object(class, plain)?);
         }
+
         let mut members = Members::default();
         match (
             serde_json::Deserializer::from_str(self.raw).deserialize_map(&mut members),
@@ -188,6 +190,7 @@ impl<'a> Node<'a> {
                 &format!("{problem} (start marker at {})", self.place(self.start())),
             );
         }
+
         let line_start: usize = self
             .raw
             .split_inclusive('\n')
@@ -199,6 +202,7 @@ impl<'a> Node<'a> {
             .floor_char_boundary(self.start() + line_start + error.column().saturating_sub(1));
         let character = self.body[at..].chars().next().unwrap_or(' ');
         let shown = format!("'{character}' (code {})", u32::from(character));
+
         let text = error.to_string();
         let expectation = match text.split(" at line ").next().unwrap_or_default() {
             "invalid escape" => {
@@ -268,9 +272,13 @@ impl<'a> Visitor<'a> for &mut Members<'a> {
 
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<(), A::Error> {
         while let Some(name) = map.next_key::<String>()? {
-            let value: &RawValue = map
-                .next_value()
-                .inspect_err(|_| self.open = Some(name.clone()))?;
+            let value: &RawValue = match map.next_value() {
+                Ok(value) => value,
+                Err(error) => {
+                    self.open = Some(name);
+                    return Err(error);
+                }
+            };
             self.read.push((name, value.get()));
         }
         Ok(())

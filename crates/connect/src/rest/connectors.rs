@@ -16,6 +16,7 @@ pub(super) async fn list(request: &Request) -> Answer {
     let herder = &request.herder;
     catch_up(herder).await;
     let mut names: Vec<_> = herder.configs.state().connectors.keys().cloned().collect();
+
     let allowed = match &request.rights {
         Some(rights) => Some(rights.on_connectors(&names).await?),
         None => None,
@@ -23,12 +24,14 @@ pub(super) async fn list(request: &Request) -> Answer {
     let allows = |operation, name: &str| {
         allowed
             .as_ref()
-            .is_none_or(|it| it.on_connector(operation, name))
+            .is_none_or(|allowed| allowed.on_connector(operation, name))
     };
     names.retain(|name| allows(Describe, name));
+
     if request.parameter("expand").is_none() {
         return reply(200, json!(names));
     }
+
     let expand = |name: String| {
         let mut parts = Map::new();
         for (_, part) in request
@@ -91,6 +94,7 @@ pub(super) async fn create(request: &Request) -> Answer {
             "createRequest",
         ));
     }
+
     let [config, name, initial] = body.entity(
         "CreateConnectorRequest",
         ["config", "name", "initial_state"],
@@ -130,6 +134,7 @@ pub(super) async fn patch_config(request: &Request) -> Answer {
         ));
     }
     let patch = patch.settings("patch")?;
+
     loop {
         let before = herder.lead().await.and_then(|_| herder.connector(name))?;
         let mut merged = validation::submit(before.settings.clone());
@@ -137,6 +142,7 @@ pub(super) async fn patch_config(request: &Request) -> Answer {
         merged.retain(|_, value| value.is_some());
         check_rights(request, name, &merged).await?;
         let settings = herder.accept(&merged).await?;
+
         let mut lead = herder.lead().await?;
         if herder.connector(name)?.configured_at == before.configured_at {
             lead.write(&[connector_record(name, &settings)]).await?;
@@ -238,7 +244,7 @@ pub(super) fn type_name(herder: &Herder, settings: &Settings) -> &'static str {
     settings
         .get("connector.class")
         .and_then(|class| herder.plugins.connector(class.trim()))
-        .map_or("unknown", |it| it.type_name())
+        .map_or("unknown", |plugin| plugin.type_name())
 }
 
 fn check_tracking(herder: &Herder) -> Result<(), Refusal> {
@@ -285,6 +291,7 @@ async fn store(
         );
         return Err(Refusal::new(400, message));
     }
+
     check_rights(request, name, &submitted).await?;
     let herder = &request.herder;
     let before = herder
@@ -308,6 +315,7 @@ async fn stored(
         herder.wait_for_tasks(name).await;
         shown = herder.connector(name)?;
     }
+
     let mut response = reply(if is_new { 201 } else { 200 }, info(herder, name, &shown))?;
     if is_new {
         set_header(&mut response, "location", &path::location(name));

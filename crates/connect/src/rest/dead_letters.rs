@@ -1,4 +1,4 @@
-//! Tells a caller where the dead letters that she can see come from.
+//! Tells a caller the sources of the dead-letter topics that the caller can see.
 //!
 //! A console gives dead letters the masks of their sources. It learns those from the connectors' settings, and a
 //! visitor who may read a topic of dead letters need not have any right on its connector.
@@ -25,6 +25,7 @@ pub(super) async fn list(request: &Request) -> Answer {
     let Some(rights) = &request.rights else {
         return Ok(routes::http_error(StatusCode::NOT_FOUND));
     };
+
     catch_up(&request.herder).await;
     let feed = |settings: &Settings| {
         let target = settings
@@ -42,14 +43,16 @@ pub(super) async fn list(request: &Request) -> Answer {
         .state()
         .connectors
         .values()
-        .filter_map(|it| feed(&it.settings))
+        .filter_map(|connector| feed(&connector.settings))
         .collect();
+
     let allowed = rights
         .on_topics(all.iter().map(|feed| feed.target.clone()).collect())
         .await?;
     let (mut shown, mut hidden): (Vec<_>, Vec<_>) = all
         .into_iter()
         .partition(|feed| allowed.on_topic(AclOperation::Describe, &feed.target));
+
     // A source may hold dead letters itself, and then their sources count too.
     let mut next = 0;
     while let Some(sources) = shown.get(next).map(|feed| feed.sources.clone()) {
@@ -58,6 +61,7 @@ pub(super) async fn list(request: &Request) -> Answer {
         }));
         next += 1;
     }
+
     let sinks: Value = shown
         .iter()
         .map(|feed| json!({ "topics": feed.sources, DEAD_LETTERS: feed.target }))

@@ -60,12 +60,13 @@ impl Guard {
             };
             return Some(error(403, &format!("{foreign}; see {setting}")));
         }
+
         let known = self
             .credentials
             .as_ref()
             .filter(|_| !is_signed && head.method != "OPTIONS")?;
         let basic = header("authorization")
-            .and_then(|it| it.split_once(' '))
+            .and_then(|credentials| credentials.split_once(' '))
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
         let given = basic.and_then(|(_, text)| BASE64_STANDARD.decode(text).ok());
         if let Some(given) = given.filter(|given| known.contains(&hash(given))) {
@@ -76,6 +77,7 @@ impl Guard {
                 .err()
                 .map(|spent| error(429, &spent.to_string()));
         }
+
         let mut response = error(401, "User cannot access the resource.");
         set_header(&mut response, "www-authenticate", "Basic realm=\"Connect\"");
         Some(response)
@@ -97,7 +99,8 @@ impl Guard {
     }
 }
 
-/// An extension that cannot run stops the start, or the API would be open without the operator knowing.
+/// Reads the users for Basic authentication. An extension that cannot run stops the start, or the
+/// API would be open without the operator knowing.
 fn credentials(config: &Config) -> Result<Option<Vec<Vec<u8>>>, Error> {
     let path: Option<String> = config.get(CREDENTIALS)?;
     let extensions: Vec<String> = config.get("rest.extension.classes")?;
@@ -113,6 +116,7 @@ fn credentials(config: &Config) -> Result<Option<Vec<Vec<u8>>>, Error> {
             advice,
         ));
     }
+
     let Some(path) = path else { return Ok(None) };
     let users = read_properties(Path::new(&path)).context(CREDENTIALS)?;
     Ok(Some(

@@ -12,7 +12,7 @@ use crate::job::Job;
 use crate::store::config_state::{
     Restart, TargetState, restart_record, target_record, task_records,
 };
-use crate::store::statuses::{State, Status};
+use crate::store::statuses::{JobState, Status};
 use crate::validation::without_nulls;
 
 pub(super) async fn status(request: &Request) -> Answer {
@@ -58,6 +58,7 @@ pub(super) fn status_json(
         .connector(name)
         .map_err(|_| no_status(&job))?
         .settings;
+
     let jobs = &herder.statuses.state().jobs;
     let connector = job_json(
         &job,
@@ -76,13 +77,13 @@ pub(super) fn status_json(
 
 fn job_json(job: &Job, status: &Status, restart: Option<Restart>, with_messages: bool) -> Value {
     let is_restarting =
-        restart.is_some_and(|restart| restart.covers(job, status.state == State::Failed));
+        restart.is_some_and(|restart| restart.covers(job, status.state == JobState::Failed));
     let members = [
         job.task.map(|task| ("id", json!(task))),
         Some((
             "state",
             json!(if is_restarting {
-                State::Restarting
+                JobState::Restarting
             } else {
                 status.state
             }),
@@ -125,6 +126,7 @@ async fn set_target(request: &Request, target: TargetState) -> Answer {
         .herder
         .connector(name)
         .map_err(|_| Refusal::new(404, format!("Unknown connector {name}")))?;
+
     let (status, mut records) = if target == TargetState::Stopped {
         (204, task_records(name, &[]))
     } else {
@@ -143,13 +145,14 @@ pub(super) async fn restart(request: &Request) -> Answer {
         ["includeTasks", "onlyFailed"].map(|name| request.flag(name) == Some(true));
     if !include_tasks && !only_failed {
         return match herder.restart(&Job::connector(name)).await? {
-            State::Failed => Err(Refusal::new(
+            JobState::Failed => Err(Refusal::new(
                 500,
                 format!("Failed to start connector: {name}"),
             )),
             _ => Ok(empty(204)),
         };
     }
+
     let restart = Restart {
         include_tasks,
         only_failed,
@@ -167,6 +170,7 @@ pub(super) async fn restart_task(request: &Request) -> Answer {
     let connector = current(request)
         .await
         .map_err(|_| unknown(request.name()))?;
+
     if herder.settings.is_standalone && herder.configs.state().find(&task).is_none() {
         return Err(Refusal::new(404, format!("Task {task} not found")));
     }
@@ -188,8 +192,12 @@ pub(super) async fn put_tasks(request: &Request) -> Answer {
     let items = request.json()?.items("java.util.Map")?;
     let tasks: Vec<Settings> = items
         .iter()
-        .map(|it| it.settings("taskConfig").map(|it| without_nulls(&it)))
+        .map(|item| {
+            item.settings("taskConfig")
+                .map(|submitted| without_nulls(&submitted))
+        })
         .collect::<Result<_, _>>()?;
+
     request
         .herder
         .lead()

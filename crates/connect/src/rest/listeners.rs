@@ -43,15 +43,20 @@ impl Listeners {
         } else {
             None
         };
+
         let scheme: Option<String> = config.get("rest.advertised.listener")?;
-        let candidates = regular.iter().filter(|it| {
+        let candidates = regular.iter().filter(|listener| {
             scheme
                 .as_ref()
-                .is_none_or(|scheme| scheme.eq_ignore_ascii_case(it.scheme))
+                .is_none_or(|scheme| scheme.eq_ignore_ascii_case(listener.scheme))
         });
-        let advertised = candidates.min_by_key(|it| it.scheme).ok_or_else(|| {
-            Error::config("listeners has none to advertise; see rest.advertised.listener")
-        })?;
+        // `http` sorts before `https`, so it is advertised if both are allowed.
+        let advertised = candidates
+            .min_by_key(|listener| listener.scheme)
+            .ok_or_else(|| {
+                Error::config("listeners has none to advertise; see rest.advertised.listener")
+            })?;
+
         let advertised_host = match config.get("rest.advertised.host.name")? {
             Some(host) => host,
             None if advertised.address.ip().is_unspecified() => rustix::system::uname()
@@ -63,6 +68,7 @@ impl Listeners {
         let advertised_port = config
             .get::<Option<_>>("rest.advertised.port")?
             .unwrap_or(advertised.address.port());
+
         Ok(Self {
             advertised_scheme: advertised.scheme,
             advertised_host,
@@ -86,13 +92,14 @@ impl Listeners {
             .as_ref()
             .unwrap_or(&self.regular)
             .first()
-            .map(|it| format!("{}://{}", it.scheme, it.address))
+            .map(|listener| format!("{}://{}", listener.scheme, listener.address))
     }
 
     pub(crate) fn serve(self, herder: &Arc<Herder>) -> Result<Vec<Background>, Error> {
         let config = &herder.settings.config;
         let regular_count = self.regular.len();
         let is_combined = self.admin.is_none();
+
         let logins = Logins::of(herder)?;
         let mut servers = Vec::from_iter(logins.clone().map(|logins| {
             Background::spawn(Box::pin(async move {
@@ -102,6 +109,7 @@ impl Listeners {
                 }
             }))
         }));
+
         for (index, listener) in self
             .regular
             .into_iter()
@@ -122,6 +130,7 @@ impl Listeners {
                     ResponseHeaders::default()
                 },
             });
+
             let setting = if is_regular {
                 "listeners"
             } else {
@@ -231,7 +240,7 @@ fn parse(url: &str) -> Option<(&'static str, &str, u16)> {
     Some((
         ["http", "https"]
             .into_iter()
-            .find(|it| it.eq_ignore_ascii_case(scheme))?,
+            .find(|known| known.eq_ignore_ascii_case(scheme))?,
         host,
         port.parse().ok()?,
     ))

@@ -79,13 +79,15 @@ impl Api {
         let api = Arc::clone(&self);
         let request = head.clone();
         let mut response = finish(Box::pin(async move { api.answer(request, body).await })).await;
+
         if let Some(path) = header_text(response.headers(), "location")
-            .and_then(|it| Some(&it[it.find("/connectors/")?..]))
+            .and_then(|url| Some(&url[url.find("/connectors/")?..]))
         {
             let host = header_text(&head.headers, "host").unwrap_or(&self.herder.id);
             let location = format!("{}://{host}{path}", self.scheme);
             set_header(&mut response, "location", &location);
         }
+
         if self.logins.is_some() {
             set_header(&mut response, RIGHTS_HEADER, "acls");
             if response.status() == StatusCode::UNAUTHORIZED {
@@ -96,6 +98,7 @@ impl Api {
                 set_header(&mut response, "www-authenticate", challenge(sent));
             }
         }
+
         self.guard.add_cors_headers(&head, &mut response);
         self.headers.apply(response.headers_mut());
         response
@@ -106,11 +109,13 @@ impl Api {
             Ok(path) => path,
             Err(problem) => return path::bad_request(&head.method, problem),
         };
+
         let is_signed =
             routes::is_internal(&head.method, &path) && self.herder.role.borrow().is_sessioned;
         if let Some(refusal) = self.guard.refusal(&head, is_signed) {
             return refusal;
         }
+
         let is_admin = path.first().is_some_and(|first| first == "admin");
         if !(if is_admin {
             self.serves_admin
@@ -119,6 +124,7 @@ impl Api {
         }) {
             return routes::http_error(StatusCode::NOT_FOUND);
         }
+
         match self.log_in(&head, &path).await {
             Ok(rights) => Request::answer(Arc::clone(&self.herder), rights, head, path, body).await,
             Err(refusal) => refused(refusal),
@@ -133,6 +139,7 @@ impl Api {
         else {
             return Ok(None);
         };
+
         let caller = logins
             .callers
             .identify(header_text(&head.headers, "authorization"), host_of(head))
@@ -161,7 +168,8 @@ impl Request {
         path: Vec<String>,
         body: Body,
     ) -> Response {
-        // The turn ends here, because a request may be forwarded to a worker of the same process.
+        // The turn to read a body ends here, because a request may be forwarded to a worker of the
+        // same process.
         let body = match BODIES.read(body, BODY_BYTES_MAX).await {
             Ok((body, _turn)) => body.into(),
             Err(StatusCode::REQUEST_TIMEOUT) => {
@@ -176,6 +184,7 @@ impl Request {
                 );
             }
         };
+
         let request = Self {
             herder,
             rights,
@@ -196,6 +205,7 @@ impl Request {
         let Some(Rights { caller, logins, .. }) = &self.rights else {
             return;
         };
+
         // Only the body and the answer name a new connector.
         let created = answer
             .as_ref()
@@ -215,6 +225,7 @@ impl Request {
                 .unwrap_or(own),
             is_forwarded: self.flag("forward").is_some(),
         };
+
         let audit = logins.callers.audit();
         match answer {
             Err(Refusal::Status(403, message)) => audit.refused(&deed, message),
@@ -222,7 +233,7 @@ impl Request {
                 || self
                     .path
                     .first()
-                    .is_some_and(|it| it == "connector-plugins") => {}
+                    .is_some_and(|first| first == "connector-plugins") => {}
             Ok(response) => audit.change(&deed, response.status().as_u16()),
             Err(Refusal::Status(status, _)) => audit.change(&deed, *status),
             Err(Refusal::Forward(_)) => {}
@@ -286,6 +297,7 @@ impl Request {
                 ),
             ));
         }
+
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(self.query().filter(|(name, _)| name != "forward"))
             .append_pair("forward", &self.flag("forward").is_none().to_string())
@@ -295,6 +307,7 @@ impl Request {
             worker.trim_end_matches('/'),
             self.head.uri.path()
         );
+
         let mut request = self
             .herder
             .http()?
@@ -306,21 +319,18 @@ impl Request {
             SIGNATURE_HEADER,
             ALGORITHM_HEADER,
         ] {
-            request = self
-                .header(name)
-                .into_iter()
-                .fold(request, |request, value| request.header(name, value));
+            if let Some(value) = self.header(name) {
+                request = request.header(name, value);
+            }
         }
+
         const FAILED: &str = "IO Error trying to forward REST request";
         let answer = request.send().await.context(FAILED)?;
         let mut response = empty(answer.status().as_u16());
         for name in [header::CONTENT_TYPE, header::LOCATION] {
-            response.headers_mut().extend(
-                answer
-                    .headers()
-                    .get(&name)
-                    .map(|value| (name.clone(), value.clone())),
-            );
+            if let Some(value) = answer.headers().get(&name) {
+                response.headers_mut().insert(name, value.clone());
+            }
         }
         *response.body_mut() = answer.bytes().await.context(FAILED)?.into();
         Ok(response)

@@ -24,9 +24,10 @@ pub(crate) struct NodeState {
 impl NodeState {
     pub(crate) fn waiting(&self) -> Vec<String> {
         let herders = self.herders.lock();
-        let waiting = herders.iter().filter(|(_, it)| {
-            it.as_ref()
-                .is_none_or(|it| it.role.borrow().leader_url.is_none())
+        let waiting = herders.iter().filter(|(_, herder)| {
+            herder
+                .as_ref()
+                .is_none_or(|herder| herder.role.borrow().leader_url.is_none())
         });
         waiting.map(|(flow, _)| flow.join("->")).collect()
     }
@@ -38,10 +39,9 @@ impl NodeState {
                 herder.collect_metrics(&[("source", source), ("target", target)], &mut samples);
             }
         }
-        self.sources
-            .lock()
-            .iter()
-            .for_each(|source| source.collect(&mut samples));
+        for source in self.sources.lock().iter() {
+            source.collect(&mut samples);
+        }
         samples
     }
 }
@@ -58,15 +58,17 @@ impl NodeApi {
             Ok(path) => path,
             Err(problem) => return path::bad_request(&head.method, problem),
         };
+
         let herder = self
             .herder(&path)
             .filter(|_| routes::is_internal(&head.method, &path[2..]));
         let is_signed = herder
             .as_ref()
-            .is_some_and(|it| it.role.borrow().is_sessioned);
+            .is_some_and(|herder| herder.role.borrow().is_sessioned);
         if let Some(refusal) = self.guard.refusal(&head, is_signed) {
             return refusal;
         }
+
         match herder {
             Some(herder) => {
                 finish(Box::pin(Request::answer(
@@ -91,7 +93,7 @@ impl NodeApi {
             .lock()
             .get(path.first_chunk::<2>()?)?
             .clone()
-            .filter(|it| !it.url.starts_with(NO_URL))
+            .filter(|herder| !herder.url.starts_with(NO_URL))
     }
 
     fn health(&self) -> Response {

@@ -29,6 +29,7 @@ pub(super) async fn list(request: &Request) -> Answer {
         name,
         config,
     };
+
     let listed = connector.stored(plugin.kind()).await?.into_iter();
     let offsets: Value = listed
         .map(|(partition, offset)| json!({ "partition": partition, "offset": offset }))
@@ -43,6 +44,7 @@ pub(super) async fn alter(request: &Request) -> Answer {
         let [partition, offset] = item.entity("ConnectorOffset", ["partition", "offset"])?;
         changes.push((object(&partition)?, object(&offset)?));
     }
+
     if changes.is_empty() {
         return Err(Refusal::new(
             400,
@@ -72,18 +74,21 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
         .lead()
         .await
         .and_then(|_| check_stopped(herder, name))?;
+
     // A task commits its offsets once more when it stops. Its status is deleted after that.
     let _ = herder
         .statuses
         .subscribe()
         .wait_for(|state| state.jobs.range(Job::tasks_of(name)).next().is_none())
         .await;
+
     let mut lead = herder.lead().await?;
     check_stopped(herder, name)?;
     let (plugin, config) = herder.configure(&herder.connector(name)?.settings)?;
     if herder.is_exactly_once() && matches!(plugin.kind(), PluginKind::Source(_)) {
         lead.fence(name).await?;
     }
+
     let connector = Connector {
         herder,
         name,
@@ -99,6 +104,7 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
             .map(|(partition, _)| (partition, Value::Null))
             .collect(),
     };
+
     let is_confirmed = match plugin.kind() {
         PluginKind::Source(factory) => connector.modify_source(&**factory, changes).await?,
         PluginKind::Sink(factory) => {
@@ -153,14 +159,15 @@ impl Connector<'_> {
                 .all()
                 .await;
         }
+
         let (admin, group) = self.group()?;
         let committed = admin
             .list_group_offsets(&group, None)
             .await
             .context("Failed to retrieve consumer group offsets")?;
-        let entry = |(it, committed): (TopicPartition, GroupOffset)| {
+        let entry = |(partition, committed): (TopicPartition, GroupOffset)| {
             (
-                json!({ "kafka_partition": it.partition, "kafka_topic": &*it.topic }),
+                json!({ "kafka_partition": partition.partition, "kafka_topic": &*partition.topic }),
                 json!({ "kafka_offset": committed.offset }),
             )
         };
@@ -192,6 +199,7 @@ impl Connector<'_> {
             records.insert(partition.to_string(), (partition, offset));
         }
         let is_confirmed = factory.alter_offsets(self.config.settings(), &maps).await?;
+
         let herder = self.herder;
         let records = Vec::from_iter(records.into_values());
         let mut transactional = None;
@@ -206,6 +214,7 @@ impl Connector<'_> {
                 .begin_transaction()
                 .context("Failed to begin producer transaction")?;
         }
+
         herder
             .source_offsets(self.name, &self.config)
             .await?
@@ -232,12 +241,14 @@ impl Connector<'_> {
                 format!("Failed to modify offsets for sink connector {name}"),
             ));
         }
+
         if is_reset {
             factory.reset_offsets(self.config.settings()).await?;
         }
         let is_confirmed = factory
             .alter_offsets(self.config.settings(), &changes)
             .await?;
+
         let (admin, group) = self.group()?;
         if is_reset {
             delete_group(&admin, group).await.context(format!(
@@ -273,23 +284,25 @@ async fn alter_group(
 ) -> Result<(), Error> {
     let moved: BTreeMap<_, _> = changes
         .iter()
-        .filter_map(|(it, offset)| Some((it.clone(), GroupOffset::new((*offset)?))))
+        .filter_map(|(partition, offset)| Some((partition.clone(), GroupOffset::new((*offset)?))))
         .collect();
     let removed: Vec<_> = changes
         .keys()
-        .filter(|it| !moved.contains_key(it))
+        .filter(|partition| !moved.contains_key(partition))
         .cloned()
         .collect();
+
     let mut outcomes = Vec::new();
     if !moved.is_empty() {
         // The client would wait a minute for an unknown partition to appear.
         let topics = admin.list_topics(true).await.context(group)?;
-        let exists = |it: &TopicPartition| {
+        let exists = |partition: &TopicPartition| {
             topics.iter().any(|topic| {
-                topic.name == it.topic && (0..topic.partitions.len() as i32).contains(&it.partition)
+                topic.name == partition.topic
+                    && (0..topic.partitions.len() as i32).contains(&partition.partition)
             })
         };
-        if let Some(unknown) = moved.keys().find(|it| !exists(it)) {
+        if let Some(unknown) = moved.keys().find(|partition| !exists(partition)) {
             return Err(Error::new(format!("there is no partition {unknown}")));
         }
 
@@ -300,6 +313,7 @@ async fn alter_group(
                 .context(group)?,
         );
     }
+
     if !removed.is_empty() {
         outcomes.extend(
             admin
@@ -308,9 +322,11 @@ async fn alter_group(
                 .context(group)?,
         );
     }
-    outcomes
-        .into_iter()
-        .try_for_each(|(partition, outcome)| outcome.context(partition.to_string()))
+
+    for (partition, outcome) in outcomes {
+        outcome.context(partition.to_string())?;
+    }
+    Ok(())
 }
 
 fn sink_offset(
@@ -336,6 +352,7 @@ fn sink_offset(
             integer(index, "Partition")?,
         )),
     }?;
+
     if offset.is_null() {
         return Ok((named, None));
     }

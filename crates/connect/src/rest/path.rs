@@ -56,7 +56,9 @@ fn starts_with_hex(text: &str) -> bool {
 pub(super) fn location(name: &str) -> String {
     let mut path = "/connectors/".to_owned();
     for (index, part) in name.split('%').enumerate() {
-        path.extend((index > 0).then(|| if starts_with_hex(part) { "%" } else { "%25" }));
+        if index > 0 {
+            path.push_str(if starts_with_hex(part) { "%" } else { "%25" });
+        }
         path.extend(utf8_percent_encode(part, ESCAPED));
     }
     path
@@ -72,6 +74,7 @@ pub(super) fn bad_request(method: &Method, problem: &'static str) -> Response {
     } else {
         empty(400)
     };
+
     set_header(
         &mut response,
         "cache-control",

@@ -21,10 +21,11 @@ pub(super) async fn list(request: &Request) -> Answer {
             .listed(*role)
             .map(move |plugin| (plugin, role))
     });
+
     reply(
         200,
         listed
-            .map(|(it, role)| json!({ "class": it.class(), "type": role, "version": it.plugin_version() }))
+            .map(|(plugin, role)| json!({ "class": plugin.class(), "type": role, "version": plugin.plugin_version() }))
             .collect(),
     )
 }
@@ -41,23 +42,25 @@ pub(super) async fn definition(request: &Request) -> Answer {
             ),
         )
     })?;
+
     let plugins = &request.herder.plugins;
     let by_simple_name = || {
         plugins
             .iter()
-            .find(|it| !name.contains('$') && it.class().rsplit('.').next() == Some(name))
+            .find(|plugin| !name.contains('$') && plugin.class().rsplit('.').next() == Some(name))
     };
     let found = plugins
         .any(name)
         .or_else(by_simple_name)
-        .filter(|it| it.is_listed() || it.class() == name);
+        .filter(|plugin| plugin.is_listed() || plugin.class() == name);
     let plugin = found.ok_or_else(|| no_plugin(name))?;
     range
         .check(plugin)
         .map_err(|problem| Refusal::new(400, problem))?;
+
     let mut definition = plugin.config();
     if plugin.is_connector() {
-        // The connector's own settings come first, and count over Connect's of the same name.
+        // The connector's own settings come first, and override Connect's of the same name.
         definition = definition
             .and(definitions::for_connector(plugin))
             .and(plugin.config());
@@ -94,7 +97,7 @@ pub(super) async fn validate(request: &Request) -> Answer {
             .herder
             .plugins
             .connector(name)
-            .map_or(name, |it| it.class())
+            .map_or(name, |plugin| plugin.class())
     });
     if !included
         .trim_end_matches("Connector")
@@ -105,6 +108,7 @@ pub(super) async fn validate(request: &Request) -> Answer {
             format!("Included connector type {class} does not match request type {name}"),
         ));
     }
+
     let herder = &request.herder;
     let written = validation::without_nulls(&submitted);
     // A form needs the definitions before it has a name, so missing rights are findings and no refusal.
@@ -120,6 +124,7 @@ pub(super) async fn validate(request: &Request) -> Answer {
         }
         None => Vec::new(),
     };
+
     let findings =
         validation::validate(&herder.settings, &herder.plugins, &submitted, &lacks).await;
     let findings = findings.map_err(|error| Refusal::new(500, error.trace()))?;

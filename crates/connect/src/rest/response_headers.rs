@@ -15,7 +15,7 @@ struct Rule {
     replaces: bool,
     name: HeaderName,
     value: HeaderValue,
-    /// If set, the value is the date so long from now.
+    /// If set, the value is the date this many milliseconds from now.
     after_ms: Option<i64>,
 }
 
@@ -23,11 +23,14 @@ impl ResponseHeaders {
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         const NAME: &str = "response.http.headers.config";
         let text: String = config.get(NAME)?;
+
+        // A comma within quotes does not end an entry.
         let mut is_quoted = false;
         let entries = text.split(|c| {
             is_quoted ^= c == '"';
             c == ',' && !is_quoted
         });
+
         let parse = |entry| {
             rule(entry).ok_or_else(|| {
                 Error::invalid_value(NAME, entry, "write 'set|add|setDate|addDate NAME: VALUE'")

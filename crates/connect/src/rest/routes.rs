@@ -96,16 +96,17 @@ pub(super) async fn dispatch(request: &Request) -> Answer {
         .collect();
     let method = request.head.method.as_str();
     let content_type = request.header("content-type");
-    let has_other_body =
-        method != "GET" && content_type.map_or(!request.body.is_empty(), |it| !is_json(it));
+    let has_other_body = method != "GET"
+        && content_type.map_or(!request.body.is_empty(), |media_type| !is_json(media_type));
     let accepts_json = request
         .header("accept")
         .is_none_or(|list| list.split(',').any(is_json));
+
     Ok(match route_for(&routes, method) {
         None if routes.is_empty() => http_error(StatusCode::NOT_FOUND),
         None if method == "OPTIONS" => options(&routes),
         None => http_error(StatusCode::METHOD_NOT_ALLOWED),
-        Some(_) if content_type.is_some_and(|it| !it.contains('/')) => {
+        Some(_) if content_type.is_some_and(|media_type| !media_type.contains('/')) => {
             path::bad_request(&request.head.method, "Bad Request")
         }
         Some(_) if has_other_body => http_error(StatusCode::UNSUPPORTED_MEDIA_TYPE),

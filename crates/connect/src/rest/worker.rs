@@ -69,6 +69,7 @@ pub(super) async fn set_level(request: &Request) -> Answer {
     })?;
     let level = crate::loggers::level(&given)
         .ok_or_else(|| Refusal::new(404, format!("invalid log level '{given}'.")))?;
+
     if !request
         .parameter("scope")
         .is_some_and(|scope| scope.eq_ignore_ascii_case("cluster"))

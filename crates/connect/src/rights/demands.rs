@@ -1,7 +1,8 @@
 //! Finds the rights that a connector's settings demand of their author.
 //!
-//! A connector runs with the worker's login, on the worker's machine. Its author must not get more by that than she
-//! has herself. A plug-in or a client setting that is not known here to be harmless demands a right of its own.
+//! A connector runs with the worker's login, on the worker's machine. Its author must not gain
+//! rights through that. A plug-in or a client setting that is not known here to be harmless demands
+//! a right of its own.
 
 use klamm_client::AclOperation::{self, Alter, Create, Read, Write};
 
@@ -38,14 +39,15 @@ pub(super) enum Need {
     Topic(AclOperation, String),
     /// A right on every topic with this prefix, present or future.
     Prefix(AclOperation, String),
-    /// ALTER on a plug-in's resource. The reason lets an author change her settings instead of asking for it.
+    /// ALTER on a plug-in's resource. The reason lets an author change the settings instead of
+    /// asking for the right.
     Plugin {
         resource: String,
         reason: &'static str,
     },
     /// READ on a consumer group.
     Group(String),
-    /// ALTER on the cluster, for this reason. Such a user could give herself every right.
+    /// ALTER on the cluster, for this reason. Such a user could grant themselves every right.
     Administrator(&'static str),
 }
 
@@ -64,6 +66,7 @@ pub(super) fn of_variables(written: &Settings, providers: &[String]) -> Vec<Dema
                 .split_once(':')
                 .is_some_and(|(provider, _)| providers.iter().any(|known| known == provider))
         };
+
         // This finds every variable that a provider would, and perhaps more.
         for variable in value
             .split("${")
@@ -78,6 +81,7 @@ pub(super) fn of_variables(written: &Settings, providers: &[String]) -> Vec<Dema
                 ));
             }
         }
+
         if value.split('}').any(|part| part.matches("${").count() > 1) && !providers.is_empty() {
             demand(Need::Administrator("it has a variable inside a variable"));
         }
@@ -100,17 +104,19 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
             .map(|text| text.trim())
             .filter(|text| !text.is_empty())
     };
+
     let is_source = matches!(plugin.kind(), PluginKind::Source(_));
-    let operations: &[_] = match is_source {
-        true if settings
-            .keys()
-            .any(|name| name.starts_with("topic.creation.")) =>
-        {
-            &[Write, Create]
-        }
-        true => &[Write],
-        false if filled("topics.regex").is_some() => &[Read],
-        false => &[],
+    let creates_topics = settings
+        .keys()
+        .any(|name| name.starts_with("topic.creation."));
+    let operations: &[_] = if is_source && creates_topics {
+        &[Write, Create]
+    } else if is_source {
+        &[Write]
+    } else if filled("topics.regex").is_some() {
+        &[Read]
+    } else {
+        &[]
     };
     // The validation refuses a scope that cannot be read, and so does a task.
     for part in TopicScope::of(settings).iter().flat_map(TopicScope::parts) {
@@ -124,19 +130,21 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
             );
         }
     }
+
     if is_source {
-        for operation in [Read, Write] {
-            filled(OFFSETS_TOPIC)
-                .into_iter()
-                .for_each(|name| demand(OFFSETS_TOPIC, topic(operation, name)));
+        if let Some(name) = filled(OFFSETS_TOPIC) {
+            demand(OFFSETS_TOPIC, topic(Read, name));
+            demand(OFFSETS_TOPIC, topic(Write, name));
         }
     } else {
-        items(filled("topics").unwrap_or_default())
-            .for_each(|name| demand("topics", topic(Read, name)));
-        filled(DEAD_LETTERS)
-            .into_iter()
-            .for_each(|name| demand(DEAD_LETTERS, topic(Write, name)));
+        for name in items(filled("topics").unwrap_or_default()) {
+            demand("topics", topic(Read, name));
+        }
+        if let Some(name) = filled(DEAD_LETTERS) {
+            demand(DEAD_LETTERS, topic(Write, name));
+        }
     }
+
     for (name, value) in settings {
         if name == GROUP {
             demand(name, Need::Group(value.clone()));
@@ -146,6 +154,7 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
             demand(name, secret(&format!("file:{}", value.trim())));
         }
     }
+
     if let Some(reach) = machine::reach(plugin.class(), settings, machine::is_in_environment) {
         let resource = format!("/connector-plugins/{}", plugin.class());
         demand(

@@ -26,7 +26,8 @@ use crate::topic_scope::{TOPIC_SCOPE, has_topic_letters};
 use crate::validation::Lack;
 use crate::worker_settings::{AUTHORIZATION, CALLERS, NAME_CLAIM};
 
-/// No topic has this character. Behind a prefix it makes a name that only the ACLs for all of that prefix match.
+/// No topic has this character. After a prefix it makes a name that only the ACLs for all of that
+/// prefix match.
 const ANY_ENDING: char = '~';
 /// Every broker since Kafka 0.11 has this version.
 const HEARTBEAT_VERSION: i16 = 1;
@@ -55,6 +56,7 @@ impl Logins {
         if !herder.settings.checks_rights {
             return Ok(None);
         }
+
         let own = herder
             .clients(None)
             .admin_config(&format!("{}-rights", herder.settings.group))?;
@@ -68,6 +70,7 @@ impl Logins {
                     .map_err(|error| Error::config(format!("{whole}: {error}")))?;
             }
         }
+
         let callers = Callers::new(
             of_callers.client,
             &config.get::<String>(NAME_CLAIM)?,
@@ -188,6 +191,7 @@ impl Rights {
                 need,
             }])
             .await?;
+
         let providers: Option<Vec<String>> = herder.settings.config.get("config.providers")?;
         let of_variables = self
             .unmet(demands::of_variables(
@@ -199,6 +203,7 @@ impl Rights {
             lacks.extend(of_variables);
             return Ok(lacks);
         }
+
         let settings = herder.settings.resolve(written);
         if let Some(opened) = herder.settings.opened_by_variable(written, &settings) {
             lacks.push(Lack {
@@ -207,6 +212,7 @@ impl Rights {
             });
             return Ok(lacks);
         }
+
         // The validation refuses a class that is not found.
         if let Some(plugin) = settings
             .get("connector.class")
@@ -224,6 +230,7 @@ impl Rights {
                 format!("The settings name more than {DEMANDS_MAX} topics and secrets"),
             ));
         }
+
         let names = demands.iter().filter_map(|demand| match &demand.need {
             Need::Topic(_, name) | Need::Plugin { resource: name, .. } => Some(name.clone()),
             Need::Prefix(_, prefix) => Some(format!("{prefix}{ANY_ENDING}")),
@@ -232,18 +239,17 @@ impl Rights {
         let allowed = self
             .on_topics(Vec::from_iter(names.collect::<BTreeSet<_>>()))
             .await?;
+
         let mut lacks = Vec::new();
         for Demand { setting, need } in demands {
-            lacks.extend(
-                self.objection(need, &allowed)
-                    .await?
-                    .map(|message| Lack { setting, message }),
-            );
+            if let Some(message) = self.objection(need, &allowed).await? {
+                lacks.push(Lack { setting, message });
+            }
         }
         Ok(lacks)
     }
 
-    /// `None` if the need is met.
+    /// Returns why the caller does not meet a need; `None` if it is met.
     async fn objection(&self, need: Need, allowed: &Allowed) -> Result<Option<String>, Refusal> {
         Ok(match need {
             Need::Topic(AclOperation::Create, _) | Need::Prefix(AclOperation::Create, _)
@@ -303,6 +309,7 @@ impl Rights {
             _ => format!("{}{ANY_ENDING}", acl.resource_name),
         };
         let names: BTreeSet<String> = below.map(name_of).collect();
+
         let allowed = self.on_topics(names.iter().cloned().collect()).await?;
         Ok(names
             .into_iter()
@@ -317,14 +324,13 @@ impl Rights {
             ..AclFilter::default()
         };
         let may_list = self.allows_on_cluster(AclOperation::Describe).await?;
-        match if may_list {
+        let admin = if may_list {
             &self.caller.admin
         } else {
             &self.logins.own
-        }
-        .describe_acls(&filter)
-        .await
-        {
+        };
+
+        match admin.describe_acls(&filter).await {
             Ok(denials) => Ok(denials),
             Err(AdminError::Refused { refusal, .. })
                 if refusal.code == ErrorCode::SECURITY_DISABLED =>
@@ -360,6 +366,7 @@ impl Rights {
         if group.trim() != group || group.contains(char::is_control) {
             return Ok(false);
         }
+
         let request = HeartbeatRequest {
             group_id: group.into(),
             generation_id: -1,
@@ -375,6 +382,7 @@ impl Rights {
                 .await?;
             Ok(frame.decode::<HeartbeatRequest<'_>>()?.error_code)
         };
+
         Ok(matches!(
             self.caller.ask(beat).await?,
             ErrorCode::UNKNOWN_MEMBER_ID

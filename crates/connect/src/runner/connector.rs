@@ -5,7 +5,7 @@ use tokio::time::sleep;
 use super::Run;
 use crate::config::{Config, Settings};
 use crate::limits::TASKS_MAX;
-use crate::store::statuses::State;
+use crate::store::statuses::JobState;
 use crate::time::Backoff;
 use crate::unstable::{ConnectorEvents, PluginKind, StartedConnector};
 use crate::{Context, Error, Plugin, SinkConnectorContext, SourceConnectorContext};
@@ -14,7 +14,7 @@ pub(super) async fn run(run: &mut Run, plugin: &Plugin, config: &Config) -> Resu
     while run.wait_until_started().await {
         let events = ConnectorEvents::default();
         let connector = start(run, plugin, config, events.clone()).await?;
-        run.report(State::Running, None).await;
+        run.report(JobState::Running, None).await;
         let served = serve(run, &*connector, plugin, config, &events).await;
         connector.stop().await;
         served?;
@@ -51,7 +51,7 @@ async fn start(
     }
 }
 
-/// Returns at the next order.
+/// Publishes the task configs again after each event of the connector. Returns at the next order.
 async fn serve(
     run: &mut Run,
     connector: &dyn StartedConnector,
@@ -75,17 +75,24 @@ async fn serve(
             }
             Err(error) => return Err(error.clone()),
         }
+
         // A stop and a resume in quick succession may show only in the tasks being gone.
         let removed = configs.wait_for(|state| {
             let connector = state.find(&run.job);
             connector
                 .zip(published.as_ref().ok())
-                .is_some_and(|(it, offset)| it.committed_at > *offset && it.tasks.is_empty())
+                .is_some_and(|(connector, offset)| {
+                    connector.committed_at > *offset && connector.tasks.is_empty()
+                })
         });
         tokio::select! {
             biased;
             _ = run.orders.changed() => return Ok(()),
-            event = events.next() => event.error.map_or(Ok(()), Err)?,
+            event = events.next() => {
+                if let Some(error) = event.error {
+                    return Err(error);
+                }
+            }
             () = sleep(backoff.next()), if published.is_err() => {}
             _ = removed => {}
         }
@@ -107,6 +114,7 @@ async fn task_configs(
     if tasks.len() > max && config.get("tasks.max.enforce")? {
         return Err(too_many_tasks(&run.job.connector, tasks.len(), max));
     }
+
     let is_sink = matches!(plugin.kind(), PluginKind::Sink(_));
     for task in &mut tasks {
         task.entry("task.class".to_owned())
@@ -126,8 +134,9 @@ async fn publish(run: &Run, tasks: Vec<Settings>) -> Result<i64, Error> {
     let configs = &run.herder.configs;
     configs.refresh().await?;
     let offset = configs.state().offset;
-    let is_news = configs.state().find(&run.job).is_some_and(|it| {
-        it.settings == run.connector_settings && (it.tasks != tasks || it.applied != it.settings)
+    let is_news = configs.state().find(&run.job).is_some_and(|connector| {
+        connector.settings == run.connector_settings
+            && (connector.tasks != tasks || connector.applied != connector.settings)
     });
     if is_news {
         run.herder.publish_tasks(&run.job.connector, &tasks).await?;

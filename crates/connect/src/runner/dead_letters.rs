@@ -14,7 +14,7 @@ use crate::job::Job;
 use crate::unstable::RawRecord;
 use crate::{Context, Error};
 
-/// A consumed record and its place.
+/// A consumed record with its topic, partition and offset.
 #[derive(Debug)]
 pub(super) struct Letter<'a> {
     pub(super) topic: &'a str,
@@ -38,6 +38,7 @@ impl DeadLetters {
         if topic.is_empty() {
             return Ok(None);
         }
+
         let clients = run.herder.clients(Some(config));
         let new = NewTopic {
             partitions: Some(1),
@@ -48,6 +49,7 @@ impl DeadLetters {
         ensure_topic(&admin, new).await.context(format!(
             "Could not initialize dead letter queue with topic={topic}"
         ))?;
+
         Ok(Some(Self {
             topic,
             producer: clients
@@ -74,6 +76,7 @@ impl DeadLetters {
             key: key.as_bytes(),
             value: Some(value.as_bytes()),
         }));
+
         let delivery = self
             .producer
             .send(letter.raw.to_topic(&self.topic, &headers))

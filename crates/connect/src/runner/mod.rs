@@ -37,7 +37,7 @@ use crate::job::Job;
 use crate::limits::{GAP_CHECK_INTERVAL, PROBATION, TRACE_BYTES_MAX};
 use crate::metrics::{Counter, Counters};
 use crate::store::config_state::{ConfigState, TargetState};
-use crate::store::statuses::{State, Status};
+use crate::store::statuses::{JobState, Status};
 use crate::topic_scope::TOPIC_SCOPE;
 use crate::unstable::PluginKind;
 use crate::{Background, Error, Plugin, Warnings};
@@ -48,7 +48,7 @@ const UNREAD_GAPS: &str = "unread gaps";
 pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> RunningJob {
     let connector = &configs.connectors[&job.connector];
     let orders = watch::Sender::new(Some(configs.target(&job.connector)));
-    let (reports, status) = watch::channel(herder.status(State::Unassigned));
+    let (reports, status) = watch::channel(herder.status(JobState::Unassigned));
     let run = Run {
         herder: Arc::clone(herder),
         job: job.clone(),
@@ -74,6 +74,7 @@ pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> R
         stored_gaps: None,
         secrets: Secrets::of(&Settings::new(), |_| false),
     };
+
     let running = select(
         Arc::clone(herder).cancelled().boxed(),
         run.supervise().boxed(),
@@ -86,7 +87,7 @@ pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> R
     }
 }
 
-/// The job's own side.
+/// The job's own side of a [`RunningJob`].
 struct Run {
     herder: Arc<Herder>,
     job: Job,
@@ -100,11 +101,12 @@ struct Run {
     version: Option<String>,
     /// The error that ended the attempt before this one, and until when a running task shows it.
     last_failure: Option<(Error, Instant)>,
-    /// Those of the present attempt.
+    /// The warnings of the present attempt.
     warnings: Warnings,
     /// The warnings of skipped records. They outlast an attempt, since its offsets are committed.
     skips: Warnings,
-    /// The figures that a sink task set last, or a source's count of gaps. They outlast an attempt, so a failed task still shows them.
+    /// The figures that a sink task set last, or a source's count of gaps. They outlast an attempt,
+    /// so a failed task still shows them.
     facts: Option<serde_json::Value>,
     /// `None` for other connectors than those of change capture, and for a task that has started.
     stored_gaps: Option<StoredGaps>,
@@ -122,15 +124,17 @@ impl Run {
             let Err(error) = attempt.unwrap_or_else(|panic| Err(panicked(&*panic))) else {
                 return;
             };
+
             self.counters.add(Counter::Failures, 1);
-            self.report(State::Failed, Some(&error)).await;
+            self.report(JobState::Failed, Some(&error)).await;
             if policy.is_some_and(|policy| began.elapsed() > policy.max) {
                 backoff = policy;
             }
+
             let pause = backoff
                 .as_mut()
                 .filter(|_| !error.is_halt())
-                .map(|it| it.next().max(error.wait()));
+                .map(|backoff| backoff.next().max(error.wait()));
             let next = pause.map_or("waits for a restart".to_owned(), |pause| {
                 format!("restarts in {pause:?}")
             });
@@ -140,10 +144,11 @@ impl Run {
                 self.job.kind(),
                 self.job
             );
+
             let failed_under = self.order();
             tokio::select! {
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-                _ = self.orders.wait_for(|order| order.is_none_or(|it| it == TargetState::Stopped && *order != failed_under)) => {}
+                _ = self.orders.wait_for(|order| order.is_none_or(|target| target == TargetState::Stopped && *order != failed_under)) => {}
             }
             self.last_failure = self.job.task.map(|_| (error, Instant::now() + PROBATION));
         }
@@ -154,11 +159,13 @@ impl Run {
         let (plugin, config) = herder.configure(&self.connector_settings)?;
         self.review(plugin, &config)?;
         self.stored_gaps = StoredGaps::of(plugin, &config);
+
         let version = Some(plugin.plugin_version().to_owned());
         if self.job.task.is_none() {
             self.version = version;
             return connector::run(self, plugin, &config).boxed().await;
         }
+
         let pipeline = pipeline::Pipeline::new(&herder, &config)?;
         let tolerance = Tolerance::new(self, &config, matches!(plugin.kind(), PluginKind::Sink(_)))
             .boxed()
@@ -167,6 +174,7 @@ impl Run {
         if !self.wait_until_started().await {
             return Ok(());
         }
+
         let stores_gaps = self.stored_gaps.take().is_some();
         let parts = TaskParts {
             settings: herder
@@ -199,6 +207,7 @@ impl Run {
         self.secrets = Secrets::of(config.settings(), |name| {
             definition.is_password(name) || is_provided(name)
         });
+
         self.warnings = Warnings::default();
         for remark in plugin
             .review(config.settings())
@@ -241,24 +250,26 @@ impl Run {
             let state = match self.order() {
                 None => return false,
                 Some(TargetState::Started) => break,
-                Some(TargetState::Stopped) if self.job.task.is_none() => State::Stopped,
-                Some(_) => State::Paused,
+                Some(TargetState::Stopped) if self.job.task.is_none() => JobState::Stopped,
+                Some(_) => JobState::Paused,
             };
             self.report(state, None).await;
+
             let has_tasks = self
                 .herder
                 .configs
                 .state()
                 .find(&self.job)
-                .is_some_and(|it| !it.tasks.is_empty());
+                .is_some_and(|connector| !connector.tasks.is_empty());
             if self.stored_gaps.is_some()
-                && (self.job.task.is_some() || state == State::Stopped || !has_tasks)
+                && (self.job.task.is_some() || state == JobState::Stopped || !has_tasks)
             {
                 Box::pin(self.report_stored_gaps(state)).await;
             } else {
                 let _ = self.orders.changed().await;
             }
         }
+
         // The task reports the gaps from now on.
         if self.stored_gaps.is_some() && self.job.task.is_none() {
             self.show_gaps(&[]);
@@ -266,9 +277,10 @@ impl Run {
         true
     }
 
-    /// Returns at the next order, or when the next look is due. The last task may store its offsets late, and an
+    /// Reads and reports the stored gaps. Returns at the next order, or when the next check is due.
+    /// They are checked repeatedly, because the last task may store its offsets late, and an
     /// operator may reset them.
-    async fn report_stored_gaps(&mut self, state: State) {
+    async fn report_stored_gaps(&mut self, state: JobState) {
         let Some(stored) = &mut self.stored_gaps else {
             return;
         };
@@ -276,6 +288,7 @@ impl Run {
             _ = self.orders.changed() => return,
             read = stored.read(&self.herder, &self.job.connector) => read,
         };
+
         match &read {
             Ok(messages) => self.show_gaps(messages),
             Err(error) => {
@@ -295,21 +308,29 @@ impl Run {
 
     /// Writes the status if it has changed. A running task's error is one that it is retrying, or one
     /// that it may meet again: a task that fails at the same record each time never looks healthy.
-    async fn report(&mut self, state: State, error: Option<&Error>) {
+    async fn report(&mut self, state: JobState, error: Option<&Error>) {
         let recent = self
             .last_failure
             .as_ref()
-            .filter(|(_, until)| state == State::Running && Instant::now() < *until);
+            .filter(|(_, until)| state == JobState::Running && Instant::now() < *until);
         let error = error.or(recent.map(|(error, _)| error));
         let trace = error.map(|error| self.secrets.redact(&trace(error)));
+
         if let Some(gaps) = self.counters.source.gaps() {
             self.facts = (gaps > 0).then(|| serde_json::json!({ "gaps": gaps }));
         }
         let warnings = [self.warnings.messages(), self.skips.messages()].concat();
-        if matches!(&*self.reports.borrow(), last if last.state == state && last.trace == trace && last.warnings == warnings && last.facts == self.facts)
-        {
+        let is_unchanged = {
+            let last = self.reports.borrow();
+            last.state == state
+                && last.trace == trace
+                && last.warnings == warnings
+                && last.facts == self.facts
+        };
+        if is_unchanged {
             return;
         }
+
         let version = self.version.clone();
         let facts = self.facts.clone();
         let status = Status {

@@ -53,11 +53,12 @@ impl OwnOffsets {
             wishes
                 .assignment
                 .iter()
-                .filter_map(|it| Some((it.clone(), of(consumer, it)?)))
+                .filter_map(|partition| Some((partition.clone(), of(consumer, partition)?)))
                 .collect()
         };
         let positions = each(Consumer::position);
         let high_watermarks = each(Consumer::high_watermark);
-        (wishes.positions, wishes.high_watermarks) = (positions, high_watermarks);
+        wishes.positions = positions;
+        wishes.high_watermarks = high_watermarks;
     }
 }

@@ -1,4 +1,4 @@
-//! The way of a record between a task and a topic: transforms and converters.
+//! The transforms and converters that a record passes between a task and a topic.
 
 use std::sync::Arc;
 
@@ -50,6 +50,7 @@ impl Pipeline {
                 stage,
             )
         };
+
         let aliases: Vec<String> = config.get("transforms")?;
         Ok(Self {
             scope: TopicScope::of(config.settings())?,
@@ -65,8 +66,9 @@ impl Pipeline {
 
     /// Whether bytes come out as they go in.
     pub(super) fn keeps_bytes(&self, has_headers: bool) -> bool {
-        let is_plain =
-            |it: &Conversion| it.class == "org.apache.kafka.connect.converters.ByteArrayConverter";
+        let is_plain = |conversion: &Conversion| {
+            conversion.class == "org.apache.kafka.connect.converters.ByteArrayConverter"
+        };
         self.transforms.is_empty()
             && is_plain(&self.key)
             && is_plain(&self.value)
@@ -80,10 +82,11 @@ impl Pipeline {
         if !is_simple || !self.transforms.is_empty() {
             return None;
         }
-        let encode = |it: &Header| {
+
+        let encode = |header: &Header| {
             Some((
-                it.key.clone(),
-                self.header.converter.encode("", &it.value).ok()?,
+                header.key.clone(),
+                self.header.converter.encode("", &header.value).ok()?,
             ))
         };
         Some(RawRecord {
@@ -105,6 +108,7 @@ impl Pipeline {
             timestamp_ms,
             headers,
         } = record;
+
         // This comes before the converters, which may register a schema for the topic.
         let outside = |error| Failure {
             stage: "KAFKA_PRODUCE",
@@ -113,6 +117,7 @@ impl Pipeline {
             is_of_record: false,
         };
         self.scope.require(&topic).map_err(outside)?;
+
         let mut raw = RawRecord {
             timestamp_ms,
             ..RawRecord::default()
@@ -168,6 +173,7 @@ impl Pipeline {
             timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
             headers: Vec::new(),
         };
+
         for header in read.headers {
             let value = self
                 .header
@@ -233,9 +239,10 @@ impl Pipeline {
 
 /// Fails if the worker's default converters are unknown or misconfigured.
 pub(crate) fn check_worker_converters(plugins: &Plugins, worker: &Config) -> Result<(), Error> {
-    ["key", "value", "header"]
-        .into_iter()
-        .try_for_each(|part| Conversion::new(plugins, worker, part, part).map(drop))
+    for part in ["key", "value", "header"] {
+        Conversion::new(plugins, worker, part, part)?;
+    }
+    Ok(())
 }
 
 struct Conversion {
@@ -276,12 +283,14 @@ impl Conversion {
         bytes: Option<&[u8]>,
         headers: Headers<'_>,
     ) -> Result<SchemaAndValue, Failure> {
-        let header = self
-            .converter
-            .prefix_header()
-            .and_then(|name| headers.filter(|it| it.key == name.as_bytes()).last());
+        let header = self.converter.prefix_header().and_then(|name| {
+            headers
+                .filter(|header| header.key == name.as_bytes())
+                .last()
+        });
         let joined = header.and_then(|header| Some([header.value?, bytes?].concat()));
         let bytes = joined.as_deref().or(bytes);
+
         if let Some(preparation) = self.converter.prepare_decode(topic, bytes) {
             preparation.await.map_err(|error| self.unprepared(error))?;
         }
@@ -329,11 +338,12 @@ impl Transformation {
         let predicate = settings
             .remove("predicate")
             .map(|name| predicate(plugins, config, name.trim()));
+
         Ok(Self {
             class: plugin.class().to_owned(),
             is_negated: settings
                 .remove("negate")
-                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
+                .is_some_and(|negate| negate.trim().eq_ignore_ascii_case("true")),
             transform: plugin.new_transform(settings).map_err(wrapped)?,
             predicate: predicate.transpose().map_err(wrapped)?,
         })
@@ -351,7 +361,7 @@ fn predicate(plugins: &Plugins, config: &Config, alias: &str) -> Result<Arc<dyn 
     if !config
         .get::<Vec<String>>("predicates")?
         .iter()
-        .any(|it| it == alias)
+        .any(|listed| listed == alias)
     {
         let advice = Error::config(format!(
             "A transform uses predicate '{alias}'; add it to the setting 'predicates'"
@@ -363,6 +373,7 @@ fn predicate(plugins: &Plugins, config: &Config, alias: &str) -> Result<Arc<dyn 
             .caused_by(advice),
         ));
     }
+
     named_by(plugins, config, &format!("predicates.{alias}.type"))?
         .new_predicate(config.with_prefix(&format!("predicates.{alias}.")))
 }

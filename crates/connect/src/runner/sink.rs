@@ -22,7 +22,7 @@ use crate::config::{Config, Pattern};
 use crate::limits::{IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL, TOPIC_ID_INTERVAL};
 use crate::metrics::Counter;
 use crate::store::config_state::TargetState;
-use crate::store::statuses::State;
+use crate::store::statuses::JobState;
 use crate::time::Backoff;
 use crate::topic_scope::{TOPIC_SCOPE, TopicScope};
 use crate::unstable::{SinkFactory, SinkTaskHandle};
@@ -37,7 +37,7 @@ struct Sink<'a> {
     batch: SinkBatch,
     /// `None` unless the task keeps its offsets itself.
     own_offsets: Option<OwnOffsets>,
-    /// The offsets behind the records that `put` has accepted.
+    /// The offsets after the records that `put` has accepted.
     accepted: Offsets,
     /// Partitions that are paused in the consumer.
     paused: BTreeSet<TopicPartition>,
@@ -72,17 +72,21 @@ pub(super) async fn run(
         .has_reporter()
         .then(|| ErrantRecordReporter::new(tolerance.clone()));
     let context = SinkTaskContext::new(&run.job.connector, run.task_number(), reporter);
+    // The receiver is dropped at once, so a question outside of `put` fails.
     context.wishes().lock().questions = Some(mpsc::unbounded_channel().0);
     run.warnings = context.warnings().clone();
+
     let clients = run.herder.clients(Some(&config));
     let mut consumer = clients.consumer_config(&format!("connector-consumer-{}", run.job))?;
     consumer.group_id = Some(clients.sink_group(&run.job.connector)?);
+
     let mut task = factory.start_task(settings, context.clone()).await?;
     let keeps_offsets = context.wishes().lock().keeps_offsets;
     if keeps_offsets {
         consumer.isolation_level = IsolationLevel::ReadCommitted;
         consumer.auto_offset_reset = AutoOffsetReset::None;
     }
+
     let consumer = match Consumer::new(consumer).context("Failed to construct kafka consumer") {
         Ok(consumer) => consumer,
         Err(error) => {
@@ -90,6 +94,7 @@ pub(super) async fn run(
             return Err(error);
         }
     };
+
     let mut sink = Sink {
         consumer,
         task,
@@ -106,6 +111,7 @@ pub(super) async fn run(
         run,
         context,
     };
+
     let ended = sink.pump(&config).await;
     let closed = sink.revoke(&sink.context.assignment()).await;
     sink.task.stop().await;
@@ -126,13 +132,14 @@ impl Sink<'_> {
             self.run
                 .report(
                     if is_running {
-                        State::Running
+                        JobState::Running
                     } else {
-                        State::Paused
+                        JobState::Paused
                     },
                     self.retrying.as_ref(),
                 )
                 .await;
+
             self.discover().await?;
             self.steer(!is_running || self.retrying.is_some());
             self.consume(if is_running {
@@ -141,6 +148,7 @@ impl Sink<'_> {
                 self.commit_due
             })
             .await?;
+
             let interval = if self.batch.is_empty() {
                 TOPIC_DISCOVERY_INTERVAL
             } else {
@@ -149,12 +157,14 @@ impl Sink<'_> {
             if self.ids_checked.elapsed() >= interval {
                 self.refresh_ids().await;
             }
+
             if is_running
                 && (Instant::now() >= self.put_due
                     || (self.retrying.is_none() && !self.batch.is_empty()))
             {
                 self.put().await?;
             }
+
             let is_requested = take(&mut self.context.wishes().lock().is_commit_due);
             if is_requested || Instant::now() >= self.commit_due {
                 self.commit_or_rewind().await?;
@@ -168,12 +178,15 @@ impl Sink<'_> {
         let scope = TopicScope::of(config.settings())?;
         if pattern.is_empty() {
             let topics: Vec<String> = config.get("topics")?;
-            topics.iter().try_for_each(|topic| scope.require(topic))?;
+            for topic in &topics {
+                scope.require(topic)?;
+            }
             return self
                 .consumer
                 .subscribe(topics)
                 .context("Failed to subscribe");
         }
+
         let pattern = Pattern::new(&pattern)?;
         self.discovery = Some(Discovery {
             pattern,
@@ -188,10 +201,11 @@ impl Sink<'_> {
         let Some(discovery) = self
             .discovery
             .as_mut()
-            .filter(|it| Instant::now() >= it.due)
+            .filter(|discovery| Instant::now() >= discovery.due)
         else {
             return Ok(());
         };
+
         let listed = timeout(
             IDLE_PUT_INTERVAL * 4,
             self.consumer.admin().list_topics(false),
@@ -199,23 +213,26 @@ impl Sink<'_> {
         .await;
         discovery.due = Instant::now() + TOPIC_DISCOVERY_INTERVAL;
         let Ok(Ok(all)) = listed else { return Ok(()) };
+
         let mut topics = Vec::new();
         for topic in &all {
             if discovery.pattern.matches(&topic.name)? {
                 topics.push(Arc::clone(&topic.name));
             }
         }
+
         // The warning names no topic, since the connector's author may have no right to see it.
-        match topics
-            .extract_if(.., |topic| !discovery.scope.holds(topic))
-            .count()
-        {
-            0 => self.run.warnings.clear(TOPIC_SCOPE),
-            _ => self.run.warnings.set(
+        let matched = topics.len();
+        topics.retain(|topic| discovery.scope.holds(topic));
+        if topics.len() == matched {
+            self.run.warnings.clear(TOPIC_SCOPE);
+        } else {
+            self.run.warnings.set(
                 TOPIC_SCOPE,
                 "topics.regex also matches topics outside klamm.topics, which are not read",
-            ),
+            );
         }
+
         if topics == discovery.topics {
             return Ok(());
         }
@@ -280,6 +297,7 @@ impl Sink<'_> {
         } else {
             &wishes.pause & &wishes.assignment
         };
+
         for partition in wanted.symmetric_difference(&self.paused) {
             let one = std::slice::from_ref(partition);
             let _ = if wanted.contains(partition) {
@@ -298,6 +316,7 @@ impl Sink<'_> {
                 self.accepted.remove(&partition);
             }
         }
+
         for (partition, offset) in take(&mut self.context.wishes().lock().seek) {
             if self
                 .consumer
@@ -319,6 +338,7 @@ impl Sink<'_> {
             self.context.wishes().lock().positions.clear();
             return Ok(());
         }
+
         let (records, read) = self.batch.decode().await?;
         let sent = records.len();
         let (asking, questions) = mpsc::unbounded_channel();
@@ -332,12 +352,14 @@ impl Sink<'_> {
         if let Some(facts) = self.context.wishes().lock().facts.take() {
             self.run.facts = Some(facts);
         }
+
         let pause = match outcome {
             Ok(()) => {
                 self.run.counters.add(Counter::Read, read);
                 self.run.counters.add(Counter::Sent, sent);
                 self.note_accepted().await;
-                (self.retrying, self.backoff) = (None, Backoff::default());
+                self.retrying = None;
+                self.backoff = Backoff::default();
                 IDLE_PUT_INTERVAL
             }
             Err(error) if error.is_retriable() => {
@@ -369,10 +391,10 @@ impl Sink<'_> {
         }
         self.accepted
             .append(&mut self.context.wishes().lock().positions);
-        let lags = self
-            .accepted
-            .iter()
-            .filter_map(|(it, offset)| Some(self.consumer.high_watermark(it)? - offset));
+
+        let lags = self.accepted.iter().filter_map(|(partition, offset)| {
+            Some(self.consumer.high_watermark(partition)? - offset)
+        });
         self.run
             .counters
             .set(Counter::Lag, lags.max().unwrap_or(0).max(0) as usize);
@@ -383,6 +405,7 @@ impl Sink<'_> {
         if self.accepted.is_empty() {
             return Ok(());
         }
+
         // After a failed flush, no accepted record may count as written.
         let mut offsets = self
             .task
@@ -394,6 +417,7 @@ impl Sink<'_> {
                 .get(partition)
                 .is_some_and(|accepted| *offset <= *accepted)
         });
+
         let offsets = offsets
             .into_iter()
             .map(|(partition, offset)| (partition, GroupOffset::new(offset)))
@@ -403,9 +427,10 @@ impl Sink<'_> {
             self.consumer.commit_offsets(&offsets),
         )
         .await;
+
         match committed
             .context("offset.flush.timeout.ms is over")
-            .and_then(|it| it.context("the commit was refused"))
+            .and_then(|answer| answer.context("the commit was refused"))
         {
             Ok(()) => self.run.counters.add(Counter::Commits, 1),
             Err(error) => {
@@ -431,23 +456,27 @@ impl Sink<'_> {
             Err(error) if error.is_retriable() => error,
             other => return other,
         };
+
         tracing::warn!(
             "task {} rewinds to its committed offsets: {error}",
             self.run.job
         );
         self.run.counters.add(Counter::CommitFailures, 1);
+
         let partitions = self.context.assignment();
         self.close(&partitions).await?;
         for partition in &partitions {
             let _ = self.consumer.seek(partition, StartAt::Committed);
         }
-        (self.retrying, self.put_due) = (Some(error), Instant::now() + self.backoff.next());
+        self.retrying = Some(error);
+        self.put_due = Instant::now() + self.backoff.next();
         self.open(&partitions).await
     }
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         let refreshed = sink_topics::refresh(&self.consumer, partitions).await;
         sink_topics::note_ids(&self.consumer, &self.context, partitions);
+
         self.context
             .wishes()
             .lock()
@@ -456,6 +485,7 @@ impl Sink<'_> {
         self.run
             .counters
             .set(Counter::Partitions, self.context.assignment().len());
+
         if let Some(own) = &mut self.own_offsets {
             own.on_open(partitions);
         }
@@ -469,6 +499,7 @@ impl Sink<'_> {
         let patience = self.run.herder.settings.flush_timeout;
         let refreshed = timeout(patience, sink_topics::refresh(&self.consumer, &partitions)).await;
         self.ids_checked = Instant::now();
+
         let warn = |error: &Error| {
             tracing::warn!(
                 "task {} could not check the ids of its topics: {error}",
@@ -495,6 +526,7 @@ impl Sink<'_> {
         if starts.is_empty() {
             return Ok(false);
         }
+
         let partitions = Vec::from_iter(starts.iter().map(|(partition, _)| partition.clone()));
         self.close(&partitions).await?;
         for (partition, start) in starts {

@@ -53,7 +53,7 @@ impl SinkBatch {
             .retain(|records| records.partition() != partition);
     }
 
-    /// Empties the batch, and returns the offsets behind its records.
+    /// Empties the batch, and returns the offsets after its records.
     pub(super) fn accepted(&mut self) -> Offsets {
         self.bytes = 0;
         self.skipped.clear();
@@ -79,6 +79,7 @@ impl SinkBatch {
                     Error::new(format!("{from} holds a damaged record: {error}"))
                 })?;
                 count += 1;
+
                 let record = match self.pipeline.decode_at_once(from, &read) {
                     Some(record) => record,
                     None => {
@@ -87,9 +88,9 @@ impl SinkBatch {
                             Err(_) if self.skipped.contains(&(from.clone(), read.offset)) => None,
                             Err(failure) => {
                                 let recovered = self.recover(failure, from, &read).await?;
-                                self.skipped.extend(
-                                    recovered.is_none().then(|| (from.clone(), read.offset)),
-                                );
+                                if recovered.is_none() {
+                                    self.skipped.insert((from.clone(), read.offset));
+                                }
                                 recovered
                             }
                         };
@@ -97,6 +98,7 @@ impl SinkBatch {
                         record
                     }
                 };
+
                 let raw = self
                     .tolerance
                     .has_reporter()
@@ -106,6 +108,7 @@ impl SinkBatch {
                 decoded.push(record.in_leader_epoch(records.header().partition_leader_epoch));
             }
         }
+
         self.tolerance.flush().await?;
         Ok((decoded, count))
     }

@@ -1,5 +1,6 @@
-//! Answers what a sink task asks during `put`: whether its partitions are still its own, where one or its leader
-//! epoch ends, what the group has committed, and how long a topic keeps its tombstones.
+//! Answers a sink task's questions during `put`. They ask whether the task still has its
+//! partitions, where a partition or a leader epoch ends, what the group has committed, and how long
+//! a topic keeps its tombstones.
 //!
 //! All answers come from a broker. The consumer's own view is as old as the pause that the worker may just have
 //! woken from.
@@ -38,10 +39,12 @@ pub(super) async fn answer(
                 let answer = timeout(patience, consumer.committed(&partitions))
                     .await
                     .retriable(failed);
-                let offsets = answer.and_then(|it| it.retriable(failed));
-                drop(reply.send(
-                    offsets.map(|all| all.into_iter().map(|(it, at)| (it, at.offset)).collect()),
-                ));
+                let offsets = answer.and_then(|committed| committed.retriable(failed));
+                drop(reply.send(offsets.map(|all| {
+                    all.into_iter()
+                        .map(|(partition, at)| (partition, at.offset))
+                        .collect()
+                })));
             }
             Question::EpochEnds(epochs, reply) => {
                 let answer = timeout(patience, epoch_ends(consumer, &epochs)).await;
@@ -84,6 +87,7 @@ async fn confirm(consumer: &Consumer) -> Result<(), Error> {
         .describe_group(&before.group_id)
         .await
         .retriable(UNCONFIRMED)?;
+
     // The consumer may have joined again meanwhile, even under the same id. It then has no id until the loss is
     // reported.
     let own = consumer.group_metadata().ok_or_else(lost)?.member_id;
@@ -111,6 +115,7 @@ async fn tombstone_retention(consumer: &Consumer, topic: &str) -> Result<Option<
         .pop()
         .ok_or_else(|| Error::retriable(NO_SETTINGS))?;
     let entries = entries.retriable(NO_SETTINGS)?;
+
     let value = |name: &str| {
         entries
             .iter()
@@ -136,6 +141,7 @@ async fn epoch_ends(
             .topic(&of_topic[0].0.topic)
             .await
             .retriable(NO_EPOCH_ENDS)?;
+
         let mut by_leader: BTreeMap<i32, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
         for (partition, epoch) in of_topic {
             let no_leader = || Error::retriable(format!("{partition} has no leader"));
@@ -156,6 +162,7 @@ async fn epoch_ends(
                     });
             }
         }
+
         for (leader, partitions) in by_leader {
             let topics = vec![OffsetForLeaderTopic {
                 topic: (&*topic.name).into(),
@@ -171,6 +178,7 @@ async fn epoch_ends(
                 .await
                 .retriable(NO_EPOCH_ENDS)?;
             let response = connection.call(&request).await.retriable(NO_EPOCH_ENDS)?;
+
             for end in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 end.error_code
                     .check()

@@ -22,7 +22,7 @@ use crate::limits::{IN_FLIGHT_RECORDS_MAX, TRANSACTION_RECORDS_MAX};
 use crate::metrics::Counter;
 use crate::store::config_state::TargetState;
 use crate::store::offsets::ConnectorOffsets;
-use crate::store::statuses::State;
+use crate::store::statuses::JobState;
 use crate::time::Backoff;
 use crate::unstable::{Boundary, SourceFactory, SourceTaskHandle, SweepOrder, SweepStep};
 use crate::{Context, Error, SourceRecord, SourceTaskContext, TransactionContext};
@@ -47,7 +47,7 @@ struct Source<'a> {
     offsets: ConnectorOffsets,
     transactions: Transactions,
     boundaries: TransactionContext,
-    /// Offsets that may be stored and are not yet.
+    /// Offsets that may be stored, and are not stored yet.
     acknowledged: LatestOffsets,
     /// Whether records were sent since the last commit. With transactions, one is open then.
     has_uncommitted: bool,
@@ -73,10 +73,12 @@ pub(super) async fn run(
     let Some(producer) = producer(run, &config).await? else {
         return Ok(());
     };
+
     let offsets = run
         .herder
         .source_offsets(&run.job.connector, &config)
         .await?;
+
     let boundaries = TransactionContext::default();
     let offered = (transactions == Transactions::ByConnector).then(|| boundaries.clone());
     let context = SourceTaskContext::new(
@@ -87,12 +89,19 @@ pub(super) async fn run(
     )
     .with_gauges(run.counters.source.clone());
     run.warnings = context.warnings().clone();
-    let _watch = stores_gaps.then(|| {
+    let _watch = if stores_gaps {
         context
             .written_topics()
             .set_earlier(topic_watch::tracked(&run.herder, &run.job.connector));
-        topic_watch::start(run, producer.admin(), context.written_topics().clone())
-    });
+        Some(topic_watch::start(
+            run,
+            producer.admin(),
+            context.written_topics().clone(),
+        ))
+    } else {
+        None
+    };
+
     let common_headers = context.common_headers().clone();
     let mut source = Source {
         sweeper: Sweeper::new(run, &config, &context),
@@ -116,6 +125,7 @@ pub(super) async fn run(
         commit_interval,
     };
     *source.run.counters.own.lock() = source.task.metrics();
+
     let ended = source.pump().await;
     if let Err(error) = source.finish().await {
         tracing::warn!(
@@ -156,24 +166,26 @@ async fn producer(run: &Run, config: &Config) -> Result<Option<OwnedProducer>, E
     if !herder.is_exactly_once() {
         return clients.producer(&client_id, None).await.map(Some);
     }
+
     let is_current = || {
         herder
             .configs
             .state()
             .find(job)
-            .is_some_and(|it| !it.is_reconfigured_since(run.config_offset, job))
+            .is_some_and(|connector| !connector.is_reconfigured_since(run.config_offset, job))
     };
     if herder
         .configs
         .state()
         .find(job)
-        .is_some_and(|it| it.needs_fencing)
+        .is_some_and(|connector| connector.needs_fencing)
     {
         herder
             .request_fencing(&job.connector)
             .await
             .context("Failed to perform zombie fencing")?;
     }
+
     herder.configs.refresh().await?;
     if !is_current() {
         return Ok(None);
@@ -189,7 +201,7 @@ async fn producer(run: &Run, config: &Config) -> Result<Option<OwnedProducer>, E
 impl Source<'_> {
     async fn pump(&mut self) -> Result<(), Error> {
         while self.run.wait_until_started().await {
-            self.run.report(State::Running, None).await;
+            self.run.report(JobState::Running, None).await;
             while self.run.order() == Some(TargetState::Started) {
                 let skipped = self.run.counters.get(Counter::Skipped);
                 if self.sweeper.announce() {
@@ -199,11 +211,12 @@ impl Source<'_> {
                 }
                 // The next poll may never return, and only then would the status get its warning.
                 if self.run.counters.get(Counter::Skipped) != skipped {
-                    self.run.report(State::Running, None).await;
+                    self.run.report(JobState::Running, None).await;
                 }
                 // A task whose records are all filtered out might never wait.
                 tokio::task::consume_budget().await;
             }
+
             if self.transactions != Transactions::ByConnector {
                 self.flush().await;
                 self.commit().await?;
@@ -221,9 +234,10 @@ impl Source<'_> {
             in_flight
                 .front()
                 .filter(|_| is_plain)
-                .and_then(|it| it.delivery.clone()),
+                .and_then(|record| record.delivery.clone()),
         );
         let is_timed = self.has_uncommitted && self.transactions != Transactions::ByConnector;
+
         let polled = tokio::select! {
             biased;
             _ = self.run.orders.changed() => None,
@@ -231,6 +245,7 @@ impl Source<'_> {
             Some(_) = oldest => None,
             () = sleep_until(self.commit_due), if is_timed => None,
         };
+
         let mut boundary = None;
         match polled {
             Some(Ok(records)) => {
@@ -244,6 +259,7 @@ impl Source<'_> {
         if is_plain {
             self.settle()?;
         }
+
         let is_due = self.run.counters.source.take_commit_wish() || self.is_commit_due();
         match boundary.or(is_due.then_some(Boundary::Commit)) {
             Some(Boundary::Commit) => self.commit().await,
@@ -254,11 +270,12 @@ impl Source<'_> {
 
     async fn send(&mut self, mut records: Vec<SourceRecord>) -> Result<(), Error> {
         self.backoff = Backoff::default();
-        self.run.report(State::Running, None).await;
+        self.run.report(JobState::Running, None).await;
         if records.is_empty() {
             sleep(EMPTY_POLL_PAUSE).await;
             return Ok(());
         }
+
         if self.transactions != Transactions::None && !self.has_uncommitted {
             self.writer
                 .producer
@@ -266,6 +283,7 @@ impl Source<'_> {
                 .context("Failed to begin producer transaction")?;
         }
         self.has_uncommitted = true;
+
         while let Some((index, orders)) = records
             .iter()
             .enumerate()
@@ -298,12 +316,13 @@ impl Source<'_> {
 
     /// Runs one step of a sweep. The task is not polled until its end, or a delete could overtake a new row.
     async fn sweep(&mut self) -> Result<(), Error> {
-        self.run.report(State::Running, None).await;
+        self.run.report(JobState::Running, None).await;
         self.flush().await;
         self.commit().await?;
         if self.has_uncommitted {
             return Ok(());
         }
+
         let SourceWriter {
             pipeline, producer, ..
         } = &self.writer;
@@ -315,6 +334,7 @@ impl Source<'_> {
             }
             return Ok(());
         }
+
         // A transaction that fails is aborted when the task finishes.
         self.has_uncommitted = true;
         self.sweeper
@@ -331,7 +351,7 @@ impl Source<'_> {
             self.run.shown(error)
         );
         self.run.counters.add(Counter::Retries, 1);
-        self.run.report(State::Running, Some(error)).await;
+        self.run.report(JobState::Running, Some(error)).await;
         let _ = timeout(self.backoff.next(), self.run.orders.changed()).await;
     }
 
@@ -379,6 +399,7 @@ impl Source<'_> {
                 .await?;
             self.settle()?;
         }
+
         self.acknowledged = LatestOffsets::default();
         self.has_uncommitted = !self.writer.in_flight.is_empty();
         self.commit_due = Instant::now() + self.commit_interval;

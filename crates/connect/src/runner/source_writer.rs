@@ -75,6 +75,7 @@ impl SourceWriter {
         let mut before = self.in_flight.len();
         let common = self.pipeline.encode_common(self.common_headers.all());
         let common = common.as_ref().map(RawRecord::headers);
+
         for record in records {
             let is_offset_only = record.is_offset_only();
             let SourceRecord {
@@ -88,6 +89,7 @@ impl SourceWriter {
                     origin: Origin::Record { partition, offset },
                     delivery: None,
                 });
+                // Such a record does not count as polled.
                 before += 1;
             } else if let Some(batch) = batch {
                 self.send_batch(run, batch.records(), &record, partition, &mut prepared)
@@ -100,6 +102,7 @@ impl SourceWriter {
                         encoded => headers = encoded,
                     }
                 }
+
                 let delivery = self
                     .send_record(run, record, headers, &mut prepared)
                     .await
@@ -116,6 +119,7 @@ impl SourceWriter {
                 });
             }
         }
+
         run.counters
             .add(Counter::Polled, self.in_flight.len() - before);
         Ok(())
@@ -147,12 +151,14 @@ impl SourceWriter {
                     self.refused(run, delivery_error(&error)).map(|()| None)?
                 }
             };
+
             let Some(InFlight { origin, .. }) = self.in_flight.pop_front() else {
                 break;
             };
             match origin {
                 Origin::Record { partition, offset } => {
-                    (record.source_partition, record.source_offset) = (partition, offset);
+                    record.source_partition = partition;
+                    record.source_offset = offset;
                     task.commit_record(&record, metadata);
                     done.note(
                         &record.source_partition,
@@ -168,11 +174,17 @@ impl SourceWriter {
                         source_offset,
                         copy,
                     }));
-                    copies.extend(std::iter::from_fn(|| self.take_copy(&batch)));
+                    while let Some(copy) = self.take_copy(&batch) {
+                        copies.push(copy);
+                    }
                     task.commit_copies(&batch.fetched_from, &copies);
                     done.note(
                         &batch.partition,
-                        offset_map(copies.last().map_or(source_offset, |it| it.source_offset)),
+                        offset_map(
+                            copies
+                                .last()
+                                .map_or(source_offset, |last| last.source_offset),
+                        ),
                     );
                     run.counters.add(Counter::Written, copies.len());
                 }
@@ -193,7 +205,7 @@ impl SourceWriter {
                 Origin::Batch(batch, _)
                     if records
                         .peek()
-                        .is_some_and(|it| it.offset_in(batch).is_some()) => {}
+                        .is_some_and(|next| next.offset_in(batch).is_some()) => {}
                 Origin::Batch(batch, offset) => latest.note(&batch.partition, offset_map(*offset)),
             }
         }
@@ -205,7 +217,8 @@ impl SourceWriter {
         let oldest = self.in_flight.front()?;
         let source_offset = oldest.offset_in(batch)?;
         let copy = metadata(oldest.delivery.as_ref()?.try_get()?.ok()?);
-        self.in_flight.pop_front().map(|_| Copied {
+        self.in_flight.pop_front();
+        Some(Copied {
             source_offset,
             copy,
         })
@@ -225,9 +238,11 @@ impl SourceWriter {
         });
         let keeps_content = self.pipeline.keeps_bytes(false);
         let keeps_headers = self.pipeline.keeps_bytes(true);
+
         if keeps_content {
             self.prepare(run, &place.topic, prepared).await?;
         }
+
         let mut headers = Vec::new();
         for read in records {
             let read = read.or_else(|error| {
@@ -289,6 +304,7 @@ impl SourceWriter {
             Ok(encoded) => encoded,
             Err(failure) => self.recover(failure, original).await?,
         };
+
         let Some(Encoded {
             topic,
             partition,
@@ -297,6 +313,7 @@ impl SourceWriter {
         else {
             return Ok(None);
         };
+
         self.prepare(run, &topic, prepared).await?;
         let own = raw.headers();
         let record = ProducerRecord {
@@ -329,6 +346,7 @@ impl SourceWriter {
         {
             return Ok(());
         }
+
         self.pipeline.scope.require(topic)?;
         if let Some(topics) = &mut self.topics {
             topics.ensure(topic).await?;
@@ -361,6 +379,7 @@ impl SourceWriter {
                 Error::new("Unrecoverable exception from producer send callback").caused_by(error),
             );
         }
+
         let class = "org.apache.kafka.connect.runtime.WorkerSourceTask".to_owned();
         let failure = Failure {
             stage: "KAFKA_PRODUCE",

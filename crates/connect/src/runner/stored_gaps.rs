@@ -13,7 +13,7 @@ use crate::{Context, Error, Plugin, Warnings};
 
 pub(super) struct StoredGaps {
     config: Config,
-    /// `None` until the first look, since opening them may create a topic.
+    /// `None` until the first read, since opening them may create a topic.
     offsets: Option<ConnectorOffsets>,
 }
 
@@ -45,15 +45,18 @@ impl StoredGaps {
                 .offsets
                 .insert(herder.source_offsets(connector, &self.config).await?),
         };
+
         // The offsets of an earlier prefix belong to other topics.
         let prefix = self.config.settings().get("topic.prefix");
         let is_own =
             |partition: &Value| prefix.is_none_or(|prefix| partition["server"] == prefix.trim());
+
         let mut messages = Vec::new();
         for (partition, offset) in offsets.all().await? {
             if partition["part"] != GAPS_PART || !is_own(&partition) {
                 continue;
             }
+
             let gaps: Vec<Gap> = serde_json::from_str(offset["gaps"].as_str().unwrap_or("[]"))
                 .context("they are malformed")?;
             messages.extend(gaps.into_iter().map(|Gap { id, table, reason }| {

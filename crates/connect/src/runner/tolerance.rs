@@ -78,6 +78,7 @@ impl Tolerance {
             u32::try_from(self.retry_timeout_ms).map(|ms| Duration::from_millis(ms.into()));
         let deadline = patience.ok().map(|patience| Instant::now() + patience);
         let mut backoff = self.backoff;
+
         while failure.error.is_retriable()
             && deadline.is_none_or(|deadline| Instant::now() < deadline)
         {
@@ -103,6 +104,7 @@ impl Tolerance {
         if !is_of_record {
             return Err(Stop::Other(error));
         }
+
         self.counters.add(Counter::RecordErrors, 1);
         if self.logs {
             let shown = if self.logs_records {
@@ -116,6 +118,7 @@ impl Tolerance {
             );
             self.counters.add(Counter::ErrorsLogged, 1);
         }
+
         if !self.tolerates {
             return Err(Stop::Exceeded(Error::new(EXCEEDED).caused_by(error)));
         }
@@ -134,6 +137,7 @@ impl Tolerance {
         {
             return;
         }
+
         let reasons = match (&self.dead_letters, self.logs) {
             (Some(_), _) => "they are in the dead-letter queue",
             (None, true) => "the log says why",
@@ -146,7 +150,7 @@ impl Tolerance {
         self.warnings.set("skipped", &message);
     }
 
-    /// The same for a consumed record, which goes to the dead-letter queue first.
+    /// Like [`Self::skip`], for a consumed record, which goes to the dead-letter queue first.
     pub(super) async fn skip_consumed(
         &self,
         failure: Failure,
@@ -159,6 +163,7 @@ impl Tolerance {
             queue.send(&self.job, &failure, &letter).await?;
             self.counters.add(Counter::DeadLetters, 1);
         }
+
         if !self.tolerates {
             let Letter {
                 topic,
@@ -172,6 +177,7 @@ impl Tolerance {
             );
             self.flush().await?;
         }
+
         let Letter {
             topic,
             partition,
@@ -193,6 +199,7 @@ impl Tolerance {
         };
         let unread = || Error::new("Only records that were given to `put` can be reported");
         let raw = record.raw().ok_or_else(unread)?;
+
         let letter = Letter {
             topic: &record.original_topic,
             partition: record.original_partition,

@@ -34,11 +34,13 @@ impl TopicCreation {
         {
             return Ok(None);
         }
+
         let required = NewTopic {
             replication_factor: Some(config.get("topic.creation.default.replication.factor")?),
             partitions: Some(config.get("topic.creation.default.partitions")?),
             ..NewTopic::default()
         };
+
         let mut groups = Vec::new();
         for name in config
             .get::<Vec<String>>("topic.creation.groups")?
@@ -51,6 +53,7 @@ impl TopicCreation {
                 template: template(config, name, &required)?,
             });
         }
+
         let admin = run
             .herder
             .clients(Some(config))
@@ -67,6 +70,7 @@ impl TopicCreation {
         if self.ensured.contains(topic) {
             return Ok(());
         }
+
         let template = self.template_of(topic)?.clone();
         Box::pin(ensure_topic(
             &self.admin,

@@ -13,7 +13,7 @@ use crate::herder::Herder;
 use crate::limits::GAP_CHECK_INTERVAL;
 use crate::unstable::{TopicIds, WrittenTopics};
 
-/// Looks until the result is dropped. `admin` has the producer's cluster and rights.
+/// Checks the ids until the result is dropped. `admin` has the producer's cluster and rights.
 pub(super) fn start(run: &Run, admin: Admin, written: WrittenTopics) -> Background {
     let herder = Arc::clone(&run.herder);
     let job = run.job.clone();
@@ -45,7 +45,8 @@ pub(super) fn tracked(herder: &Herder, connector: &str) -> Vec<String> {
         .collect()
 }
 
-/// A broker may not know a new topic yet, so a topic counts as deleted only if it was `missing` at the last look too.
+/// Looks up the topics' ids. A broker may not know a new topic yet, so a topic counts as deleted
+/// only if it was `missing` at the last check too.
 async fn look(
     admin: &Admin,
     names: &[String],
@@ -57,6 +58,7 @@ async fn look(
     if names.is_empty() {
         return Ok(TopicIds { cluster_id, topics });
     }
+
     for (name, described) in admin
         .describe_topics(names.iter().map(String::as_str))
         .await?
@@ -64,7 +66,9 @@ async fn look(
         match described {
             Ok(topic) if !topic.id.is_zero() => topics.push((name, Some(topic.id.to_string()))),
             Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-                topics.extend(missing_before.get(&name).map(|name| (name.clone(), None)));
+                if missing_before.contains(&name) {
+                    topics.push((name.clone(), None));
+                }
                 missing.insert(name);
             }
             // The brokers are too old for ids, or the next look may tell.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
-use super::Entry;
+use super::StoreRecord;
 use crate::config::Settings;
 use crate::job::{Job, Jobs};
 
@@ -40,7 +40,7 @@ impl TargetState {
     pub(crate) fn from_initial_state(name: &str) -> Option<Self> {
         [Self::Started, Self::Paused, Self::Stopped]
             .into_iter()
-            .find(|it| it.initial_state().eq_ignore_ascii_case(name))
+            .find(|target| target.initial_state().eq_ignore_ascii_case(name))
     }
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct SessionKey {
 
 #[derive(Default)]
 pub(crate) struct ConfigState {
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub(crate) offset: i64,
     pub(crate) jobs_changed_at: i64,
     pub(crate) connectors: BTreeMap<String, ConnectorState>,
@@ -129,15 +129,16 @@ impl ConfigState {
     /// Applies a record; a malformed one is logged and changes nothing.
     pub(crate) fn apply(&mut self, offset: i64, key: &str, value: &Value) {
         self.offset = offset + 1;
-        if HANDLERS
-            .iter()
-            .find_map(|(prefix, handle)| handle(self, key.strip_prefix(prefix)?, value))
-            .is_none()
-        {
-            tracing::warn!(
-                "skipping the malformed record {key:?} at offset {offset} of the config topic"
-            );
+        for (prefix, handle) in HANDLERS {
+            if let Some(name) = key.strip_prefix(prefix)
+                && handle(self, name, value).is_some()
+            {
+                return;
+            }
         }
+        tracing::warn!(
+            "skipping the malformed record {key:?} at offset {offset} of the config topic"
+        );
     }
 
     pub(crate) fn target(&self, connector: &str) -> TargetState {
@@ -169,7 +170,8 @@ impl ConfigState {
         } else {
             let settings = properties(value)?;
             let connector = self.connectors.entry(name.to_owned()).or_default();
-            (connector.settings, connector.configured_at) = (settings, self.offset);
+            connector.settings = settings;
+            connector.configured_at = self.offset;
         }
         if count != self.connectors.len() {
             self.jobs_changed_at = self.offset;
@@ -193,6 +195,7 @@ impl ConfigState {
         let Some(connector) = self.connectors.get_mut(name) else {
             return Some(());
         };
+
         let tasks: Vec<_> = (0..count)
             .map(|task| written.remove(&task))
             .collect::<Option<_>>()
@@ -200,6 +203,7 @@ impl ConfigState {
         if tasks.len() != connector.tasks.len() {
             self.jobs_changed_at = self.offset;
         }
+
         connector.tasks_ever = connector.tasks_ever.max(tasks.len());
         connector.tasks = tasks;
         connector.applied = connector.settings.clone();
@@ -266,21 +270,21 @@ fn properties(value: &Value) -> Option<Settings> {
     )
 }
 
-pub(crate) fn connector_record(name: &str, settings: &Settings) -> Entry {
+pub(crate) fn connector_record(name: &str, settings: &Settings) -> StoreRecord {
     (
         format!("connector-{name}"),
         json!({ "properties": settings }),
     )
 }
 
-pub(crate) fn deletion_records(name: &str) -> [Entry; 2] {
+pub(crate) fn deletion_records(name: &str) -> [StoreRecord; 2] {
     [
         (format!("connector-{name}"), Value::Null),
         (format!("target-state-{name}"), Value::Null),
     ]
 }
 
-pub(crate) fn task_records(name: &str, tasks: &[Settings]) -> Vec<Entry> {
+pub(crate) fn task_records(name: &str, tasks: &[Settings]) -> Vec<StoreRecord> {
     let task = |(index, settings)| {
         (
             format!("task-{name}-{index}"),
@@ -292,7 +296,7 @@ pub(crate) fn task_records(name: &str, tasks: &[Settings]) -> Vec<Entry> {
 }
 
 /// `state` is for workers that are too old to know STOPPED.
-pub(crate) fn target_record(name: &str, target: TargetState) -> Entry {
+pub(crate) fn target_record(name: &str, target: TargetState) -> StoreRecord {
     let (old, new) = match target {
         TargetState::Started => ("STARTED", "STARTED"),
         TargetState::Paused => ("PAUSED", "PAUSED"),
@@ -304,27 +308,27 @@ pub(crate) fn target_record(name: &str, target: TargetState) -> Entry {
     )
 }
 
-pub(crate) fn restart_record(name: &str, restart: Restart) -> Entry {
+pub(crate) fn restart_record(name: &str, restart: Restart) -> StoreRecord {
     let value =
         json!({ "include-tasks": restart.include_tasks, "only-failed": restart.only_failed });
     (format!("restart-connector-{name}"), value)
 }
 
-pub(crate) fn task_count_record(name: &str, count: usize) -> Entry {
+pub(crate) fn task_count_record(name: &str, count: usize) -> StoreRecord {
     (
         format!("tasks-fencing-{name}"),
         json!({ "task-count": count }),
     )
 }
 
-pub(crate) fn log_level_record(logger: &str, level: &str) -> Entry {
+pub(crate) fn log_level_record(logger: &str, level: &str) -> StoreRecord {
     (
         format!("logger-cluster-{logger}"),
         json!({ "level": level }),
     )
 }
 
-pub(crate) fn session_key_record(key: &SessionKey) -> Entry {
+pub(crate) fn session_key_record(key: &SessionKey) -> StoreRecord {
     let text = BASE64_STANDARD.encode(&key.bytes);
     let value =
         json!({ "key": text, "algorithm": "HmacSHA256", "creation-timestamp": key.created_ms });
@@ -335,7 +339,7 @@ pub(crate) fn session_key_record(key: &SessionKey) -> Entry {
 mod tests {
     use super::*;
 
-    fn jobs_after(entries: &[Entry]) -> Vec<String> {
+    fn jobs_after(entries: &[StoreRecord]) -> Vec<String> {
         let mut state = ConfigState::default();
         for (key, value) in [connector_record("a-1", &Settings::new())]
             .iter()

@@ -3,7 +3,7 @@
 use klamm_client::Producer;
 use tokio::sync::watch;
 
-use super::Entry;
+use super::StoreRecord;
 use super::config_state::ConfigState;
 use super::topic_log::TopicLog;
 use crate::clients::Clients;
@@ -20,6 +20,7 @@ impl ConfigStore {
         if clients.worker.is_standalone {
             return Ok(Self { state, log: None });
         }
+
         let replayed = state.clone();
         let apply = move |offset, key: &str, value| {
             replayed.send_modify(|state| state.apply(offset, key, &value))
@@ -30,6 +31,7 @@ impl ConfigStore {
             Box::new(apply),
         )
         .await?;
+
         if log.partition_count() != 1 {
             return Err(Error::config(
                 "config.storage.topic must name a topic with exactly one partition",
@@ -64,15 +66,15 @@ impl ConfigStore {
     pub(crate) async fn write(
         &self,
         transactional: Option<&Producer>,
-        entries: &[Entry],
+        entries: &[StoreRecord],
     ) -> Result<(), Error> {
         const FAILED: &str =
             "Failed to write to the config topic; this worker may no longer be the leader";
         match (&self.log, transactional) {
             (None, _) => self.state.send_modify(|state| {
-                entries
-                    .iter()
-                    .for_each(|(key, value)| state.apply(state.offset, key, value));
+                for (key, value) in entries {
+                    state.apply(state.offset, key, value);
+                }
             }),
             (Some(log), None) => log.write(None, entries).await?,
             (Some(log), Some(producer)) => {

@@ -12,7 +12,7 @@ use klamm_client::{NewTopic, Producer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::Entry;
+use super::StoreRecord;
 use super::offsets_file::OffsetsFile;
 use super::topic_log::TopicLog;
 use crate::clients::Clients;
@@ -24,7 +24,7 @@ pub(crate) type SourceOffset = (Value, Value);
 
 /// Records by connector and by the partition's text with sorted members.
 #[derive(Default, Clone)]
-struct Table(BTreeMap<(String, String), Entry>);
+struct Table(BTreeMap<(String, String), StoreRecord>);
 
 impl Table {
     fn apply(&mut self, key: &str, offset: Value) {
@@ -39,7 +39,7 @@ impl Table {
         };
     }
 
-    fn entry(&self, connector: &str, (partition, offset): &SourceOffset) -> Entry {
+    fn entry(&self, connector: &str, (partition, offset): &SourceOffset) -> StoreRecord {
         let known = self
             .0
             .get(&identity(connector, partition))
@@ -82,13 +82,14 @@ impl OffsetStore {
         if !clients.worker.is_standalone {
             return Self::in_topic(clients, clients.worker.internal_topic("offset")?).await;
         }
+
         let path: String = clients.worker.config.get("offset.storage.file.filename")?;
         let (file, entries) = OffsetsFile::open(Path::new(&path))
             .context(format!("Cannot use the offsets file {path}"))?;
         let mut table = Table::default();
-        entries
-            .into_iter()
-            .for_each(|(key, offset)| table.apply(&key, offset));
+        for (key, offset) in entries {
+            table.apply(&key, offset);
+        }
         Ok(Self {
             table: Arc::new(Mutex::new(table)),
             backing: Backing::File(Arc::new(Mutex::new(file))),
@@ -119,7 +120,7 @@ impl OffsetStore {
         }
     }
 
-    fn entries(&self, connector: &str, offsets: &[SourceOffset]) -> Vec<Entry> {
+    fn entries(&self, connector: &str, offsets: &[SourceOffset]) -> Vec<StoreRecord> {
         let table = self.table.lock();
         offsets
             .iter()
@@ -138,12 +139,14 @@ impl OffsetStore {
             Backing::Topic(log) => return log.write(producer, &entries).await,
             Backing::File(file) => (Arc::clone(file), Arc::clone(&self.table)),
         };
+
+        // The table changes only after the file is saved.
         let saving = tokio::task::spawn_blocking(move || {
             let file = file.lock();
             let mut next = table.lock().clone();
-            entries
-                .into_iter()
-                .for_each(|(key, offset)| next.apply(&key, offset));
+            for (key, offset) in entries {
+                next.apply(&key, offset);
+            }
             file.save(&next.0.values().collect::<Vec<_>>())?;
             *table.lock() = next;
             Ok(())
@@ -181,6 +184,7 @@ impl ConnectorOffsets {
             Some(name) => is_elsewhere || worker.is_standalone || *name != topic.name,
             None => is_elsewhere && is_transactional,
         };
+
         let connector = connector.to_owned();
         let global = Arc::clone(global);
         if !is_separate {
@@ -190,6 +194,7 @@ impl ConnectorOffsets {
                 fallback: None,
             });
         }
+
         topic.name = own.unwrap_or(topic.name);
         let primary = Arc::new(Box::pin(OffsetStore::in_topic(clients, topic)).await?);
         Ok(Self {
@@ -211,14 +216,13 @@ impl ConnectorOffsets {
         for store in &stores {
             store.refresh().await?;
         }
+
         let find = |partition| {
             let id = identity(&self.connector, &map_to_json(partition));
-            json_to_map(
-                stores
-                    .iter()
-                    .find_map(|store| store.table.lock().0.get(&id).cloned())?
-                    .1,
-            )
+            let (_, offset) = stores
+                .iter()
+                .find_map(|store| store.table.lock().0.get(&id).cloned())?;
+            json_to_map(offset)
         };
         Ok(partitions.into_iter().map(find).collect())
     }
@@ -232,12 +236,13 @@ impl ConnectorOffsets {
                 .lock()
                 .0
                 .iter()
-                .filter(|(id, _)| id.0 == self.connector)
+                .filter(|((connector, _), _)| *connector == self.connector)
             {
                 all.entry(partition.clone())
                     .or_insert_with(|| offset.clone());
             }
         }
+
         Ok(all
             .into_iter()
             .filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset)))
@@ -258,6 +263,7 @@ impl ConnectorOffsets {
         if let Some(fallback) = self.fallback.as_ref().filter(|_| !resets.is_empty()) {
             fallback.write(None, &self.connector, &resets).await?;
         }
+
         self.primary
             .write(transactional, &self.connector, offsets)
             .await?;
@@ -267,6 +273,7 @@ impl ConnectorOffsets {
                 .await
                 .context("Failed to commit producer transaction")?;
         }
+
         if let Some(fallback) = &self.fallback
             && let Err(error) = fallback.write(None, &self.connector, &moves).await
         {

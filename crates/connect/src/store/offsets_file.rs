@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, BufMut};
 use serde_json::Value;
 
-use super::Entry;
+use super::StoreRecord;
 use crate::{Context, Error};
 
 /// The stream's magic number, the description of `HashMap`, and a load factor of 0.75.
@@ -32,11 +32,12 @@ pub(super) struct OffsetsFile {
 
 impl OffsetsFile {
     /// Locks and reads the file. A missing or empty one holds no offsets.
-    pub(super) fn open(path: &Path) -> Result<(Self, Vec<Entry>), Error> {
+    pub(super) fn open(path: &Path) -> Result<(Self, Vec<StoreRecord>), Error> {
         let path = std::path::absolute(path)?;
         let lock = File::create(path.with_added_extension("lock"))?;
         lock.try_lock()
             .context("another worker uses it; set offset.storage.file.filename")?;
+
         let bytes = if path.try_exists()? {
             fs::read(&path)?
         } else {
@@ -55,7 +56,7 @@ impl OffsetsFile {
         Ok((Self { path, lock }, entries.ok_or_else(damaged)?))
     }
 
-    pub(super) fn save(&self, entries: &[&Entry]) -> Result<(), Error> {
+    pub(super) fn save(&self, entries: &[&StoreRecord]) -> Result<(), Error> {
         self.replace(&encode(entries)).context(format!(
             "Cannot write the offsets file {}",
             self.path.display()
@@ -73,13 +74,14 @@ impl OffsetsFile {
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(&temporary, &self.path)?;
-        self.path
-            .parent()
-            .map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        if let Some(folder) = self.path.parent() {
+            File::open(folder)?.sync_all()?;
+        }
+        Ok(())
     }
 }
 
-fn encode(entries: &[&Entry]) -> Vec<u8> {
+fn encode(entries: &[&StoreRecord]) -> Vec<u8> {
     let capacity = (entries.len() as u32 * 4)
         .div_ceil(3)
         .next_power_of_two()
@@ -89,6 +91,7 @@ fn encode(entries: &[&Entry]) -> Vec<u8> {
     out.put_slice(SIZES);
     out.put_u32(capacity);
     out.put_u32(entries.len() as u32);
+
     for (index, text) in entries
         .iter()
         .flat_map(|(key, value)| [key.clone(), value.to_string()])
@@ -102,12 +105,13 @@ fn encode(entries: &[&Entry]) -> Vec<u8> {
     out
 }
 
-fn decode(bytes: &[u8]) -> Option<Vec<Entry>> {
+fn decode(bytes: &[u8]) -> Option<Vec<StoreRecord>> {
     let mut rest = bytes
         .strip_prefix(HEAD)?
         .get(4..)?
         .strip_prefix(SIZES)?
         .get(4..)?;
+
     let mut entries = Vec::new();
     for _ in 0..rest.try_get_u32().ok()? {
         entries.push((
@@ -137,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_file_is_read_whole_or_not_at_all() {
-        let entries: Vec<Entry> = (0..3)
+        let entries: Vec<StoreRecord> = (0..3)
             .map(|n| (format!("[\"c\",{n}]"), serde_json::json!({ "n": n })))
             .collect();
         let bytes = encode(&entries.iter().collect::<Vec<_>>());

@@ -12,9 +12,10 @@ use crate::clients::Clients;
 use crate::job::Job;
 use crate::time::now_ms;
 
+/// The state of a connector or a task, as its status shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-pub(crate) enum State {
+pub(crate) enum JobState {
     Unassigned,
     Running,
     Paused,
@@ -26,7 +27,7 @@ pub(crate) enum State {
 /// The value of a status record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
-    pub(crate) state: State,
+    pub(crate) state: JobState,
     pub(crate) trace: Option<String>,
     pub(crate) worker_id: String,
     pub(crate) generation: i32,
@@ -71,7 +72,7 @@ impl Statuses {
                     .jobs
                     .get(&job)
                     .is_some_and(|old| old.worker_id != new.worker_id);
-                if !(is_moved && new.state == State::Unassigned) {
+                if !(is_moved && new.state == JobState::Unassigned) {
                     self.jobs.insert(job, new);
                 }
             }
@@ -105,6 +106,7 @@ impl StatusStore {
         if clients.worker.is_standalone {
             return Ok(Self { state, log: None });
         }
+
         let replayed = state.clone();
         let apply =
             move |_, key: &str, value| replayed.send_modify(|state| state.apply(key, value));
@@ -145,6 +147,7 @@ impl StatusStore {
         {
             return;
         }
+
         self.state
             .send_modify(|state| state.on_topic(connector, topic, true));
         let used = json!({ "name": topic, "connector": connector, "task": task, "discoverTimestamp": now_ms() });

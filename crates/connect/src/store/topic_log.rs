@@ -7,7 +7,7 @@ use klamm_client::{
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::Entry;
+use super::StoreRecord;
 use crate::clients::{Clients, OwnedProducer, broker_error};
 use crate::limits::{REQUEST_TIMEOUT, RETRY_PAUSE_MAX};
 use crate::{Background, Context, Error};
@@ -40,6 +40,7 @@ impl TopicLog {
         let partitions = prepare(&admin, &new, creates)
             .await
             .map_err(|error| unusable(&topic, error))?;
+
         let mut config = clients.consumer_config(&topic)?;
         config.isolation_level = IsolationLevel::ReadCommitted;
         let log =
@@ -47,6 +48,7 @@ impl TopicLog {
         let progress = log.progress();
         let producer = clients.producer(&topic, None).await?;
         let reader = Background::spawn(Box::pin(follow(log, partitions, apply)));
+
         Ok(Self {
             topic,
             partitions,
@@ -81,7 +83,7 @@ impl TopicLog {
     pub(super) async fn send(
         &self,
         producer: Option<&Producer>,
-        (key, value): &Entry,
+        (key, value): &StoreRecord,
     ) -> Result<Delivery, Error> {
         let text = (!value.is_null()).then(|| value.to_string());
         let record = ProducerRecord {
@@ -99,7 +101,7 @@ impl TopicLog {
     pub(super) async fn write(
         &self,
         producer: Option<&Producer>,
-        entries: &[Entry],
+        entries: &[StoreRecord],
     ) -> Result<(), Error> {
         let mut deliveries = Vec::new();
         for entry in entries {
@@ -177,10 +179,12 @@ async fn follow(mut log: CompactedLog, partitions: usize, mut apply: Apply) {
         }
         Ok(())
     };
+
     loop {
         let error = log.follow(partitions, &mut replay).await;
-        // Nothing behind a damaged batch is applied, and readers of the store get the reason meanwhile. The
-        // damage may be of one answer or of one replica, so the batch is fetched again.
+        // Nothing after a damaged batch is applied, and readers of the store get the reason
+        // meanwhile. The damage may affect only one answer or one replica, so the batch is fetched
+        // again.
         tracing::error!("an internal topic cannot be read, retrying: {error}");
         sleep(RETRY_PAUSE_MAX).await;
     }

@@ -17,7 +17,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Validates settings against a definition. They take the place of earlier ones of the same name.
+    /// Validates settings against a definition. They replace earlier ones of the same name.
     pub(super) fn validate(&mut self, prefix: &str, definition: &ConfigDef, settings: &Submitted) {
         for (setting, value) in definition
             .settings()
@@ -58,7 +58,7 @@ impl Findings {
             .collect()
     }
 
-    /// Puts a variable back in the place of the secret that it resolved to.
+    /// Shows a variable instead of the secret that it resolved to.
     pub(super) fn hide(&mut self, name: &str, variable: &str, secret: &str) {
         for (_, found) in &mut self.entries {
             if found.name == name {
@@ -76,10 +76,9 @@ impl Findings {
                 }
             }
             if !secret.is_empty() {
-                found
-                    .errors
-                    .iter_mut()
-                    .for_each(|error| *error = error.replace(secret, variable));
+                for error in &mut found.errors {
+                    *error = error.replace(secret, variable);
+                }
             }
         }
     }
@@ -95,6 +94,7 @@ impl Findings {
                 groups.push(group);
             }
         }
+
         let config = |(setting, found): &(Option<Setting>, ConfigValue)| {
             let mut value = json!({
                 "name": found.name,
@@ -108,6 +108,7 @@ impl Findings {
             }
             json!({ "definition": setting.as_ref().map(definition_json), "value": value })
         };
+
         let configs: Value = self.entries.iter().map(config).collect();
         json!({ "name": class, "error_count": self.errors().len(), "groups": groups, "configs": configs })
     }
@@ -149,7 +150,7 @@ pub(crate) fn definition_json(setting: &Setting) -> Value {
 
 fn shown<'a>(setting: Option<&Setting>, text: Option<&'a str>) -> Option<&'a str> {
     text.map(|text| {
-        if setting.is_some_and(|it| it.kind == Kind::Password) {
+        if setting.is_some_and(|setting| setting.kind == Kind::Password) {
             HIDDEN
         } else {
             text

@@ -1,6 +1,6 @@
-//! Says what Klamm lacks of the well-known Java plug-ins, and what it has in their place.
+//! Says which well-known Java plug-ins Klamm lacks, and what it has instead.
 
-/// The starts of class names, each with its sentence. The first that fits counts.
+/// The starts of class names, each with its sentence. The first match is used.
 const KNOWN: &[(&[&str], &str)] = &[
     (
         &["io.confluent.connect.s3.source."],

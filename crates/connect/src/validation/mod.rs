@@ -22,7 +22,7 @@ pub(crate) type Submitted = BTreeMap<String, Option<String>>;
 
 pub(crate) const BAD_REQUEST: &str =
     "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
-/// The way on for a class that Klamm does not have.
+/// The advice for a class that Klamm does not have.
 const JAVA_PLUGINS: &str = "Klamm runs no Java plug-ins. Run this one in Apache Kafka's own worker, with Klamm's \
     brokers as bootstrap.servers and with a group.id and storage topics of its own; see docs/connect.md";
 pub(crate) const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
@@ -58,11 +58,13 @@ pub(crate) async fn validate(
         resolved: &resolved,
         findings: Findings::default(),
     };
+
     let class = validation
         .text("connector.class")
         .ok_or_else(|| no_class(&written))?;
     let plugin = find_connector(plugins, class)
         .map_err(|error| Error::of_class(BAD_REQUEST, error.message()))?;
+
     let range = VersionRange::parse(validation.text("connector.plugin.version"));
     if let Err(problem) = range
         .map_err(|problem| Error::of_class(BAD_REQUEST, problem))?
@@ -85,6 +87,7 @@ pub(crate) async fn validate(
         validation.overrides(plugin);
         validation.converters();
     }
+
     for (name, variable) in written
         .iter()
         .filter(|(name, text)| resolved[*name] != **text)
@@ -93,15 +96,15 @@ pub(crate) async fn validate(
             .findings
             .hide(name, variable, resolved[name].trim());
     }
-    lacks
-        .iter()
-        .for_each(|lack| validation.findings.error(&lack.setting, &lack.message));
+    for lack in lacks {
+        validation.findings.error(&lack.setting, &lack.message);
+    }
     Ok(validation.findings)
 }
 
 pub(crate) fn find_connector<'a>(plugins: &'a Plugins, class: &str) -> Result<&'a Plugin, Error> {
     plugins.connector(class).ok_or_else(|| {
-        let available: Vec<_> = plugins.iter().filter(|it| it.is_connector()).map(Plugin::class).collect();
+        let available: Vec<_> = plugins.iter().filter(|plugin| plugin.is_connector()).map(Plugin::class).collect();
         Error::new(format!(
             "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {}.{} \
              {JAVA_PLUGINS}",
@@ -144,7 +147,7 @@ struct Validation<'a> {
     plugins: &'a Plugins,
     /// With variables resolved.
     given: &'a Submitted,
-    /// The same without nulls.
+    /// `given` without nulls.
     resolved: &'a Settings,
     findings: Findings,
 }
@@ -164,6 +167,7 @@ impl<'a> Validation<'a> {
             &self.with_worker_converters(definitions::for_connector(plugin)),
             self.given,
         );
+
         // Kafka has no such setting, so it is listed only where it matters.
         if self.worker.checks_rights || self.given.contains_key(TOPIC_SCOPE) {
             self.findings.validate(
@@ -172,6 +176,7 @@ impl<'a> Validation<'a> {
                 self.given,
             );
         }
+
         self.chain("Transforms", PluginRole::Transformation);
         self.chain("Predicates", PluginRole::Predicate);
         if let PluginKind::Source(factory) = plugin.kind() {
@@ -184,6 +189,7 @@ impl<'a> Validation<'a> {
             self.subscription();
             self.consumer_group();
         }
+
         for (name, _) in self.given.iter().filter(|(_, value)| value.is_none()) {
             self.findings.error(
                 name,
@@ -201,6 +207,7 @@ impl<'a> Validation<'a> {
             PluginKind::Sink(factory) => factory.validate(self.resolved, &mut report).await,
             _ => {}
         }
+
         self.findings.validate("", &definition, self.given);
         for value in report.values() {
             self.findings
@@ -246,6 +253,7 @@ impl<'a> Validation<'a> {
                      for this property (which will disable this preflight check and allow the connector to be created)."),
             }
         }
+
         if self
             .text(BOUNDARY)
             .is_some_and(|text| text.eq_ignore_ascii_case("connector"))
@@ -272,6 +280,7 @@ impl<'a> Validation<'a> {
                 _ => {}
             }
         }
+
         let Some(queue) = self.filled(DEAD_LETTERS) else {
             return;
         };
@@ -288,8 +297,9 @@ impl<'a> Validation<'a> {
                 )),
             );
         }
+
         // A pattern that cannot be compiled is reported by its setting's own check.
-        let Some(pattern) = pattern.and_then(|it| Pattern::new(it).ok()) else {
+        let Some(pattern) = pattern.and_then(|text| Pattern::new(text).ok()) else {
             return;
         };
         match pattern.matches(queue) {
@@ -334,6 +344,7 @@ impl<'a> Validation<'a> {
             PluginKind::Sink(_) if self.filled(DEAD_LETTERS).is_none() => &["consumer"],
             _ => &["producer", "admin", "consumer"],
         };
+
         for (name, value) in self.resolved {
             let Some((_, setting)) = name
                 .split_once(".override.")

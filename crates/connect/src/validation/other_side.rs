@@ -1,4 +1,4 @@
-//! Asks a connector to look at its database, store or service, without starting it.
+//! Asks a connector to check its database, store or service, without starting it.
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -26,6 +26,7 @@ pub(crate) async fn check(
     let secrets = Secrets::of(&settings, |name| {
         definition.is_password(name) || written.get(name) != settings.get(name)
     });
+
     let checking = match plugin.kind() {
         PluginKind::Source(factory) => factory.check(settings),
         PluginKind::Sink(factory) => factory.check(settings),
@@ -37,6 +38,7 @@ pub(crate) async fn check(
             "the other side gave no answer in {CHECK_TIMEOUT:?}"
         ))],
     };
+
     let shown = |problem: &Problem| {
         json!({
             "severity": if problem.is_error() { "error" } else { "warning" },

@@ -20,9 +20,12 @@ impl<'a> Validation<'a> {
             let name = format!("{part}.converter");
             let default: String = self.worker.config.get(&name).unwrap_or_default();
             let used = self.plugins.any(self.text(&name).unwrap_or(&default));
-            let class = definition
-                .setting(&name)
-                .map(|it| it.clone().default(default).recommended(self.classes(role)));
+            let class = definition.setting(&name).map(|setting| {
+                setting
+                    .clone()
+                    .default(default)
+                    .recommended(self.classes(role))
+            });
             let version = definition
                 .setting(&format!("{name}.plugin.version"))
                 .cloned()
@@ -62,6 +65,7 @@ impl<'a> Validation<'a> {
                     .findings
                     .error(&list, format!("At most {ALIASES_MAX} {list} are allowed."));
             }
+
             let prefix = format!("{list}.{alias}.");
             let group = format!("{label}: {alias}");
             let class = format!("{prefix}type");
@@ -73,6 +77,7 @@ impl<'a> Validation<'a> {
             let Some(plugin) = self.plugin(&class, &prefix, role) else {
                 continue;
             };
+
             let mut own = plugin.config();
             if role == PluginRole::Transformation {
                 own = own.and(definitions::for_any_transform());
@@ -126,6 +131,7 @@ impl<'a> Validation<'a> {
                 &format!("{role:?} {what} for {alias}"),
             )
         };
+
         let class = Setting::class(format!("{prefix}type"))
             .recommended(self.classes(role))
             .doc(format!("The class of {alias}."));
@@ -136,6 +142,7 @@ impl<'a> Validation<'a> {
         {
             version = definitions::version_of(version, plugin);
         }
+
         ConfigDef::new()
             .define(shown(class, 0, "type"))
             .define(shown(version, 1, "version"))
@@ -153,6 +160,7 @@ impl<'a> Validation<'a> {
                 .error(setting, self.class_problem(setting, class, role));
             return None;
         };
+
         let version = format!("{prefix}plugin.version");
         if let Err(problem) = VersionRange::parse(self.text(&version)).ok()?.check(plugin) {
             self.findings.error(setting, &problem);
@@ -166,7 +174,7 @@ impl<'a> Validation<'a> {
         let variants: Vec<_> = self
             .classes(role)
             .into_iter()
-            .filter(|it| it.starts_with(&format!("{class}$")))
+            .filter(|name| name.starts_with(&format!("{class}$")))
             .collect();
         if !variants.is_empty() {
             format!(
@@ -191,15 +199,16 @@ impl<'a> Validation<'a> {
 /// Returns a plug-in's settings under a prefix: required ones first, then by importance and name.
 fn embedded(definition: &ConfigDef, prefix: &str, group: &str) -> ConfigDef {
     let mut settings = definition.settings().to_vec();
-    settings.sort_by_key(|it| {
+    settings.sort_by_key(|setting| {
         (
-            it.group.clone(),
-            it.order,
-            !it.is_required,
-            it.importance as u8,
-            it.name.clone(),
+            setting.group.clone(),
+            setting.order,
+            !setting.is_required,
+            setting.importance as u8,
+            setting.name.clone(),
         )
     });
+
     let embed = |(mut setting, order): (Setting, i32)| {
         setting.name.insert_str(0, prefix);
         setting.group = Some(

@@ -1,7 +1,8 @@
 //! Turns the last events of lost rows into what a real delete sends: a delete event and a tombstone.
 //!
-//! Both are needed, since some sinks and transforms pass over tombstones and compaction passes over events. They go to
-//! the partition that has the key, which the key's hash no longer names if partitions were added.
+//! Both are needed, since some sinks and transforms skip tombstones, and compaction does not remove
+//! a key for an event. They go to the partition that has the key, which the key's hash no longer
+//! names if partitions were added.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,12 +25,12 @@ const BATCH_TIME: Duration = Duration::from_secs(1);
 const TIMES: [(&str, i64); 3] = [("ts_ms", 1_000_000), ("ts_us", 1000), ("ts_ns", 1)];
 
 /// A record's partition and offset.
-pub(super) type Place = (i32, i64);
+pub(super) type RecordPosition = (i32, i64);
 
 pub(super) struct Deletes {
     reading: Reading,
     /// The last events that were not read again yet.
-    pub(super) places: BTreeSet<Place>,
+    pub(super) places: BTreeSet<RecordPosition>,
     pub(super) is_read: bool,
 }
 
@@ -43,7 +44,7 @@ impl Deletes {
     pub(super) fn start(
         consumer: Consumer,
         topic: &str,
-        places: BTreeSet<Place>,
+        places: BTreeSet<RecordPosition>,
     ) -> Result<Self, Error> {
         let mut ranges: BTreeMap<i32, Range<i64>> = BTreeMap::new();
         for (partition, offset) in &places {
@@ -73,12 +74,14 @@ impl Deletes {
                 self.is_read = true;
                 break;
             };
+
             let partition = records.partition().partition;
             for record in &records {
                 let record = record.context("the topic has a damaged record")?;
                 if !self.places.remove(&(partition, record.offset)) {
                     continue;
                 }
+
                 let mut event = pipeline
                     .decode_value(&order.topic, &record)
                     .await
@@ -111,6 +114,7 @@ pub(super) async fn write(
             .begin_transaction()
             .context("the transaction cannot begin")?;
     }
+
     let mut deliveries = Vec::with_capacity(2 * batch.len());
     for Delete {
         partition,
@@ -135,6 +139,7 @@ pub(super) async fn write(
             );
         }
     }
+
     try_join_all(deliveries)
         .await
         .context("a record was refused")?;
@@ -156,11 +161,13 @@ fn make_delete(event: &mut Value, shows_row: bool) -> Result<(), Error> {
         Value::Null
     };
     let mut source = field("source");
+
     let now_ns = jiff::Timestamp::now().as_nanosecond() as i64;
     for (name, unit_ns) in TIMES {
         replace(&mut source, name, Value::Int64(now_ns / unit_ns))?;
         replace(event, name, Value::Int64(now_ns / unit_ns))?;
     }
+
     for name in ["after", "transaction", "updateDescription"] {
         replace(event, name, Value::Null)?;
     }

@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use klamm_client::Record;
 
-use super::deletes::Place;
+use super::deletes::RecordPosition;
 use crate::Error;
 use crate::data::{Schema, SchemaAndValue, Value, json};
 use crate::runner::pipeline::{Failure, Pipeline};
@@ -29,7 +29,7 @@ pub(super) struct Hashes {
 pub(super) struct Stale {
     pub(super) hashes: Hashes,
     /// The last event of each, in each partition that has it.
-    pub(super) places: BTreeSet<Place>,
+    pub(super) places: BTreeSet<RecordPosition>,
     /// The count of those that must not be deleted.
     pub(super) spared: usize,
 }
@@ -42,7 +42,7 @@ pub(super) struct Census<'c> {
 
 struct Tally {
     hashes: Hashes,
-    /// The keys and the shapes behind the mark.
+    /// The keys and the shapes after the mark.
     present: BTreeSet<Identity>,
     shapes: BTreeSet<u64>,
     /// The other keys with a row, by partition, with the offset of that row. `None` for one that must be spared.
@@ -77,7 +77,7 @@ impl Hashes {
         last: u64::MAX,
     };
 
-    /// Returns the range of the same size behind this one.
+    /// Returns the next range of the same size.
     pub(super) fn next(self) -> Option<Self> {
         let first = self.last.checked_add(1)?;
         Some(Self {
@@ -105,7 +105,7 @@ impl<'c> Census<'c> {
         }
     }
 
-    /// Takes a record behind the mark. All of these come first.
+    /// Takes a record after the mark. All of these come first.
     pub(super) async fn add_present(&mut self, record: &Record<'_>) -> Result<(), Error> {
         if record.key.is_some() {
             let key = self.pipeline.decode_key(&self.order.topic, record).await;
@@ -131,6 +131,7 @@ impl<'c> Census<'c> {
         if !self.tally.is_candidate(&key) {
             return Ok(());
         }
+
         let event = readable(self.pipeline.decode_value(&self.order.topic, record).await)?
             .map(|event| event.value);
         let last = match (event, record.key.filter(|_| decoded.is_some())) {
@@ -162,7 +163,8 @@ impl<'c> Census<'c> {
     }
 }
 
-/// `None` if the bytes have another format. A registry that is away is an error.
+/// Returns decoded data; `None` if the bytes have another format. An unavailable registry is an
+/// error.
 fn readable(decoded: Result<SchemaAndValue, Failure>) -> Result<Option<SchemaAndValue>, Error> {
     decoded.map(Some).or_else(|failure| {
         if failure.is_of_record {
@@ -175,12 +177,11 @@ fn readable(decoded: Result<SchemaAndValue, Failure>) -> Result<Option<SchemaAnd
 
 impl Tally {
     fn new(hashes: Hashes, bytes_max: usize) -> Self {
-        let (present, shapes, earlier) = Default::default();
         Self {
             hashes,
-            present,
-            shapes,
-            earlier,
+            present: BTreeSet::new(),
+            shapes: BTreeSet::new(),
+            earlier: BTreeMap::new(),
             bytes_max,
         }
     }
@@ -273,17 +274,21 @@ impl Key {
             (described, &text).hash(&mut exact);
             text.trim_end().to_lowercase().hash(&mut folded);
         };
+
         match &key.value {
             Value::Struct(row) => {
-                let fields = row.schema().fields().iter().zip(row.values());
-                fields
-                    .for_each(|(field, value)| add(Some(&field.name), Some(&field.schema), value));
+                for (field, value) in row.schema().fields().iter().zip(row.values()) {
+                    add(Some(&field.name), Some(&field.schema), value);
+                }
             }
-            Value::Map(row) => row
-                .iter()
-                .for_each(|(name, value)| add(name.as_str(), None, value)),
+            Value::Map(row) => {
+                for (name, value) in row.iter() {
+                    add(name.as_str(), None, value);
+                }
+            }
             other => add(None, key.schema.as_ref(), other),
         }
+
         Self {
             identity: Identity {
                 folded: folded.finish(),

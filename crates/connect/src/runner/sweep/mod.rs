@@ -1,8 +1,9 @@
 //! Carries out a source's [`SweepOrder`]s: deletes the keys of a topic that a snapshot has not sent again.
 //!
-//! A delete cannot be taken back, so it needs proof. Each of the snapshot's rows must be behind the mark in this
-//! very topic, and the key's last record must be an event of the same table. Without that proof a key is left alone,
-//! and the outcome says why. A failure to read ends only the sweep, never the task.
+//! A delete cannot be taken back, so it needs proof. Each of the snapshot's rows must be after the
+//! mark in this same topic, and the key's last record must be an event of the same table. Without
+//! that proof a key is left alone, and the outcome says why. A failure to read ends only the sweep,
+//! never the task.
 
 mod deletes;
 mod keys;
@@ -93,6 +94,7 @@ impl Sweeper {
             })
             .context("it is no JSON")
         };
+
         let warn =
             |error: &Error| tracing::warn!("the end of {} is not marked: {error}", order.topic);
         let mark = marking.await.inspect_err(warn).ok()?;
@@ -149,6 +151,7 @@ impl Sweeper {
         let consumer = self.consumer()?;
         let topic = order.topic.as_str();
         pipeline.scope.require(topic)?;
+
         let stored = self.offsets.offset(partition).await?;
         let mark = stored
             .as_ref()
@@ -162,6 +165,7 @@ impl Sweeper {
                 "the end of {topic} before the snapshot is not known"
             ))
         })?;
+
         let (_, starts) = list(&consumer, topic, OffsetSpec::Earliest).await?;
         let (topic_id, ends) = list(&consumer, topic, OffsetSpec::Latest).await?;
         if mark.topic_id.is_some() && mark.topic_id != topic_id {
@@ -169,6 +173,7 @@ impl Sweeper {
                 "{topic} was deleted during the snapshot"
             )));
         }
+
         let mut before = BTreeMap::new();
         let mut behind = BTreeMap::new();
         for (partition, end) in ends {
@@ -182,24 +187,28 @@ impl Sweeper {
             before.insert(partition, start..marked);
             behind.insert(partition, marked..end);
         }
+
+        // The census needs all keys after the mark before it sees the earlier records.
         let mut census = Census::new(pipeline, order, *hashes, SWEEP_BYTES_MAX);
         for (ranges, is_behind_mark) in [(behind, true), (before, false)] {
             let mut reading = Reading::start(self.consumer()?, topic, ranges)?;
             while let Some((records, end)) = reading.next().await? {
                 for record in &records {
                     let record = record.context("the topic has a damaged record")?;
-                    match is_behind_mark {
-                        _ if record.offset >= end => break,
-                        true => census.add_present(&record).await?,
-                        false => {
-                            census
-                                .add_earlier(records.partition().partition, &record)
-                                .await?
-                        }
+                    if record.offset >= end {
+                        break;
+                    }
+                    if is_behind_mark {
+                        census.add_present(&record).await?;
+                    } else {
+                        census
+                            .add_earlier(records.partition().partition, &record)
+                            .await?;
                     }
                 }
             }
         }
+
         let Stale {
             hashes,
             places,
@@ -237,6 +246,7 @@ impl Sweeper {
                 return Ok(());
             }
         }
+
         if round.deletes.is_read {
             self.end_round(&round);
         } else {
@@ -256,6 +266,7 @@ impl Sweeper {
         else {
             return;
         };
+
         *spared += round.spared;
         if let Some(next) = round
             .hashes
@@ -265,6 +276,7 @@ impl Sweeper {
             *hashes = next;
             return;
         }
+
         tracing::info!("{topic} got deletes for {deleted} rows that its snapshot did not have");
         let problem = if *spared > 0 {
             Some(format!(
@@ -314,6 +326,7 @@ fn consumer_config(run: &Run, config: &Config) -> Result<ConsumerConfig, Error> 
             "without acks=all, rows of the snapshot may not be in the topic",
         ));
     }
+
     Ok(ConsumerConfig {
         group_id: None,
         isolation_level: IsolationLevel::ReadCommitted,

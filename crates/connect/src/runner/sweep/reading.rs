@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::limits::REQUEST_TIMEOUT;
 use crate::{Context, Error};
 
-/// A position passes transaction markers without an event, so it is looked at this often.
+/// A position passes transaction markers without an event, so it is checked this often.
 const POSITION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An offset for each partition of a topic.
@@ -40,6 +40,7 @@ pub(super) async fn list(
         }
         described => described.context(&failed)?,
     };
+
     let specs = topic
         .partitions
         .iter()
@@ -50,6 +51,7 @@ pub(super) async fn list(
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await
         .context(&failed)?;
+
     let found = listed
         .into_iter()
         .filter_map(|(partition, listed)| Some((partition.partition, listed.ok()?.offset?)));
@@ -74,6 +76,7 @@ impl Reading {
         consumer
             .assign(starts)
             .context("the partitions cannot be assigned")?;
+
         Ok(Self {
             consumer,
             ends: ranges()
@@ -100,6 +103,7 @@ impl Reading {
                     .pause(&read)
                     .context("the partitions cannot be paused")?;
             }
+
             let Some(waiting) = self.ends.keys().next() else {
                 return Ok(None);
             };
@@ -108,6 +112,7 @@ impl Reading {
                     "{waiting} has no leader, or an open transaction"
                 )));
             }
+
             if let Ok(event) = timeout(POSITION_INTERVAL, consumer.next()).await
                 && let Event::Records(records) = event.context("the topic cannot be read")?
                 && let Some(end) = self.ends.get(records.partition())
