@@ -29,7 +29,7 @@ pub(crate) struct Job {
     pub(crate) filter: Option<String>,
     /// The columns that the chunks are ordered by, and their texts in the last row that was read. Empty at first.
     pub(crate) after: Vec<(String, String)>,
-    /// A person has asked for it. Only such a snapshot deletes rows.
+    /// Whether a user requested it. Only such a snapshot deletes rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_requested: bool,
 }
@@ -38,17 +38,20 @@ impl Backlog {
     /// The [part](Common::partition_of) under which it is stored.
     pub(crate) const PART: &str = "snapshots";
 
-    /// `position` is the connector's main offset. Tables that Debezium was reading there begin again.
+    /// Reads the stored backlog. `position` is the connector's main offset. Tables that Debezium
+    /// was reading at that offset start again.
     pub(crate) fn new(stored: Option<&Map>, position: Option<&Map>) -> Result<Self, Error> {
         let text = |offset: Option<&Map>, name| {
             offset?.get(name).and_then(Value::as_str).map(str::to_owned)
         };
         let malformed =
             |_| Error::halt("the stored state of snapshots is malformed; remove that offset");
+
         let mut backlog: Self = match text(stored, "backlog") {
             Some(json) => serde_json::from_str(&json).map_err(malformed)?,
             None => Self::default(),
         };
+
         if let Some(json) = text(position, "incremental_snapshot_collections") {
             for entry in serde_json::from_str::<Vec<serde_json::Value>>(&json).map_err(malformed)? {
                 let member =
@@ -61,6 +64,7 @@ impl Backlog {
                 }
             }
         }
+
         Ok(backlog)
     }
 
@@ -79,7 +83,7 @@ impl Backlog {
         stored.record_under(common.partition_of(Self::PART))
     }
 
-    /// The same for a connector that hides no keys.
+    /// Returns the record that stores the backlog, for a connector that hides no keys.
     pub(crate) fn record_under(&self, partition: Map) -> SourceRecord {
         let json = serde_json::to_string(self).expect("texts and lists are JSON");
         SourceRecord::offset_only(partition, Map::from([("backlog", json.into())]))
@@ -145,9 +149,9 @@ impl Backlog {
             .jobs
             .iter()
             .position(|job| job.table == new.table && job.filter == new.filter);
-        new.is_requested |= earlier
-            .and_then(|index| self.jobs.remove(index))
-            .is_some_and(|job| job.is_requested);
+        if let Some(replaced) = earlier.and_then(|index| self.jobs.remove(index)) {
+            new.is_requested |= replaced.is_requested;
+        }
         self.jobs.push_back(new);
     }
 
@@ -198,20 +202,21 @@ impl Backlog {
                         return Err(Error::data("one of its conditions names no captured table"));
                     }
                 }
+
                 let mut is_found = false;
                 for table in captured {
                     if !tables.matches(&dotted(table))? {
                         continue;
                     }
+
                     let mut conditions = Vec::new();
                     for (patterns, filter) in &filters {
-                        conditions.extend(
-                            patterns
-                                .matches(&dotted(table))?
-                                .then(|| format!("({filter})")),
-                        );
+                        if patterns.matches(&dotted(table))? {
+                            conditions.push(format!("({filter})"));
+                        }
                     }
                     let filter = (!conditions.is_empty()).then(|| conditions.join(" AND "));
+
                     self.push(Job {
                         table: table.clone(),
                         filter,
@@ -220,6 +225,7 @@ impl Backlog {
                     });
                     is_found = true;
                 }
+
                 if !is_found {
                     return Err(Error::data("it names no captured table"));
                 }

@@ -35,7 +35,7 @@ impl Filter {
         )
     }
 
-    /// Returns the place of the first pattern of the include list that matches.
+    /// Returns the index of the first pattern of the include list that matches.
     pub(crate) fn rank(&self, name: &str) -> Option<usize> {
         self.included
             .0
@@ -72,7 +72,7 @@ impl Patterns {
         )
     }
 
-    /// An error names `origin`.
+    /// Compiles the patterns. `origin` names their source in an error.
     pub(crate) fn new(origin: &str, patterns: &[String]) -> Result<Self, Error> {
         let compiled: Result<_, _> = patterns
             .iter()

@@ -70,6 +70,7 @@ impl Masks {
                 ));
             }
         }
+
         Ok(Self {
             rules,
             described_columns: Patterns::of_setting(config, "column.propagate.source.type")?,
@@ -87,7 +88,8 @@ impl Masks {
         Ok(false)
     }
 
-    /// Returns the characters that the rules leave of this `SCHEMA.TABLE.COLUMN`; `None` if no rule has it.
+    /// Returns how many characters of this `SCHEMA.TABLE.COLUMN` the rules let through; `None` if
+    /// no rule matches it.
     pub(super) fn shown_chars(&self, column: &str) -> Result<Option<usize>, Error> {
         for (patterns, mask) in &self.rules {
             if patterns.matches(column)? {
@@ -118,6 +120,7 @@ impl Masks {
                 return mask.field(&name, column, schema);
             }
         }
+
         let is_described = self.described_columns.matches(&name)?
             || self
                 .described_types
@@ -147,6 +150,7 @@ impl Mask {
         if let Some(count) = count("column.mask.with.") {
             return (count <= MASK_CHARS_MAX).then_some(Self::Stars(count));
         }
+
         let (algorithm, salt) = name
             .strip_prefix("column.mask.hash.")?
             .split_once(".with.salt.")?;
@@ -164,6 +168,7 @@ impl Mask {
             "SHA512" => digest::<sha2::Sha512>,
             _ => return None,
         };
+
         let is_serialized = !algorithm.starts_with("v2.");
         Some(Self::Hash(Hash {
             digest,
@@ -183,6 +188,7 @@ impl Mask {
             .length
             .and_then(|length| usize::try_from(length).ok())
             .filter(|length| *length > 0);
+
         let mask = match self {
             Self::Truncate(max) if length.is_some_and(|length| length <= *max) => {
                 return Ok((schema, None));
@@ -208,7 +214,8 @@ impl Mask {
         Ok((schema.parameter("masked", "true"), Some(mask)))
     }
 
-    /// The placeholder stays, since a sink would overwrite the real value with its hash or its start.
+    /// Masks a value. The placeholder is left as it is, since a sink would otherwise overwrite the
+    /// real value with the placeholder's hash or prefix.
     pub(super) fn apply(&self, value: &mut Value, placeholder: &str) {
         match (self, &mut *value) {
             (Self::Stars(count), _) => *value = "*".repeat(*count).into(),
@@ -217,11 +224,13 @@ impl Mask {
             (Self::Truncate(max), Value::String(text)) => {
                 // Java counts units of UTF-16.
                 let mut units = 0;
-                let end = text.char_indices().find(|(_, letter)| {
+                for (index, letter) in text.char_indices() {
                     units += letter.len_utf16();
-                    units > *max
-                });
-                text.truncate(end.map_or(text.len(), |(at, _)| at));
+                    if units > *max {
+                        text.truncate(index);
+                        break;
+                    }
+                }
             }
             (Self::Truncate(max), Value::Bytes(bytes)) => bytes.truncate(*max),
             _ => {}
@@ -257,6 +266,8 @@ fn serialized(text: &str) -> Vec<u8> {
             _ => body.extend([0xe0 | (unit >> 12) as u8, tail(6), tail(0)]),
         }
     }
+
+    // The last byte of the header is `TC_STRING` (0x74) or `TC_LONGSTRING` (0x7c).
     match u16::try_from(body.len()) {
         Ok(size) => [&b"\xac\xed\0\x05\x74"[..], &size.to_be_bytes(), &body].concat(),
         Err(_) => [

@@ -63,6 +63,7 @@ pub(crate) enum Phase {
     Incremental,
 }
 
+/// The text of each [`Phase`], in the order of its variants.
 const PHASES: [&str; 7] = [
     "true",
     "first",
@@ -106,7 +107,7 @@ pub(crate) fn source_values(
     )
 }
 
-/// The same for a connector without [`Common`].
+/// Returns the values of [`source_schema`] for a connector without [`Common`].
 pub(crate) fn source_values_of(
     connector: &str,
     prefix: &str,
@@ -152,7 +153,7 @@ pub(crate) struct TransactionCounts {
 }
 
 impl TransactionCounts {
-    /// Starts to count anew, and returns the record `BEGIN`, without an offset.
+    /// Resets the counts, and returns the record `BEGIN`, without an offset.
     pub(crate) fn begin(&mut self, common: &Common, id: &str, time_ms: i64) -> SourceRecord {
         *self = Self::default();
         mark(

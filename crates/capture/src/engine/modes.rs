@@ -76,6 +76,7 @@ impl Modes {
             "binary.handling.mode",
             &["bytes", "base64", "base64-url-safe", "hex"],
         );
+
         ConfigDef::new()
             .define(decimals.doc("The form of decimals."))
             .define(
@@ -255,6 +256,7 @@ pub(crate) fn iso_clock(us: i64, digits: u32) -> String {
         seconds % 60,
         us % 1_000_000
     );
+
     let needed = text.trim_end_matches('0').trim_end_matches('.').len();
     text.truncate(if digits == 0 {
         needed

@@ -61,6 +61,7 @@ impl Naming {
             }
             name => name,
         };
+
         Ok(Self {
             heartbeat_topic: topic_name(&heartbeat_topic),
             transaction_topic: topic_name(&format!(

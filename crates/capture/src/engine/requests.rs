@@ -59,6 +59,7 @@ impl Requests {
                 "snapshot.request.id and snapshot.request.tables need each other",
             ));
         }
+
         let channels: Vec<String> = config.get(CHANNELS)?;
         let is_enabled = |channel: &str| channels.iter().any(|listed| listed == channel);
         let signal_topic = if is_enabled("kafka") {
@@ -68,6 +69,7 @@ impl Requests {
         };
         // Only a topic can take the table's place. Other channels have no effect here.
         let reads_tables = is_enabled("source") || signal_topic.is_none();
+
         Ok(Self {
             by_setting: (!id.is_empty()).then_some((id, tables)),
             signal_tables: if reads_tables {

@@ -25,7 +25,7 @@ type Columns = BTreeMap<String, Option<Hidden>>;
 struct Hidden {
     /// The `SCHEMA.TABLE.COLUMN` under which the settings hid it.
     name: String,
-    /// The characters that events had of it.
+    /// The number of its characters that events showed.
     chars: usize,
 }
 
@@ -54,12 +54,14 @@ impl Secrets {
         let columns = Vec::from_iter(columns);
         let none = Columns::new();
         let known = self.0.get(key).unwrap_or(&none);
+
         let has_vanished = |label: &String| columns.iter().all(|(other, _)| other != label);
         let vanished = known
             .iter()
             .filter_map(|(label, hidden)| hidden.as_ref().filter(|_| has_vanished(label)));
         // A new column may be any of the vanished ones, so it is held to the strictest of them.
         let vanished = vanished.min_by_key(|hidden| hidden.chars);
+
         let mut now = Columns::new();
         let mut failure = None;
         for (label, column) in &columns {
@@ -76,6 +78,7 @@ impl Secrets {
             }
             now.insert(label.clone(), chars.map(|chars| Hidden { name, chars }));
         }
+
         if let Some(failure) = failure {
             now.retain(|label, hidden| {
                 hidden.is_some() && known.get(label).is_none_or(Option::is_none)
@@ -83,6 +86,7 @@ impl Secrets {
             self.0.entry(key.to_owned()).or_default().extend(now);
             return Err(failure);
         }
+
         if now.values().any(Option::is_some) {
             self.0.insert(key.to_owned(), now);
         } else {
@@ -125,7 +129,8 @@ impl Secrets {
         self.0.remove(key);
     }
 
-    /// Forgets the tables that are not `live`, once they are many. Until then one may come back.
+    /// Forgets the tables that are not `live`, once there are many. Until then they are kept, since
+    /// a dropped table may come back.
     pub(crate) fn prune(&mut self, live: &BTreeSet<String>) {
         if self.0.keys().filter(|key| !live.contains(*key)).count() > DROPPED_TABLES_MAX {
             self.0.retain(|key, _| live.contains(key));
@@ -159,6 +164,7 @@ impl Common {
         let Some(allowed) = allowed else {
             return Ok(());
         };
+
         if self
             .shown_chars(&name)?
             .is_some_and(|chars| chars <= allowed)
@@ -193,7 +199,7 @@ impl Common {
         self.masks.patterns().chain([self.columns().excluded()])
     }
 
-    /// Returns the characters that events have of `SCHEMA.TABLE.COLUMN`; `None` if they have all.
+    /// Returns how many characters of `SCHEMA.TABLE.COLUMN` events show; `None` if they show all.
     fn shown_chars(&self, column: &str) -> Result<Option<usize>, Error> {
         if self.columns().includes(column)? {
             self.masks.shown_chars(column)

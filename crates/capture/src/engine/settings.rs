@@ -43,7 +43,7 @@ pub(crate) struct Common {
     pub(super) masks: Masks,
     /// These columns may be published though they were hidden under another name.
     pub(super) revealed: Patterns,
-    /// Each entry matches `SCHEMA.TABLE.COLUMN` for one place in a key.
+    /// Each entry matches `SCHEMA.TABLE.COLUMN` for one position in a key.
     pub(super) key_columns: Vec<Patterns>,
     pub(super) sends_tombstones: bool,
     pub(super) skips_unchanged: bool,
@@ -159,6 +159,7 @@ impl Common {
             Style::Debezium => chosen(config, "event.converting.failure.handling.mode")? != "fail",
             Style::Released => false,
         };
+
         Ok(Self {
             style,
             connector,
@@ -194,7 +195,7 @@ impl Common {
         })
     }
 
-    /// Ties the settings to a task: its status, its metrics and its stored gaps.
+    /// Connects the settings to a task: its status, its metrics and its stored gaps.
     pub(crate) async fn attach(&mut self, context: &SourceTaskContext) -> Result<(), Error> {
         self.warnings = context.warnings().clone();
         self.coverage.load(context).await
@@ -264,6 +265,7 @@ impl Common {
             self.snapshot_statement(name)
                 .map(|_| "its query in snapshot.select.statement.overrides may leave out rows")
         };
+
         super::Output {
             topic: self.topic(&name.0, &name.1),
             prefix: &self.prefix,
@@ -380,6 +382,7 @@ fn snapshot_statements(config: &Config) -> Result<BTreeMap<String, String>, Erro
             statement.ok_or_else(|| Error::config(format!("{OVERRIDES}.{table} is missing")))?;
         statements.insert(table, statement.trim().trim_end_matches(';').to_owned());
     }
+
     match given.keys().next() {
         Some(table) => Err(Error::config(format!(
             "{table} has a query, but is not listed in {OVERRIDES}"
@@ -400,6 +403,7 @@ pub(crate) fn context_headers(prefix: &str, connector: &str) -> Vec<Header> {
         ms >> 16,
         ms & 0xffff
     );
+
     [
         ("connectorLogicalName", prefix),
         ("taskId", "0"),

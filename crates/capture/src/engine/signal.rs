@@ -41,7 +41,8 @@ struct Condition {
 }
 
 impl Signal {
-    /// The error belongs into a warning, since a signal stays in the log.
+    /// Parses a signal. The caller should only warn of an error, since a bad signal stays in the
+    /// log.
     pub(crate) fn parse(kind: &str, data: &str) -> Result<Self, Error> {
         let read = || match data.trim() {
             "" => Ok(Data::default()),
@@ -65,6 +66,7 @@ impl Signal {
                 "the type in its data is neither incremental nor blocking",
             ));
         }
+
         let filter = |Condition {
                           data_collection,
                           filter,
@@ -82,6 +84,7 @@ impl Signal {
             .into_iter()
             .map(filter)
             .collect::<Result<_, _>>()?;
+
         Ok(Self::Execute {
             tables: patterns(&data.data_collections)?,
             filters,

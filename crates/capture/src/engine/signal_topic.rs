@@ -56,7 +56,7 @@ pub(super) struct SignalTopic {
     consumer: ConsumerConfig,
 }
 
-/// The place behind the last signal that was obeyed. This is a stored format.
+/// The position after the last signal that was obeyed. This is a stored format.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SignalPosition {
     topic_id: String,
@@ -107,6 +107,7 @@ impl SignalTopic {
             return Ok(None);
         };
         let key: String = config.get("topic.prefix")?;
+
         let consumer = ConsumerConfig::builder(&servers)
             .group_id(&config.get::<String>("signal.kafka.groupId")?)
             .auto_offset_reset(AutoOffsetReset::Earliest)
@@ -119,6 +120,7 @@ impl SignalTopic {
                     "{SERVERS} or signal.consumer.* is not valid: {error}"
                 ))
             })?;
+
         let name = given(config, "signal.kafka.topic")?.unwrap_or_else(|| format!("{key}-signal"));
         Ok(Some(Self {
             name,
@@ -127,7 +129,8 @@ impl SignalTopic {
         }))
     }
 
-    /// A failure only delays the signals, so it is a warning.
+    /// Reads the topic until the task is aborted. A failure only delays the signals, so it is a
+    /// warning.
     async fn keep_reading(
         self,
         mut position: SignalPosition,
@@ -148,7 +151,8 @@ impl SignalTopic {
         }
     }
 
-    /// Returns when the topic is another one, or has other partitions.
+    /// Sends the topic's signals. Returns when the topic was replaced, or its number of partitions
+    /// has changed.
     async fn read(
         &self,
         position: &mut SignalPosition,
@@ -159,6 +163,7 @@ impl SignalTopic {
         let mut consumer =
             Consumer::new(self.consumer.clone()).context("its consumer cannot start")?;
         let topic = consumer.topic(&self.name).await.context(LOOK_UP)?;
+
         let is_replaced =
             !position.topic_id.is_empty() && position.topic_id != topic.id.to_string();
         if is_replaced {
@@ -167,6 +172,7 @@ impl SignalTopic {
                 .collect();
         }
         position.topic_id = topic.id.to_string();
+
         let start = |index: i32| {
             let start = position
                 .offsets
@@ -177,6 +183,7 @@ impl SignalTopic {
         consumer
             .assign((0..topic.partitions.len() as i32).map(start))
             .context("it cannot be assigned")?;
+
         loop {
             let event = tokio::time::timeout(CHECK_INTERVAL, consumer.next()).await;
             // The records of a new topic must not move the position in the old one.
@@ -185,6 +192,7 @@ impl SignalTopic {
             if (now.id, now.partitions.len()) != (topic.id, topic.partitions.len()) {
                 return Ok(());
             }
+
             let Ok(event) = event else { continue };
             if let Event::Records(records) = event.context("a fetch has failed")? {
                 for signal in self.signals(&records, position)? {
@@ -195,7 +203,7 @@ impl SignalTopic {
         }
     }
 
-    /// Returns this connector's signals among the records, and moves the position behind all of them.
+    /// Returns this connector's signals among the records, and moves the position past all records.
     fn signals(
         &self,
         records: &Records,
@@ -204,6 +212,7 @@ impl SignalTopic {
         let partition = records.partition();
         let mut moved = position.clone();
         let mut signals = Vec::new();
+
         for record in records.iter() {
             let record = record.context("a record is damaged")?;
             moved.offsets.insert(partition.partition, record.offset + 1);
@@ -219,6 +228,7 @@ impl SignalTopic {
                 });
             }
         }
+
         *position = moved;
         Ok(signals)
     }
@@ -234,7 +244,7 @@ fn parse(value: &[u8]) -> Result<Signal, Error> {
 }
 
 impl TopicSignals {
-    /// Starts behind the last signal that the backlog has. Without a topic there are never any.
+    /// Starts after the last signal that the backlog has. Without a topic, no signal ever arrives.
     pub(crate) fn start(requests: &Requests, backlog: &Backlog, warnings: &Warnings) -> Self {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let reader = requests.signal_topic.clone().map(|topic| {
@@ -259,7 +269,9 @@ impl TopicSignals {
 
 impl Drop for TopicSignals {
     fn drop(&mut self) {
-        self.reader.iter().for_each(JoinHandle::abort);
+        if let Some(reader) = &self.reader {
+            reader.abort();
+        }
     }
 }
 

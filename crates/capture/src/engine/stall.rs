@@ -1,19 +1,21 @@
 //! A first snapshot whose records are not taken, as in a pause, releases its locks if other
 //! statements wait for them.
 //!
-//! The connector drops its connection and the unsent records. It later starts again from the stored offsets, as after
-//! any other interruption. A snapshot that is in nobody's way keeps its transaction, and so stays consistent.
+//! The connector drops its connection and the unsent records. It later starts again from the stored
+//! offsets, as after any other interruption. A snapshot that blocks no other statement keeps its
+//! transaction, and so stays consistent.
 
 use std::time::Duration;
 
 use klamm_connect_api::{Error, Outbox, SourceRecord, Warnings};
 
-/// The time between two looks for waiting statements.
+/// The time between two checks for waiting statements.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const GAVE_WAY: &str = "java.sql.SQLTransientException";
 
-/// Sends the records, unless `blocking` ends first: the snapshot holds somebody up.
+/// Sends the records, unless `blocking` completes first, which means that the snapshot blocks
+/// another statement.
 pub(crate) async fn send(
     outbox: &mut Outbox,
     records: Vec<SourceRecord>,
@@ -37,6 +39,7 @@ pub(crate) async fn sit_out(
     if !error.chain().any(|cause| cause.class() == GAVE_WAY) {
         return Err(error);
     }
+
     let message = "the snapshot was in the database's way while its records were not taken, so it has released its \
                    locks; it goes on from its stored offset";
     warnings.set(SUBJECT, message);

@@ -1,8 +1,8 @@
 //! A task's first position is stored before any row is sent.
 //!
-//! A task that was killed without a stored position begins again at a later one. If it had sent rows by then, those
-//! that were deleted in between would stay in the topics for good. PostgreSQL needs no such wait, since its slot keeps
-//! the position.
+//! A task that was killed without a stored position starts again at a later one. If it had already
+//! sent rows, the rows deleted between the two positions would stay in the topics permanently.
+//! PostgreSQL needs no such wait, since its slot keeps the position.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -22,6 +22,7 @@ pub(crate) async fn store_first_position(
     if let Ok(stored) = tokio::time::timeout(QUIET_WAIT, &mut storing).await {
         return stored;
     }
+
     warnings.set(
         SUBJECT,
         "the task sends no rows until the worker has stored its first offset",

@@ -48,7 +48,8 @@ pub(crate) struct Table {
     value: Projection,
     /// Each mask with the index of its field in `value`.
     masks: Vec<(usize, Mask)>,
-    /// The places in `value` where a converter may write a default in place of null.
+    /// The indexes of the fields in `value` for which a converter may write a default in place of
+    /// null.
     defaults: Vec<usize>,
     has_warned_of_default: AtomicBool,
     envelope: Schema,
@@ -73,8 +74,8 @@ impl Op {
 }
 
 impl Table {
-    /// `primary_key` has places in `columns`, and `source` is the schema of the `source` block. It fails if the
-    /// settings cannot be obeyed for this table.
+    /// `primary_key` has indexes into `columns`, and `source` is the schema of the `source` block.
+    /// Fails if the settings cannot be obeyed for this table.
     pub(crate) fn new(
         common: &Common,
         (namespace, table): &Name,
@@ -86,6 +87,7 @@ impl Table {
         let name = format!("{namespace}.{table}");
         let named =
             |part| Schema::structure().named(common.naming.schema(&format!("{topic}.{part}")));
+
         let mut key = Projection {
             schema: named("Key"),
             columns: Vec::new(),
@@ -104,6 +106,7 @@ impl Table {
             })?;
             key = key.with(common, index, column, schema)?;
         }
+
         let mut value = Projection {
             schema: named("Value").optional(),
             columns: Vec::new(),
@@ -118,6 +121,7 @@ impl Table {
             masks.extend(mask.map(|mask| (value.columns.len(), mask)));
             value = value.with(common, index, &column.name, schema)?;
         }
+
         // Masks apply only to the value, so a masked column must not be in the key.
         for column in key
             .columns
@@ -131,6 +135,7 @@ impl Table {
                 )));
             }
         }
+
         let envelope = envelope(common.style, named("Envelope"), &value.schema, source);
         let fields = value.schema.fields();
         let has_default = |place: &usize| {
@@ -140,6 +145,7 @@ impl Table {
             .filter(|_| common.may_replace_nulls)
             .filter(has_default)
             .collect();
+
         let has_warned_of_default = AtomicBool::new(false);
         let topic = topic.into();
         let key_noted = Once::new();
@@ -161,7 +167,7 @@ impl Table {
         self.value.columns.contains(&column) || self.key.columns.contains(&column)
     }
 
-    /// Returns the places of the columns of the records' key.
+    /// Returns the indexes of the columns of the records' key.
     pub(crate) fn key_columns(&self) -> &[usize] {
         &self.key.columns
     }
@@ -194,6 +200,7 @@ impl Table {
                 common.coverage.note_key(&self.name, &fields.join(", "));
             });
         }
+
         // The keys are taken first: `image` consumes the rows, and drops columns that only the key
         // may have.
         let old_key = self.key_of(before.as_deref());
@@ -206,12 +213,14 @@ impl Table {
         if op == Op::Update && common.skips_unchanged && !is_new_key && before == after {
             return;
         }
+
         let is_released = common.style == Style::Released;
         let mut emit =
             |part: Op, key: SchemaAndValue, [before, after]: [Value; 2], source: Struct, header| {
                 if common.skips(if is_released { op } else { part }) {
                     return;
                 }
+
                 let value = self.event(
                     common.style,
                     part,
@@ -221,6 +230,7 @@ impl Table {
                 if !is_released {
                     record.headers.extend(Option::into_iter(header));
                 }
+
                 let needs_tombstone =
                     part == Op::Delete && common.sends_tombstones && !record.key.value.is_null();
                 let tombstone = needs_tombstone.then(|| {
@@ -232,6 +242,7 @@ impl Table {
                 out.push(record);
                 out.extend(tombstone);
             };
+
         if is_new_key {
             let header = |name: &str, key: &SchemaAndValue| {
                 Some(Header {
@@ -281,6 +292,7 @@ impl Table {
                 .map(|index| std::mem::take(&mut row[*index]))
                 .collect();
         }
+
         for (place, mask) in &self.masks {
             mask.apply(&mut row[*place], &common.placeholder);
         }
@@ -333,10 +345,9 @@ impl Table {
 
 impl Projection {
     fn pack(&self, mut values: Vec<Value>) -> Struct {
-        values
-            .iter_mut()
-            .zip(self.schema.fields())
-            .for_each(|(value, field)| bind(value, &field.schema));
+        for (value, field) in values.iter_mut().zip(self.schema.fields()) {
+            bind(value, &field.schema);
+        }
         Struct::from_values(&self.schema, values)
     }
 
@@ -368,16 +379,21 @@ fn bind(value: &mut Value, schema: &Schema) {
             let values = std::mem::replace(inner, Struct::new(schema)).into_values();
             *inner = Struct::from_values(schema, values);
         }
-        (Value::Array(items), Some(schema)) => items.iter_mut().for_each(|item| bind(item, schema)),
+        (Value::Array(elements), Some(schema)) => {
+            for element in elements {
+                bind(element, schema);
+            }
+        }
         _ => {}
     }
 }
 
-/// A float that is not a number differs from itself, but is one key.
+/// Compares two keys. NaN is not equal to itself, but it is the same key.
 fn is_same_key(old: &Value, new: &Value) -> bool {
     old == new || format!("{old:?}") == format!("{new:?}")
 }
 
+/// Returns the indexes of the columns that `message.key.columns` names, or else `primary`.
 fn key_columns(
     common: &Common,
     table: &str,
@@ -385,9 +401,9 @@ fn key_columns(
     primary: &[usize],
 ) -> Result<Vec<usize>, Error> {
     let mut chosen = Vec::new();
-    for place in &common.key_columns {
+    for patterns in &common.key_columns {
         for (index, column) in columns.iter().enumerate() {
-            if !chosen.contains(&index) && place.matches(&format!("{table}.{}", column.name))? {
+            if !chosen.contains(&index) && patterns.matches(&format!("{table}.{}", column.name))? {
                 chosen.push(index);
             }
         }

@@ -50,10 +50,14 @@ impl Connection {
         if command.as_bytes().len() > MONGODB_COMMAND_BYTES_MAX {
             return Err(Error::data("it is larger than the 16 MiB that MongoDB takes").into());
         }
+
         let lost = format!("the connection to MongoDB at {} failed", self.name);
         let reply = tokio::time::timeout(MONGODB_TIMEOUT, self.exchange(&command)).await;
         let reply = reply.retriable(&lost)?.retriable(lost)?;
-        Failure::of_reply(&reply).map_or(Ok(reply), Err)
+        match Failure::of_reply(&reply) {
+            Some(failure) => Err(failure),
+            None => Ok(reply),
+        }
     }
 
     async fn exchange(&mut self, command: &RawDocument) -> io::Result<RawDocumentBuf> {
@@ -87,6 +91,7 @@ impl Connection {
         if id == 0 {
             return Ok(None);
         }
+
         let mut command =
             rawdoc! { "getMore": id, "collection": collection, "batchSize": BATCH_RECORDS as i32 };
         if waits {
@@ -155,6 +160,8 @@ impl Batch {
     }
 }
 
+/// Reads the reply to the request with this id. The byte after the head is the kind of its section,
+/// and 0 stands for one document.
 pub(super) async fn read_reply(
     socket: &mut (impl AsyncRead + Unpin),
     request: i32,
@@ -168,6 +175,7 @@ pub(super) async fn read_reply(
         .checked_sub(head.len())
         .filter(|size| is_reply && *size <= MONGODB_REPLY_BYTES_MAX);
     let size = size.ok_or_else(|| io::Error::other("the answer is no reply of MongoDB"))?;
+
     // The buffer grows with the bytes that arrive, whatever the head claims.
     let mut body = Vec::new();
     if socket.take(size as u64).read_to_end(&mut body).await? < size {

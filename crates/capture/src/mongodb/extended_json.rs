@@ -39,11 +39,12 @@ pub(super) fn read(text: &str) -> Result<Bson, Error> {
             "it has a number that neither a double nor 64 bits hold; write it as $numberDecimal",
         ));
     }
+
     let tree: serde_json::Value = serde_json::from_str(text).map_err(|error| invalid(&error))?;
     Bson::try_from(tree).map_err(|error| invalid(&error))
 }
 
-/// Unlike the library's conversion, this one bounds its depth and loses no field.
+/// Converts raw BSON. Unlike the library's conversion, it bounds the depth and loses no field.
 fn decode(value: RawBsonRef<'_>, depth: usize) -> Result<Bson, Error> {
     check_depth(depth)?;
     Ok(match value {
@@ -72,6 +73,7 @@ fn decode_fields(fields: &RawDocument, depth: usize) -> Result<Document, Error> 
                 "it has a field {name}, which Extended JSON cannot express"
             )));
         }
+
         if document
             .insert(name.as_str(), decode(value, depth + 1)?)
             .is_some()

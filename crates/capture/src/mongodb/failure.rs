@@ -12,7 +12,8 @@ pub(super) const WRITE_CONFLICT: i64 = 112;
 /// InvalidResumeToken, ChangeStreamFatalError and ChangeStreamHistoryLost.
 pub(super) const CANNOT_RESUME: [i64; 3] = [260, 280, 286];
 
-/// The network, an election, a shutdown, a lost cursor, an expired snapshot or a conflict.
+/// The codes of transient errors: the network, an election, a shutdown, a lost cursor, an expired
+/// snapshot or a conflict.
 const PASSING: [i64; 32] = [
     6, 7, 24, 43, 46, 50, 63, 64, 89, 91, 112, 133, 134, 136, 150, 175, 189, 202, 234, 237, 239,
     246, 251, 262, 290, 9001, 10107, 11600, 11601, 11602, 13435, 13436,
@@ -46,6 +47,7 @@ impl Failure {
         let report = whole
             .or(write)
             .or(reply.get_document("writeConcernError").ok())?;
+
         let code = integer(report, "code").unwrap_or_default();
         let text = report.get_str("errmsg").unwrap_or("no message");
         let message = format!("MongoDB answered with the error {code}: {text:.500}");
@@ -53,7 +55,8 @@ impl Failure {
             .get_array("errorLabels")
             .into_iter()
             .flatten()
-            .filter_map(|it| it.ok()?.as_str());
+            .filter_map(|label| label.ok()?.as_str());
+
         let error = if OVERSIZED.contains(&code) || (write.is_some() && REFUSED.contains(&code)) {
             Error::data(message)
         } else if PASSING.contains(&code) || labels.any(|label| PASSING_LABELS.contains(&label)) {
@@ -65,6 +68,7 @@ impl Failure {
         } else {
             Error::new(message)
         };
+
         Some(Self {
             code: Some(code),
             error,

@@ -47,12 +47,20 @@ fn structure(
     let known = last.map_or(&[][..], Schema::fields);
     let mut kinds = Vec::with_capacity(known.len());
     let mut values = Vec::with_capacity(known.len());
+
     for field in fields {
         let (name, raw) = field.map_err(malformed)?;
-        let (kind, value) = value(raw, known.get(kinds.len()).map(|it| &it.schema), depth + 1)?;
+        let (kind, value) = value(
+            raw,
+            known
+                .get(kinds.len())
+                .map(|known_field| &known_field.schema),
+            depth + 1,
+        )?;
         kinds.push((name.as_str(), kind));
         values.push(value);
     }
+
     let fits = known.len() == kinds.len()
         && known
             .iter()
@@ -61,16 +69,15 @@ fn structure(
     if let Some(last) = last.filter(|_| fits) {
         return Ok(Struct::from_values(last, values));
     }
+
     let mut names = HashSet::new();
-    let schema = kinds
-        .into_iter()
-        .try_fold(empty.clone(), |schema, (name, kind)| {
-            if names.insert(name) {
-                Ok(schema.field(name, kind))
-            } else {
-                Err(twice(name))
-            }
-        })?;
+    let mut schema = empty.clone();
+    for (name, kind) in kinds {
+        if !names.insert(name) {
+            return Err(twice(name));
+        }
+        schema = schema.field(name, kind);
+    }
     Ok(Struct::from_values(&schema, values))
 }
 
@@ -115,7 +122,7 @@ fn value(
     })
 }
 
-/// `None` if the items differ in their schemas.
+/// Converts an array. `None` if the items differ in their schemas.
 fn array(
     items: &RawArray,
     last: Option<&Schema>,
@@ -135,6 +142,7 @@ fn array(
         }
         values.push(value);
     }
+
     let kind = shared.unwrap_or_else(|| shared!(Schema::string()));
     let schema = last
         .filter(|_| known == Some(&kind))

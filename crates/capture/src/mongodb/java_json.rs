@@ -178,9 +178,9 @@ fn double(number: f64) -> String {
     }
 }
 
-/// ISO 8601 without zeros at the end of the fraction.
+/// Returns a date in ISO 8601, without zeros at the end of the fraction.
 fn date(ms: i64) -> Result<String, Error> {
-    // The library's moments end a day before the year 10000, and its calendar does not.
+    // The library's timestamps end a day before the year 10000, but its civil dates do not.
     let time = jiff::civil::date(1970, 1, 1)
         .at(0, 0, 0, 0)
         .checked_add(jiff::SignedDuration::from_millis(ms));

@@ -17,7 +17,8 @@ use crate::types::to_hex;
 
 pub(super) const SHA_256: &str = "SCRAM-SHA-256";
 pub(super) const SHA_1: &str = "SCRAM-SHA-1";
-/// The server chooses the number, and the client pays for it.
+/// The server chooses the number of iterations and the client has to compute them, so it is
+/// bounded.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;
 
 #[derive(Clone)]
@@ -63,6 +64,7 @@ impl Login {
             SHA_256
         };
         let mechanism = self.mechanism.as_deref().unwrap_or(best);
+
         let nonce = to_hex(&Uuid::new().bytes());
         let first = format!(
             "n={},r={nonce}",
@@ -75,6 +77,7 @@ impl Login {
             "options": { "skipEmptyExchange": true },
         };
         let reply = connection.run(&self.database, start).await?;
+
         let challenge = String::from_utf8_lossy(reply.get_binary("payload")?.bytes).into_owned();
         let is_sha_1 = mechanism == SHA_1;
         let secret = self.secret(mechanism)?;
@@ -84,6 +87,7 @@ impl Login {
         .await
         .map_err(|error| Error::from(std::io::Error::from(error)))?
         .ok_or_else(|| Error::new("the server's challenge is malformed"))?;
+
         let id = reply.get_i32("conversationId")?;
         let last = rawdoc! { "saslContinue": 1, "conversationId": id, "payload": payload(&proof) };
         let reply = connection.run(&self.database, last).await?;
@@ -126,6 +130,7 @@ pub(super) fn prove(
     } else {
         (pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256)
     };
+
     let part = |name| {
         challenge
             .split(',')
@@ -139,6 +144,7 @@ pub(super) fn prove(
             .ok()
             .filter(|count| ITERATIONS.contains(count))?,
     )?;
+
     let mut salted = vec![0; algorithm.digest_algorithm().output_len()];
     pbkdf2::derive(
         derivation,
@@ -147,6 +153,7 @@ pub(super) fn prove(
         secret.as_bytes(),
         &mut salted,
     );
+
     let sign =
         |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(algorithm, key), text.as_bytes());
     let last = format!("c=biws,r={both_nonces}");
@@ -162,6 +169,7 @@ pub(super) fn prove(
         .zip(signature.as_ref())
         .map(|(left, right)| left ^ right)
         .collect();
+
     let expected = sign(sign(&salted, "Server Key").as_ref(), &whole);
     Some((
         format!("{last},p={}", BASE64_STANDARD.encode(proof)),

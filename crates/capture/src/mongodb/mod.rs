@@ -43,8 +43,9 @@ pub(crate) fn plugins() -> [Plugin; 6] {
     ]
 }
 
-/// Returns the settings of a Java connector as those of Klamm's. The names that both define keep their values, and so
-/// do those that the worker adds, unless `changed` has them. Nothing else gets through.
+/// Translates the settings of a Java connector into those of Klamm's. The names that both define
+/// keep their values, and so do those that the worker adds, unless `changed` has them. All other
+/// settings are dropped.
 fn translated(
     config: &Config,
     theirs: &ConfigDef,
@@ -60,6 +61,7 @@ fn translated(
     for name in shared.chain(["name", "errors.tolerance"]) {
         settings.extend(given(config, name)?.map(|value| (name.to_owned(), value)));
     }
+
     let consumer = config
         .settings()
         .iter()

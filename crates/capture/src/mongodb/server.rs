@@ -127,7 +127,7 @@ impl Server {
             )
     }
 
-    /// The same settings under the names of MongoDB's own connectors.
+    /// Defines the same settings under the names of MongoDB's own connectors.
     pub(super) fn vendor_config() -> ConfigDef {
         let store = |name, doc| {
             Setting::string(format!("connection.ssl.{name}"))
@@ -175,6 +175,7 @@ impl Server {
                 "{SETTING} has an authMechanism other than {SHA_256} and {SHA_1}; create a user with a password"
             )));
         }
+
         let own = |name| config.get::<Option<String>>(name);
         let auth_source = own("mongodb.authsource")?.or(options.get("authSource")?);
         let has_auth_source = auth_source.is_some();
@@ -196,6 +197,7 @@ impl Server {
                 ));
             }
         };
+
         Ok(Self {
             directory: url
                 .is_srv
@@ -211,7 +213,7 @@ impl Server {
         })
     }
 
-    /// Waits out an election.
+    /// Connects to the primary, and waits for it during an election.
     pub(super) async fn connect(&self) -> Result<Primary, Error> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         loop {
@@ -259,6 +261,7 @@ impl Server {
             return self.ask_seeds().await;
         };
         let entry = directory.look_up().await?;
+
         let mut login = self.login.clone();
         if let Some((login, database)) = login
             .as_mut()
@@ -267,6 +270,7 @@ impl Server {
         {
             login.database = database;
         }
+
         let listed = Self {
             seeds: entry.hosts,
             directory: None,
@@ -284,12 +288,14 @@ impl Server {
         let mut hosts = self.seeds.clone();
         let mut reasons = Vec::new();
         let mut lacks_replica_set = false;
+        // Each host that was asked has one reason, so their count is the index of the next host.
         while let Some((host, port)) = hosts.get(reasons.len()).cloned() {
             let address = Address {
                 host,
                 port,
                 tls: self.tls.clone(),
             };
+
             let greeted = timeout(MONGODB_HELLO_TIMEOUT, self.greet(&address))
                 .await
                 .context("it does not answer");
@@ -307,6 +313,7 @@ impl Server {
                             hosts.push(member);
                         }
                     }
+
                     let is_member = hello.get_str("setName").is_ok();
                     lacks_replica_set |= !is_member;
                     if is_member {
@@ -351,6 +358,7 @@ impl Server {
         Ok((connection, reply))
     }
 
+    /// Checks that a server which takes writes is fit for the connector, and logs in.
     async fn enter(
         &self,
         mut connection: Connection,
@@ -365,6 +373,8 @@ impl Server {
             ))
             .into());
         }
+
+        // A mongos answers with `isdbgrid`.
         if replica_set.is_none() && hello.get_str("msg").ok() != Some("isdbgrid") {
             let error = Error::new(
                 "MongoDB runs without a replica set, and so has neither change streams nor transactions; start it \
@@ -386,6 +396,7 @@ impl Server {
             ))
             .into());
         }
+
         if let Some(login) = &self.login {
             login.run(&mut connection, hello).await?;
         }
@@ -407,6 +418,7 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
     let algorithm = if checks_name { "https" } else { "" };
     let mut settings =
         SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", algorithm)]);
+
     let mut has_stores = false;
     for store in ["truststore", "keystore"] {
         for (ours, kafkas) in [("", ".location"), (".password", ".password")] {
@@ -416,6 +428,7 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
             }
         }
     }
+
     if has_stores && has_authorities {
         return Err(Error::config(
             "tlsCAFile cannot be combined with a store; name that file in mongodb.ssl.truststore",
@@ -427,6 +440,7 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
             .map(Some)
             .context("the trust store or the key store cannot be used");
     }
+
     let has_tls =
         asked.unwrap_or(is_srv) || has_authorities || config.get("mongodb.ssl.enabled")?;
     has_tls

@@ -44,8 +44,9 @@ pub(super) struct Directory {
     name_servers: Vec<SocketAddr>,
 }
 
+/// The hosts and options that DNS lists for a name.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Entry {
+pub(super) struct Listing {
     pub(super) hosts: Vec<(String, u16)>,
     pub(super) replica_set: Option<String>,
     pub(super) auth_source: Option<String>,
@@ -79,13 +80,14 @@ impl Directory {
         })
     }
 
-    pub(super) async fn look_up(&self) -> Result<Entry, Error> {
+    pub(super) async fn look_up(&self) -> Result<Listing, Error> {
         let malformed = || {
             Error::retriable(format!(
                 "the name server's answer for {} is malformed",
                 self.name
             ))
         };
+
         let service = format!("_mongodb._tcp.{}", self.name);
         let hosts = self
             .ask(&service, SRV)
@@ -95,6 +97,7 @@ impl Directory {
         if hosts.is_empty() {
             return Err(Error::new(format!("DNS has no SRV record {service}")));
         }
+
         // A name of one or two labels is its own domain.
         let parent = self
             .name
@@ -107,9 +110,10 @@ impl Directory {
                 "the SRV record {service} names {host:?}, which is outside its domain"
             )));
         }
-        let mut entry = Entry {
+
+        let mut entry = Listing {
             hosts,
-            ..Entry::default()
+            ..Listing::default()
         };
         let texts = self
             .ask(&self.name, TXT)
@@ -122,6 +126,7 @@ impl Directory {
                 self.name
             )));
         }
+
         for option in texts.iter().flat_map(|text| text.split('&')) {
             match option
                 .split_once('=')
@@ -153,6 +158,7 @@ impl Directory {
                 .context(format!("{RESOLV_CONF} cannot be read"))?;
             servers = name_servers(&text);
         }
+
         let mut reasons = Vec::new();
         for server in servers {
             let question = question(name, kind)?;
@@ -195,6 +201,7 @@ fn question(name: &str, kind: u16) -> Result<Vec<u8>, Error> {
     SystemRandom::new()
         .fill(&mut id)
         .map_err(|_| Error::new("the system gives no random numbers"))?;
+
     // One question follows the header, and no records.
     let mut message = [u16::from_be_bytes(id), WANTS_RECURSION, 1, 0, 0, 0]
         .map(u16::to_be_bytes)
@@ -221,6 +228,7 @@ async fn exchange(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
     socket.send(question).await?;
+
     let mut message = vec![0; u16::MAX.into()];
     let length = loop {
         let length = socket.recv(&mut message).await?;
@@ -229,6 +237,7 @@ async fn exchange(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
         }
     };
     message.truncate(length);
+
     if number(&message, 2).is_some_and(|flags| flags & IS_TRUNCATED != 0) {
         let mut stream = TcpStream::connect(server).await?;
         stream
@@ -248,6 +257,7 @@ impl Answer {
         if flags & IS_ANSWER == 0 || ![0, NO_SUCH_NAME].contains(&(flags & CODE_MASK)) {
             return None;
         }
+
         let mut at = question_bytes;
         let mut records = Vec::new();
         for _ in 0..count {
@@ -255,7 +265,9 @@ impl Answer {
             let start = head + RECORD_HEAD_BYTES + size_of::<u16>();
             at = start + usize::from(number(&message, head + RECORD_HEAD_BYTES)?);
             message.get(start..at)?;
-            records.extend((number(&message, head)? == kind).then_some(start..at));
+            if number(&message, head)? == kind {
+                records.push(start..at);
+            }
         }
         Some(Self { message, records })
     }
@@ -287,7 +299,7 @@ impl Answer {
     }
 }
 
-/// Returns a name in lower case, and the place behind it.
+/// Returns a name in lower case, and the offset after it.
 fn read_name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
     let mut labels = Vec::new();
     let mut end = None;
@@ -333,7 +345,7 @@ mod tests {
         message
     }
 
-    async fn look_up(host: &'static [u8], text: &'static [u8]) -> Result<Entry, Error> {
+    async fn look_up(host: &'static [u8], text: &'static [u8]) -> Result<Listing, Error> {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let directory = Directory {
             name: "c.db.test".to_owned(),
@@ -361,7 +373,7 @@ mod tests {
         let (replica_set, auth_source) = (Some("rs".to_owned()), Some("x".to_owned()));
         assert_eq!(
             entry,
-            Entry {
+            Listing {
                 hosts: vec![("a.db.test".to_owned(), 7)],
                 replica_set,
                 auth_source

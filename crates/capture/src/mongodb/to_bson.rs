@@ -54,6 +54,7 @@ impl Timestamps {
             }
             _ => {}
         }
+
         match (logical::read(field)?, field.schema) {
             (Some(logical), _) => self.logical(field, logical.kind, &logical.value),
             (None, Some(schema)) if schema.name().is_some() => {
@@ -92,6 +93,7 @@ impl Timestamps {
                 "{text:.40} is no date of MongoDB; set {SETTING}=string"
             ))
         })?;
+
         let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction);
         if self == Self::Date
             && fraction

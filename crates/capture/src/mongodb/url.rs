@@ -58,6 +58,7 @@ impl Url {
         if !["mongodb", "mongodb+srv"].contains(&scheme) {
             return Err(wrong("must begin with mongodb:// or mongodb+srv://"));
         }
+
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
         let (login, hosts) = authority.split_once('@').unwrap_or(("", authority));
@@ -70,6 +71,7 @@ impl Url {
         {
             return Err(malformed());
         }
+
         let is_srv = scheme != "mongodb";
         let origin = format!("{scheme}://{hosts}");
         if is_srv && hosts.contains([',', ':']) {
@@ -77,6 +79,7 @@ impl Url {
                 "must have one name without a port after mongodb+srv://",
             ));
         }
+
         let hosts = hosts
             .split(',')
             .map(host)
@@ -91,10 +94,9 @@ impl Url {
             database: decoded(database)?,
             options: Settings::new(),
         };
-        query
-            .split('&')
-            .filter(|pair| !pair.is_empty())
-            .try_for_each(|pair| url.add_option(pair))?;
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            url.add_option(pair)?;
+        }
         Ok(url)
     }
 
@@ -108,17 +110,20 @@ impl Url {
                 .extend(decoded(value)?.map(|value| (known.to_owned(), value)));
             return Ok(());
         }
-        let advice = match () {
-            () if IDLE_OPTIONS.into_iter().any(is) => return Ok(()),
-            () if is("readPreference") && value.starts_with("primary") => return Ok(()),
-            () if is("readPreference") => "the connectors use the primary",
-            () if is("tlsCertificateKeyFile") => {
-                "name the client's certificate in mongodb.ssl.keystore"
-            }
-            () if is("tlsInsecure") || is("tlsAllowInvalidCertificates") => {
-                "name the authority in tlsCAFile"
-            }
-            () => "remove it",
+
+        let prefers_primary = is("readPreference") && value.starts_with("primary");
+        if prefers_primary || IDLE_OPTIONS.into_iter().any(is) {
+            return Ok(());
+        }
+
+        let advice = if is("readPreference") {
+            "the connectors use the primary"
+        } else if is("tlsCertificateKeyFile") {
+            "name the client's certificate in mongodb.ssl.keystore"
+        } else if is("tlsInsecure") || is("tlsAllowInvalidCertificates") {
+            "name the authority in tlsCAFile"
+        } else {
+            "remove it"
         };
         Err(wrong(&format!(
             "has the option {name:.40}, which is not supported; {advice}"

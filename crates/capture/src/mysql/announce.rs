@@ -51,6 +51,7 @@ static CHANGE: LazyLock<Schema> = LazyLock::new(|| {
         .field("table", TABLE.clone())
 });
 
+/// Returns the event about a statement. `changes` are made by [`change`].
 pub(super) fn record(
     capture: &Capture,
     source: Struct,
@@ -70,6 +71,7 @@ pub(super) fn record(
         .field("schemaName", Schema::string().optional())
         .field("ddl", Schema::string().optional())
         .field("tableChanges", Schema::array(CHANGE.clone()));
+
     let now_ms = jiff::Timestamp::now().as_millisecond();
     let values = vec![
         source.into(),
@@ -83,6 +85,7 @@ pub(super) fn record(
         &named("Key").field("databaseName", Schema::string()),
         vec![database.into()],
     );
+
     let mut record = SourceRecord::new(
         capture.common.prefix.as_str(),
         Struct::from_values(&value, values),
@@ -92,7 +95,8 @@ pub(super) fn record(
     record
 }
 
-/// Returns the records with which a snapshot begins. As in Debezium, their statements would make all tables anew.
+/// Returns the records with which a snapshot begins. As in Debezium, their statements would create
+/// all tables again.
 pub(super) async fn snapshot(
     database: &mut Database<'_>,
     tables: &BTreeMap<Name, Shown>,
@@ -109,6 +113,7 @@ pub(super) async fn snapshot(
             changes,
         ));
     };
+
     let [charset, collation] = database
         .connection
         .first("SELECT @@character_set_server, @@collation_server")
@@ -118,6 +123,7 @@ pub(super) async fn snapshot(
         &format!("SET character_set_server={charset}, collation_server={collation}"),
         Vec::new(),
     );
+
     let tables = Vec::from_iter(
         tables
             .iter()
@@ -130,13 +136,16 @@ pub(super) async fn snapshot(
             vec![change("DROP", name, None)],
         );
     }
-    for group in tables.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
-        let name = (group[0].0.0.clone(), String::new());
+
+    for same_database in tables.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
+        let ((database_name, _), _) = same_database[0];
+        let name = (database_name.clone(), String::new());
         let query = "SELECT default_character_set_name, default_collation_name FROM information_schema.schemata";
         let [charset, collation] = database
             .connection
             .first(&format!("{query} WHERE schema_name = {}", literal(&name.0)))
             .await?;
+
         let quoted = quoted(&name.0);
         add(
             &name,
@@ -149,7 +158,8 @@ pub(super) async fn snapshot(
             Vec::new(),
         );
         add(&name, &format!("USE {quoted}"), Vec::new());
-        for (name, shown) in group {
+
+        for (name, shown) in same_database {
             add(
                 name,
                 &shown.statement,
@@ -160,7 +170,7 @@ pub(super) async fn snapshot(
     Ok(records)
 }
 
-/// `kind` is `CREATE`, `ALTER` or `DROP`.
+/// Returns an entry of `tableChanges`. `kind` is `CREATE`, `ALTER` or `DROP`.
 pub(super) fn change(
     kind: &str,
     (database, name): &Name,
@@ -174,6 +184,7 @@ pub(super) fn change(
             vec![table.charset.as_deref().into(), key, columns, Value::Null],
         )
     });
+
     Struct::from_values(
         &CHANGE,
         vec![
@@ -190,7 +201,7 @@ fn column((column, position): (&Column, i32)) -> Value {
         column
             .options
             .iter()
-            .map(|it| Value::from(format!("'{}'", it.replace('\'', "''")))),
+            .map(|option| Value::from(format!("'{}'", option.replace('\'', "''")))),
     );
     let values = vec![
         column.name.as_str().into(),
@@ -216,7 +227,7 @@ fn column((column, position): (&Column, i32)) -> Value {
 fn digits(default: &str) -> &str {
     default
         .strip_prefix(['b', 'x'])
-        .and_then(|it| it.strip_prefix('\'')?.strip_suffix('\''))
+        .and_then(|rest| rest.strip_prefix('\'')?.strip_suffix('\''))
         .unwrap_or(default)
 }
 

@@ -72,6 +72,7 @@ impl Choice {
                  worker if you need that class"
             )));
         }
+
         if let Some(name) = own
             .keys()
             .find(|name| !["selector", "length.checker"].contains(&name.as_str()))
@@ -80,6 +81,7 @@ impl Choice {
                 "{alias}.{name} is no setting of {CLASS}"
             )));
         }
+
         Ok(Self {
             columns: Patterns::of_setting(config, &format!("{alias}.selector"))?,
             checks_length: config

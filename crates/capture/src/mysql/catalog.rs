@@ -1,4 +1,5 @@
-//! The definitions of the tables at the stream's position. Each statement of the binlog moves them on.
+//! The definitions of the tables at the stream's position. Each statement of the binlog updates
+//! them.
 //!
 //! They are an offset of their own, which takes the place of Debezium's schema history. Without transactions the
 //! worker may store only one of two offsets, so this one has a version and a whole position of its own.
@@ -36,13 +37,14 @@ pub(super) struct Catalog {
 impl Catalog {
     pub(super) const PART: &str = "tables";
 
-    /// Returns the position to go on from, and the definitions there if they are known.
+    /// Returns the position to continue from, and the definitions there if they are known.
     pub(super) fn restore(position: Position, stored: Option<&Map>) -> (Position, Option<Self>) {
         let Some((own, stored)) =
             stored.and_then(|stored| Some((Position::from_offset(stored)?, stored)))
         else {
             return (position, None);
         };
+
         // An offset that Debezium or a user has written since has no version.
         if position.catalog == 0 || own.catalog < position.catalog {
             return (
@@ -53,18 +55,19 @@ impl Catalog {
                 None,
             );
         }
+
         let catalog = stored
             .get("definitions")
             .and_then(Value::as_str)
             .and_then(unpack);
-        (
-            if own.catalog > position.catalog {
-                own
-            } else {
-                position
-            },
-            catalog,
-        )
+
+        // Newer definitions mean that the worker stored their offset, but not the main one.
+        let newest = if own.catalog > position.catalog {
+            own
+        } else {
+            position
+        };
+        (newest, catalog)
     }
 
     /// Gives the position the next version, and returns the record that stores the definitions with it.
@@ -93,9 +96,10 @@ impl Catalog {
     pub(super) fn refilter(&mut self, capture: &Capture) -> Result<(), Error> {
         self.others.clear();
         self.filters.clone_from(&capture.filters);
-        std::mem::take(&mut self.tables)
-            .into_iter()
-            .try_for_each(|(name, it)| self.put(capture, name, it))
+        for (name, definition) in std::mem::take(&mut self.tables) {
+            self.put(capture, name, definition)?;
+        }
+        Ok(())
     }
 
     /// Follows a statement. Returns whether it may have changed anything here.
@@ -114,6 +118,7 @@ impl Catalog {
                 if *if_missing && (self.tables.contains_key(name) || !capture.reads(name)?) {
                     return Ok(false);
                 }
+
                 let definition = match body {
                     Body::Items(changes) => {
                         Definition::created(changes, self.databases.get(&name.0))
@@ -138,7 +143,11 @@ impl Catalog {
                     self.put(capture, new.clone(), definition)?;
                 }
             }
-            Statement::Drop(names) => names.iter().for_each(|name| drop(self.take(name))),
+            Statement::Drop(names) => {
+                for name in names {
+                    self.take(name);
+                }
+            }
             Statement::CreateDatabase {
                 name,
                 if_missing: true,
@@ -156,21 +165,22 @@ impl Catalog {
                 }
             }
             Statement::DropDatabase(name) => self.drop_database(name),
-            Statement::Unreadable => self
-                .tables
-                .values_mut()
-                .chain(self.others.values_mut())
-                .for_each(|it| *it = None),
+            Statement::Unreadable => {
+                for definition in self.tables.values_mut().chain(self.others.values_mut()) {
+                    *definition = None;
+                }
+            }
             Statement::Truncate(_) | Statement::Write(_) | Statement::Other => return Ok(false),
         }
+
         self.follow_hidden(capture, statement)?;
         Ok(true)
     }
 
     fn drop_database(&mut self, name: &str) {
         self.databases.remove(name);
-        self.tables.retain(|table, _| table.0 != name);
-        self.others.retain(|table, _| table.0 != name);
+        self.tables.retain(|(database, _), _| database != name);
+        self.others.retain(|(database, _), _| database != name);
     }
 
     fn take(&mut self, name: &Name) -> Option<Definition> {

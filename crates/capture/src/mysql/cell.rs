@@ -100,6 +100,7 @@ impl Civil {
         )
     }
 
+    /// Whether the month or the day is zero.
     pub(super) fn is_zero(&self) -> bool {
         self.parts[1] == 0 || self.parts[2] == 0
     }

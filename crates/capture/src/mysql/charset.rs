@@ -146,6 +146,7 @@ impl Charsets {
             format!("SELECT id, character_set_name FROM information_schema.{table} WHERE id > 0")
         };
         let mut rows = connection.query(&list("collations")).await?;
+
         if connection.is_mariadb {
             // Since 10.10, only this table has the ids of collations that serve several sets.
             rows.extend(
@@ -155,8 +156,10 @@ impl Charsets {
                     .unwrap_or_default(),
             );
         }
+
         let entry = |[id, name]: [String; 2]| Some((id.parse().ok()?, name));
         let by_collation = rows.into_iter().map(columns).filter_map(entry).collect();
+
         let unicode = [
             ("utf8", Charset::Utf8),
             ("utf8mb3", Charset::Utf8),
@@ -183,6 +186,7 @@ impl Charsets {
         self.known.get(name)
     }
 
+    /// Asks the server for all characters of a set, and remembers them.
     pub(super) async fn fetch(
         &mut self,
         connection: &mut Connection,
@@ -195,11 +199,13 @@ impl Charsets {
             has_ascii: false,
             is_gb18030,
         };
+
         for (byte, character) in translate(connection, name, "b.n", "TRUE").await? {
             table.single[byte as usize & 0xff] = Some(character);
         }
         table.has_ascii =
             (0..128u8).all(|byte| table.single[usize::from(byte)] == Some(byte.into()));
+
         if [
             "big5", "cp932", "eucjpms", "euckr", "gb18030", "gb2312", "gbk", "sjis", "ujis",
         ]
@@ -210,6 +216,7 @@ impl Charsets {
                 .extend(translate(connection, name, "a.n * 256 + b.n", "a.n > 127").await?);
         }
         if ["eucjpms", "ujis"].contains(&name) {
+            // Their sequences of three bytes start with 0x8f, and 9371648 is 0x8f0000.
             table.longer.extend(
                 translate(connection, name, "9371648 + a.n * 256 + b.n", "a.n > 160").await?,
             );
@@ -221,6 +228,7 @@ impl Charsets {
                 .longer
                 .extend(translate(connection, name, sequence, "a.n < 155").await?);
         }
+
         self.known
             .insert(name.to_owned(), Charset::Table(Arc::new(table)));
         Ok(())
@@ -246,12 +254,14 @@ async fn translate(
     );
     let query =
         format!("SELECT {sequence}, HEX({text}) FROM ({first}) a, ({bytes}) b WHERE {condition}");
+
     let entry = |[sequence, digits]: [String; 2]| {
         let sequence: u32 = sequence.parse().ok()?;
         let character: char = String::from_utf8(from_hex(&digits)?).ok()?.parse().ok()?;
         // The server puts a question mark for a character that it does not know.
         (character != '?' || sequence == u32::from(b'?')).then_some((sequence, character))
     };
+
     Ok(connection
         .query(&query)
         .await?

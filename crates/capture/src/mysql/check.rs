@@ -1,4 +1,5 @@
-//! Looks at the server's settings, the user's rights and the tables, and says which statements would mend them.
+//! Checks the server's settings, the user's rights and the tables, and says which statements would
+//! fix their problems.
 
 use klamm_connect_api::{Error, Problem};
 
@@ -26,6 +27,7 @@ pub(super) async fn server(database: &mut Database<'_>) -> Result<Vec<Problem>, 
             Problem::error("log_bin is OFF, so the server writes no binlog").remedy(remedy),
         ]);
     }
+
     for (name, needed) in [
         ("binlog_format", "ROW"),
         ("binlog_row_image", "FULL"),
@@ -41,9 +43,10 @@ pub(super) async fn server(database: &mut Database<'_>) -> Result<Vec<Problem>, 
             )));
         }
     }
+
     let logs_replicated = ["log_slave_updates", "log_replica_updates"]
         .iter()
-        .any(|it| database.variable(it) == "ON");
+        .any(|name| database.variable(name) == "ON");
     if !logs_replicated && database.is_replica().await {
         let problem = Problem::error(
             "the server is a replica, and leaves the changes that it replicates out of its binlog",
@@ -53,6 +56,7 @@ pub(super) async fn server(database: &mut Database<'_>) -> Result<Vec<Problem>, 
                 .remedy("-- add log-slave-updates to the server's configuration, and restart it"),
         );
     }
+
     if let Err(error) = read_log(database).await? {
         let problem = Problem::error(format!("the user may not read the binlog: {error}"));
         problems.push(
@@ -77,6 +81,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
     } else {
         "SET PERSIST"
     };
+
     if !database.has_gtids() {
         let problem =
             Problem::warning("gtid_mode is not ON, so the connector cannot follow a fail-over");
@@ -97,11 +102,13 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
         );
         problems.push(problem.remedy(format!("{set} binlog_expire_logs_seconds = {};", 7 * DAY_S)));
     }
+
     let tables = database.tables(Capture::reads).await?;
     if tables.is_empty() {
         let problem = Problem::warning("the settings choose no table that the user may see");
         problems.push(problem.remedy(grant(database, "SELECT", "DATABASE.*").await?));
     }
+
     let mut topics = Topics::default();
     for (name, engine) in &tables {
         if let Err(error) = database.capture.claim_topic(&mut topics, name) {
@@ -120,6 +127,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
                 .push(problem.remedy(format!("ALTER TABLE {} ENGINE = InnoDB;", qualified(name))));
         }
     }
+
     problems.extend(cascades(database).await?.map(Problem::warning));
     Ok(problems)
 }
@@ -129,6 +137,7 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
     if database.logs_cascades() {
         return Ok(None);
     }
+
     // MariaDB hides its tables of constraints from a user who may only read.
     let query = "SELECT DISTINCT table_schema, table_name FROM information_schema.key_column_usage \
                  WHERE referenced_table_name IS NOT NULL";
@@ -152,6 +161,7 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
             tables.push(dotted(&name));
         }
     }
+
     let message = || {
         format!(
             "the binlog lacks the changes that cascading foreign keys make in {}",
@@ -167,7 +177,11 @@ async fn unlogged(database: &mut Database<'_>) -> Result<Option<String>, Error> 
     if only.is_empty() && never.is_empty() {
         return Ok(None);
     }
-    let has = |list: &str, name: &str| list.split(',').any(|it| it.eq_ignore_ascii_case(name));
+
+    let has = |list: &str, name: &str| {
+        list.split(',')
+            .any(|listed| listed.eq_ignore_ascii_case(name))
+    };
     let mut names = database
         .tables(Capture::reads)
         .await?
@@ -182,12 +196,13 @@ async fn unlogged(database: &mut Database<'_>) -> Result<Option<String>, Error> 
     }))
 }
 
-/// Returns the server's refusal, if it refuses.
+/// Tries to read the binlog. The inner error is the server's refusal.
 async fn read_log(database: &mut Database<'_>) -> Result<Result<(), Error>, Error> {
     let end = match database.end().await {
         Err(error) if database.connection.error_code != 0 => return Ok(Err(error)),
         end => end?,
     };
+
     let mut log = database.log(&end, None, Reading::default()).await?;
     match log.next().await {
         Err(error) if log.connection.error_code != 0 => Ok(Err(error)),
@@ -234,6 +249,7 @@ async fn try_table(database: &mut Database<'_>, name: &Name) -> Result<bool, Err
             &definition.ok_or_else(|| Error::data("its definition is not understood"))?,
         )
         .await?;
+
     database
         .connection
         .query(&format!("{} LIMIT 0", table.select(None, &Vec::new())))

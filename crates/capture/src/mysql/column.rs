@@ -52,6 +52,7 @@ impl Converter {
         } else {
             schema
         };
+
         let mut converter = Self {
             column,
             family,
@@ -60,6 +61,7 @@ impl Converter {
             charset,
             forms,
         };
+
         if let Some(Ok(default) | Err(Flaw::Changed(default, _))) = converter.default()
             && !default.is_null()
             && !(forms.keeps_nulls && converter.column.is_nullable)
@@ -99,7 +101,9 @@ impl Converter {
                     .and_then(|digits| digits.parse::<Decimal>().ok());
                 let scale = self.column.scale.unwrap_or(0) as i32;
                 self.value(Cell::Decimal(
-                    number.and_then(|it| it.with_scale(scale)).ok_or(UNFIT)?,
+                    number
+                        .and_then(|number| number.with_scale(scale))
+                        .ok_or(UNFIT)?,
                 ))?
             }
             (Family::Boolean, Cell::Unsigned(number)) => self.value(Cell::Signed(number as i64))?,
@@ -175,6 +179,7 @@ impl Converter {
                 self.column.options.get(index).ok_or(UNFIT)?,
             ]);
         }
+
         if text.contains('?') && self.column.may_have_lost_options {
             let reason = "has a question mark, which the server also shows for an emoji; set binlog_row_metadata=FULL";
             return Err(Flaw::Changed(text.into(), reason));
@@ -194,6 +199,7 @@ impl Converter {
                 "is a zero date, and became null, the default or 1970-01-01",
             ));
         }
+
         let is_adjusted = self.forms.adjusts_years && civil.parts[0] < 100;
         if is_adjusted {
             civil.parts[0] += if civil.parts[0] < 70 { 2000 } else { 1900 };
@@ -203,6 +209,7 @@ impl Converter {
                 .epoch_us()
                 .ok_or(Flaw::Inexpressible("is no day of the calendar"))?,
         )?;
+
         if is_adjusted {
             return Err(Flaw::Changed(
                 value,
@@ -238,19 +245,22 @@ impl Converter {
                     .as_chunks()
                     .0
                     .iter()
-                    .map(|it| f32::from_le_bytes(*it).into())
+                    .map(|float| f32::from_le_bytes(*float).into())
                     .collect(),
             ),
             Family::Point | Family::Geometry => {
                 let (srid, shape) = bytes.split_first_chunk()?;
-                let srid = Some(i32::from_le_bytes(*srid)).filter(|it| *it != 0).into();
+                let srid = Some(i32::from_le_bytes(*srid))
+                    .filter(|srid| *srid != 0)
+                    .into();
                 let wkb = shape.into();
+                // The byte order and the type of the shape precede its coordinates.
                 let mut coordinates = Cursor(shape.get(5..)?);
                 let mut coordinate = || {
                     coordinates
                         .array()
                         .ok()
-                        .map(|it| f64::from_le_bytes(it).into())
+                        .map(|number| f64::from_le_bytes(number).into())
                 };
                 let values = match self.family {
                     Family::Point => vec![coordinate()?, coordinate()?, wkb, srid],
@@ -270,6 +280,7 @@ impl Converter {
                 .iter()
                 .position(|option| option.as_bytes() == name)
         };
+
         Some(match (self.family, cell) {
             (_, Cell::Signed(number)) => number.to_string(),
             (_, Cell::Unsigned(number)) => number.to_string(),
@@ -314,39 +325,36 @@ impl Converter {
             _ if self.family == Family::Bits => text.parse::<u64>().ok()?.to_be_bytes().into(),
             _ => text.into(),
         };
+
         let (whole, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), ""));
         let us = || format!("{fraction:0<6.6}").parse().ok();
         let mut numbers = whole
             .split(|c: char| !c.is_ascii_digit())
-            .filter_map(|it| it.parse::<u16>().ok());
+            .filter_map(|part| part.parse::<u16>().ok());
         let parts: [i64; 6] = std::array::from_fn(|_| numbers.next().unwrap_or(0).into());
-        Some(self.value(
-            match self.family {
-                Family::Integer { .. } | Family::Boolean | Family::Year => {
-                    Cell::Signed(whole.parse::<i128>().ok()? as i64)
-                }
-                Family::Float | Family::Double => Cell::Float(text.trim().parse().ok()?),
-                Family::Bits => {
-                    Cell::Sent(
-                        &bytes
-                            [bytes.len().saturating_sub(
-                                self.column.length.unwrap_or(1).div_ceil(8) as usize,
-                            )..],
-                    )
-                }
-                Family::Time if text == NOW => Cell::Time(0),
-                Family::Time => Cell::time(
-                    whole.starts_with('-'),
-                    [parts[0], parts[1], parts[2]],
-                    us()?,
-                ),
-                Family::Date | Family::DateTime | Family::Timestamp => {
-                    Cell::Civil(Civil::new(parts, us()?))
-                }
-                Family::Point | Family::Geometry | Family::Vector => return None,
-                _ => Cell::Sent(&bytes),
-            },
-        ))
+
+        let cell = match self.family {
+            Family::Integer { .. } | Family::Boolean | Family::Year => {
+                Cell::Signed(whole.parse::<i128>().ok()? as i64)
+            }
+            Family::Float | Family::Double => Cell::Float(text.trim().parse().ok()?),
+            Family::Bits => {
+                let width = self.column.length.unwrap_or(1).div_ceil(8) as usize;
+                Cell::Sent(&bytes[bytes.len().saturating_sub(width)..])
+            }
+            Family::Time if text == NOW => Cell::Time(0),
+            Family::Time => Cell::time(
+                whole.starts_with('-'),
+                [parts[0], parts[1], parts[2]],
+                us()?,
+            ),
+            Family::Date | Family::DateTime | Family::Timestamp => {
+                Cell::Civil(Civil::new(parts, us()?))
+            }
+            Family::Point | Family::Geometry | Family::Vector => return None,
+            _ => Cell::Sent(&bytes),
+        };
+        Some(self.value(cell))
     }
 }
 

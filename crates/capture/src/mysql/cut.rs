@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use klamm_connect_api::Error;
 
-use super::binlog::{GtidSet, Place};
+use super::binlog::{FilePosition, GtidSet};
 use super::database::Database;
 use super::wire::{Malformed, columns, literal};
 
@@ -16,11 +16,11 @@ const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 const QUIET_ATTEMPTS: usize = 200;
 const LOCK_ATTEMPTS: usize = 3;
 pub(super) const LOCK_TIMEOUT: u16 = 1205;
-/// The time that transactions in the binlog get to commit, where nothing shows that they have.
+/// The time that transactions in the binlog get to commit, when nothing shows that they have.
 const COMMIT_TIME: Duration = Duration::from_secs(2);
 
 pub(super) struct Cut {
-    pub(super) place: Place,
+    pub(super) place: FilePosition,
     pub(super) gtids: Option<GtidSet>,
     /// If not, the snapshot may already have changes that come after the position.
     pub(super) is_exact: bool,
@@ -42,11 +42,14 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
             is_exact: true,
         });
     }
-    for _ in 0..if database.has_gtids() {
+
+    // Looks for a moment without commits, which only GTIDs can show.
+    let attempts = if database.has_gtids() {
         QUIET_ATTEMPTS
     } else {
         0
-    } {
+    };
+    for _ in 0..attempts {
         let cut = read(database).await?;
         database.connection.query(BEGIN).await?;
         // A transaction that the snapshot sees is owned or executed, and it passes from one to the other.
@@ -59,11 +62,14 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
         }
     }
     database.connection.query("ROLLBACK").await?;
+
     if database.capture.may_lock
         && let Some(cut) = begin_locked(database).await?
     {
         return Ok(cut);
     }
+
+    // The last resort is a position shortly before the snapshot.
     let cut = read(database).await?;
     tokio::time::sleep(if cut.gtids.is_some() {
         Duration::ZERO
@@ -78,20 +84,21 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
     })
 }
 
-/// Begins a transaction, and returns the place that it sees.
-pub(super) async fn begin_on_mariadb(database: &mut Database<'_>) -> Result<Place, Error> {
+/// Begins a transaction, and returns the position that it sees.
+pub(super) async fn begin_on_mariadb(database: &mut Database<'_>) -> Result<FilePosition, Error> {
     database.connection.query(BEGIN).await?;
     let rows = database
         .connection
         .query("SHOW SESSION STATUS LIKE 'binlog_snapshot_%'")
         .await?;
+
     let [[_, file], [_, pos]] = rows
         .into_iter()
         .map(columns)
         .collect::<Vec<_>>()
         .try_into()
         .map_err(|_| Malformed)?;
-    Ok(Place {
+    Ok(FilePosition {
         file,
         pos: pos.parse().map_err(|_| Malformed)?,
     })
@@ -111,13 +118,14 @@ async fn read(database: &mut Database<'_>) -> Result<Cut, Error> {
     })
 }
 
-/// `None` if the lock is not to be had.
+/// Begins the transaction under a global read lock. `None` if the lock cannot be acquired.
 async fn begin_locked(database: &mut Database<'_>) -> Result<Option<Cut>, Error> {
     // A connection of its own releases the lock whatever happens. The server ends it if the worker falls silent.
     let mut holder = database.connect().await?;
     holder
         .query("SET SESSION lock_wait_timeout = 1, SESSION wait_timeout = 5")
         .await?;
+
     for _ in 0..LOCK_ATTEMPTS {
         // After a flush, even one that was given up, new statements on a table wait for its running ones.
         let slow = "SELECT COUNT(*) FROM information_schema.processlist \

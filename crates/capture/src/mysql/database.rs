@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use klamm_connect_api::{Context, Error};
 
-use super::binlog::{GtidSet, Log, Place, Query, Reading};
+use super::binlog::{FilePosition, GtidSet, Log, Query, Reading};
 use super::charset::Charsets;
 use super::ddl::{self, Body, Session, Statement};
 use super::definition::Definition;
@@ -47,6 +47,7 @@ impl<'c> Database<'c> {
         connection
             .query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             .await?;
+
         let rows = connection
             .query(&format!(
                 "SHOW GLOBAL VARIABLES WHERE Variable_name IN ({VARIABLES})"
@@ -57,6 +58,7 @@ impl<'c> Database<'c> {
             .map(columns)
             .map(|[name, value]| (name, value))
             .collect();
+
         let id = identify(&mut connection).await?;
         let charsets = Charsets::new(&mut connection).await?;
         Ok(Self {
@@ -109,7 +111,7 @@ impl<'c> Database<'c> {
 
     pub(super) async fn log(
         &self,
-        place: &Place,
+        place: &FilePosition,
         gtids: Option<&GtidSet>,
         reading: Reading,
     ) -> Result<Log, Error> {
@@ -117,11 +119,11 @@ impl<'c> Database<'c> {
     }
 
     /// Returns the end of the binlog.
-    pub(super) async fn end(&mut self) -> Result<Place, Error> {
+    pub(super) async fn end(&mut self) -> Result<FilePosition, Error> {
         let [file, pos] = self
             .renamed("SHOW MASTER STATUS", "SHOW BINARY LOG STATUS")
             .await?;
-        Ok(Place {
+        Ok(FilePosition {
             file,
             pos: pos.parse().context("the server writes no binlog")?,
         })
@@ -136,7 +138,8 @@ impl<'c> Database<'c> {
     }
 
     pub(super) async fn is_replica(&mut self) -> bool {
-        // MariaDB shows a replica's status only with the right SLAVE MONITOR, and this count to everybody.
+        // MariaDB shows a replica's status only with the right SLAVE MONITOR, but it shows this
+        // count to every user.
         let running = self
             .connection
             .first("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
@@ -165,7 +168,7 @@ impl<'c> Database<'c> {
     }
 
     /// Returns each file of the binlog with its size, the oldest first.
-    pub(super) async fn files(&mut self) -> Result<Vec<Place>, Error> {
+    pub(super) async fn files(&mut self) -> Result<Vec<FilePosition>, Error> {
         let rows = self
             .connection
             .query("SHOW BINARY LOGS")
@@ -173,7 +176,7 @@ impl<'c> Database<'c> {
             .into_iter()
             .map(columns);
         rows.map(|[file, size]| {
-            Ok(Place {
+            Ok(FilePosition {
                 file,
                 pos: size.parse().map_err(|_| Malformed)?,
             })
@@ -229,6 +232,7 @@ impl<'c> Database<'c> {
             Err(_) if MISSING.contains(&self.connection.error_code) => return Ok(None),
             answer => answer?,
         };
+
         let mut definition = match ddl::parse(&statement, &self.session()) {
             Statement::Create {
                 body: Body::Items(items),
@@ -236,13 +240,18 @@ impl<'c> Database<'c> {
             } => Definition::created(&items, None),
             _ => None,
         };
-        for column in definition.iter_mut().flat_map(|it| &mut it.columns) {
+
+        for column in definition
+            .iter_mut()
+            .flat_map(|definition| &mut definition.columns)
+        {
             let has_four_bytes = matches!(
                 column.charset.as_deref(),
                 Some("utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030")
             );
             column.may_have_lost_options = has_four_bytes && !column.options.is_empty();
         }
+
         Ok(Some(Shown {
             definition,
             statement,
@@ -266,10 +275,12 @@ impl<'c> Database<'c> {
     }
 
     pub(super) async fn learn_charset(&mut self, name: Option<&str>) -> Result<(), Error> {
-        match name.filter(|name| self.charsets.get(name).is_none()) {
-            Some(name) => self.charsets.fetch(&mut self.connection, name).await,
-            None => Ok(()),
+        if let Some(name) = name
+            && self.charsets.get(name).is_none()
+        {
+            self.charsets.fetch(&mut self.connection, name).await?;
         }
+        Ok(())
     }
 
     /// Returns the text of a statement of the binlog, and its meaning.
@@ -286,6 +297,7 @@ impl<'c> Database<'c> {
         self.learn_charset(client.as_deref()).await?;
         let decoded = client.and_then(|name| self.charsets.get(&name)?.decode(query.text));
         let statement = decoded.unwrap_or_else(|| text(query.text));
+
         let database = self.folded(text(query.database));
         let meaning = ddl::parse(
             &statement,

@@ -81,7 +81,9 @@ impl Column {
             "MEDIUMINT" | "MIDDLEINT" | "INT3" => Family::Integer { width: 3 },
             "INT" | "INTEGER" | "INT4" => Family::Integer { width: 4 },
             "BIGINT" | "INT8" => Family::Integer { width: 8 },
-            "FLOAT" | "FLOAT4" if self.scale.is_some() || self.length.is_none_or(|it| it <= 24) => {
+            "FLOAT" | "FLOAT4"
+                if self.scale.is_some() || self.length.is_none_or(|precision| precision <= 24) =>
+            {
                 Family::Float
             }
             "FLOAT" | "FLOAT4" | "FLOAT8" | "DOUBLE" | "REAL" => Family::Double,
@@ -245,6 +247,7 @@ impl Definition {
                     .as_ref()
                     .is_none_or(|name| name.starts_with("DB_ROW_HASH_"))
         };
+
         map.columns
             .get(self.columns.len()..)
             .is_some_and(|further| further.iter().all(is_hash))
@@ -256,12 +259,12 @@ impl Definition {
                     let is_integer = matches!(mapped.storage, Storage::Integer { .. });
                     let charset = mapped.collation.and_then(|id| charsets.name_of(id));
                     let has_charset =
-                        |own: &String| charset.is_none_or(|it| plain(it) == plain(own));
+                        |own: &String| charset.is_none_or(|logged| plain(logged) == plain(own));
                     column.is_stored_as(mapped.storage)
                         && (column.is_nullable || !mapped.is_nullable)
-                        && mapped
-                            .is_unsigned
-                            .is_none_or(|it| !is_integer || it == column.is_unsigned)
+                        && mapped.is_unsigned.is_none_or(|is_unsigned| {
+                            !is_integer || is_unsigned == column.is_unsigned
+                        })
                         && mapped
                             .name
                             .as_ref()
@@ -293,6 +296,7 @@ impl Definition {
                 ..Column::default()
             });
         }
+
         let key = map
             .primary_key
             .iter()
@@ -316,7 +320,7 @@ pub(super) fn plain(charset: &str) -> &str {
     }
 }
 
-/// Returns the name, length and scale of a type that is stored so.
+/// Returns the name, length and scale of a type with this storage.
 fn type_of(
     storage: Storage,
     is_point: bool,

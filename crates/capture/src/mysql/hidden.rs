@@ -27,8 +27,8 @@ impl Catalog {
         let columns = definition
             .columns
             .iter()
-            .map(|it| (label(&it.name), it.name.as_str()));
-        let exists = |column: &str| today.is_some_and(|it| it.index_of(column).is_some());
+            .map(|column| (label(&column.name), column.name.as_str()));
+        let exists = |column: &str| today.is_some_and(|today| today.index_of(column).is_some());
         self.secrets
             .check(&capture.common, &qualified(name), name, columns, exists)
     }
@@ -66,20 +66,24 @@ impl Catalog {
                 self.move_hidden(capture, name, renamed(name, Some(changes)))?;
             }
             Statement::Rename(pairs) => {
-                pairs
-                    .iter()
-                    .try_for_each(|(old, new)| self.move_hidden(capture, old, new))?;
+                for (old, new) in pairs {
+                    self.move_hidden(capture, old, new)?;
+                }
             }
-            Statement::Drop(names) => names
-                .iter()
-                .try_for_each(|name| self.leave(capture, name))?,
+            Statement::Drop(names) => {
+                for name in names {
+                    self.leave(capture, name)?;
+                }
+            }
             _ => {}
         }
+
         self.learn(capture, redefined(statement).into_iter())
     }
 
-    /// Checks the tables of a snapshot, whose definitions are newer than those of `earlier` by statements that were not
-    /// read. Their places and the names of their columns tell which may have been renamed.
+    /// Checks the tables of a snapshot, whose definitions are newer than those of `earlier` by
+    /// statements that were not read. The positions and names of their columns tell which may have
+    /// been renamed.
     pub(super) fn check_hidden_since(
         &mut self,
         capture: &Capture,
@@ -89,6 +93,7 @@ impl Catalog {
         if self.secrets.is_empty() {
             return self.learn_hidden(capture);
         }
+
         let gone = Vec::from_iter(
             earlier
                 .tables
@@ -96,14 +101,16 @@ impl Catalog {
                 .filter(|name| !self.tables.contains_key(name)),
         );
         for (name, now) in self.tables.clone() {
-            let (Some(now), true) = (now, capture.includes(&name)?) else {
+            let is_captured = capture.includes(&name)?;
+            let Some(now) = now.filter(|_| is_captured) else {
                 continue;
             };
             let has_hidden_column = |old: &&Name| {
                 now.columns
                     .iter()
-                    .any(|it| earlier.secrets.hid(&qualified(old), &label(&it.name)))
+                    .any(|column| earlier.secrets.hid(&qualified(old), &label(&column.name)))
             };
+
             if let Some(before) = earlier.definition(&name) {
                 self.secrets
                     .relabel(&qualified(&name), &relabelings_between(before, &now));
@@ -112,6 +119,7 @@ impl Catalog {
             }
             self.check_hidden(capture, &name, &now, Some(&now))?;
         }
+
         self.learn_hidden(capture)
     }
 
@@ -124,7 +132,8 @@ impl Catalog {
         }
     }
 
-    /// A captured name keeps its columns, for the table that takes its place.
+    /// Notes that a table has given up its name. A captured name keeps its columns, for the table
+    /// that takes its place.
     fn leave(&mut self, capture: &Capture, name: &Name) -> Result<(), Error> {
         if !capture.includes(name)? {
             self.secrets.forget(&qualified(name));
@@ -140,22 +149,24 @@ impl Catalog {
         if !capture.common.hides_columns() {
             return Ok(());
         }
+
         let mut is_concerned = false;
         for name in names {
             if let Some(definition) = self.definition(name).cloned()
                 && capture.includes(name)?
             {
-                // The table's next row fails in the same way.
+                // The error is dropped here, since the table's next row fails in the same way.
                 drop(self.check_hidden(capture, name, &definition, None));
                 is_concerned = true;
             }
         }
+
         if is_concerned {
             let columns = self.tables.iter().flat_map(|(name, definition)| {
                 definition
                     .iter()
-                    .flat_map(|it| &it.columns)
-                    .map(move |it| format!("{}.{}", dotted(name), it.name))
+                    .flat_map(|definition| &definition.columns)
+                    .map(move |column| format!("{}.{}", dotted(name), column.name))
             });
             capture
                 .common

@@ -1,12 +1,13 @@
-//! Whether the server still has the history that a stored position is a position in.
+//! Checks whether the server still has the history that a stored position refers to.
 //!
-//! With GTIDs, any server will do that has every transaction before the position, and the log of all after it.
-//! Without them it must be the same server. On the same server the last event that was read must also be in its
-//! place, since a restored or reset server gives the same numbers to other transactions.
+//! With GTIDs, any server will do that has every transaction before the position, and the log of
+//! all after it. Without them it must be the same server. On the same server the last event that
+//! was read must also still be at its position, since a restored or reset server gives the same
+//! numbers to other transactions.
 
 use klamm_connect_api::Error;
 
-use super::binlog::{CANNOT_READ, FIRST, GtidSet, Place, Reading, file_number, kind};
+use super::binlog::{CANNOT_READ, FIRST, FilePosition, GtidSet, Reading, file_number, kind};
 use super::database::Database;
 use super::position::Position;
 use super::wire::literal;
@@ -16,7 +17,7 @@ pub(super) const ANONYMOUS: &str = "gtid_mode was not ON for some transactions a
     does not send them while it is. To go on without a gap, run `SET GLOBAL gtid_mode = ON_PERMISSIVE;`, restart the \
     task, and set it to ON again once the task has caught up";
 
-/// Makes the position one in this server, or returns the reason why changes are lost.
+/// Converts the position into one of this server. Returns the reason if changes are lost.
 pub(super) async fn adopt(
     database: &mut Database<'_>,
     position: &mut Position,
@@ -26,7 +27,7 @@ pub(super) async fn adopt(
     if is_same && let Some(loss) = check_anchor(database, position, &files).await? {
         return Ok(Some(loss));
     }
-    // A restored server goes on in a new file, so the old one stays too short.
+    // A restored server continues in a new file, so the old one stays too short.
     if is_same
         && position.anchor.is_some()
         && !is_purged(&position.place, &files)
@@ -34,12 +35,13 @@ pub(super) async fn adopt(
     {
         return Ok(Some(loss));
     }
+
     if !database.has_gtids() {
         position.gtids = None;
     }
     if database.is_mariadb() && position.inherited.is_some() {
         // Debezium's GTIDs may already have the transaction that it has delivered in part.
-        let Place { file, pos } = &position.place;
+        let FilePosition { file, pos } = &position.place;
         let before = database
             .gtids(&format!("BINLOG_GTID_POS({}, {pos})", literal(file)))
             .await?;
@@ -52,6 +54,7 @@ pub(super) async fn adopt(
             position.gtids = Some(before);
         }
     }
+
     let mut loss = match &position.gtids {
         Some(gtids) => check_gtids(database, gtids, &position.begun(), is_same).await?,
         None if is_same => check_place(&position.place, &files),
@@ -68,15 +71,23 @@ pub(super) async fn adopt(
     {
         loss = Some(ANONYMOUS.to_owned());
     }
+
+    // Files and positions of another server have no meaning in this one.
     if !is_same {
-        (position.place, position.anchor, position.inherited) = Default::default();
-        position.snapshot_end = position.snapshot_end.and(files.last().map(Place::rank));
+        position.place = FilePosition::default();
+        position.anchor = None;
+        position.inherited = None;
+        position.snapshot_end = position
+            .snapshot_end
+            .and(files.last().map(FilePosition::rank));
     }
     position.server = Some(database.id.clone());
     Ok(loss)
 }
 
-pub(super) fn check_place(place: &Place, files: &[Place]) -> Option<String> {
+/// Returns the reason if the server's binlog does not have this position. `files` are the ends of
+/// its files.
+pub(super) fn check_place(place: &FilePosition, files: &[FilePosition]) -> Option<String> {
     match files.iter().find(|end| end.file == place.file) {
         Some(end) if place.pos <= end.pos => None,
         None if is_purged(place, files) => Some(format!(
@@ -89,13 +100,14 @@ pub(super) fn check_place(place: &Place, files: &[Place]) -> Option<String> {
     }
 }
 
-fn is_purged(place: &Place, files: &[Place]) -> bool {
+fn is_purged(place: &FilePosition, files: &[FilePosition]) -> bool {
     files
         .first()
         .is_some_and(|oldest| file_number(&place.file) < file_number(&oldest.file))
 }
 
-/// The server must also have the `begun` transactions, or else their delivered rows never happened there.
+/// Returns the reason if the server cannot continue after `gtids`. It must also have the `begun`
+/// transactions, or else their delivered rows never happened there.
 async fn check_gtids(
     database: &mut Database<'_>,
     gtids: &GtidSet,
@@ -108,11 +120,12 @@ async fn check_gtids(
             .connection
             .first("SELECT CONCAT_WS(',', @@gtid_binlog_state, @@gtid_slave_pos)")
             .await?;
-        captured.all(|it| it.is_within_state(&state))
+        captured.all(|set| set.is_within_state(&state))
     } else {
         let executed = database.gtids("@@global.gtid_executed").await?;
-        captured.all(|it| executed.covers(it))
+        captured.all(|set| executed.covers(set))
     };
+
     if !has_all && !is_same && database.is_replica().await {
         return Err(Error::new(
             "the server is a replica that has not yet reached the stored offset",
@@ -123,15 +136,16 @@ async fn check_gtids(
              that lagged"
         )));
     }
+
     if !database.is_mariadb() {
         let is_whole = gtids.covers(&database.gtids("@@global.gtid_purged").await?);
         return Ok(
             (!is_whole).then(|| "the server has purged changes after the stored offset".to_owned())
         );
     }
-    // MariaDB says only to a replica whether it can serve a position.
+    // MariaDB tells only a replica whether it can serve a position.
     let mut log = database
-        .log(&Place::default(), Some(gtids), Reading::default())
+        .log(&FilePosition::default(), Some(gtids), Reading::default())
         .await?;
     match log.next().await {
         Err(error) if log.connection.error_code == CANNOT_READ => Ok(Some(format!(
@@ -148,26 +162,29 @@ async fn check_gtids(
 async fn skips_anonymous(
     database: &Database<'_>,
     position: &Position,
-    files: &[Place],
+    files: &[FilePosition],
 ) -> Result<bool, Error> {
-    let number = |place: &Place| file_number(&place.file);
+    let number = |place: &FilePosition| file_number(&place.file);
     let later = Vec::from_iter(
         files
             .iter()
             .filter(|file| number(file) > number(&position.place)),
     );
     // A position that has just come from another server has no file.
-    let (Some(gtids), [next, _, ..], 1..) = (&position.gtids, &later[..], number(&position.place))
-    else {
+    if number(&position.place) == 0 {
+        return Ok(false);
+    }
+    let (Some(gtids), [next, _, ..]) = (&position.gtids, &later[..]) else {
         return Ok(false);
     };
+
     let mut start = database
-        .log(&Place::default(), Some(gtids), Reading::default())
+        .log(&FilePosition::default(), Some(gtids), Reading::default())
         .await?;
     while start.place.file.is_empty() && start.next().await?.is_some() {}
     let mut log = database
         .log(
-            &Place {
+            &FilePosition {
                 file: next.file.clone(),
                 pos: FIRST,
             },
@@ -175,6 +192,7 @@ async fn skips_anonymous(
             Reading::default(),
         )
         .await?;
+
     while number(&log.place) < number(&start.place) {
         match log.next().await {
             Ok(Some(event)) if event.kind == kind::ANONYMOUS_GTID => return Ok(true),
@@ -194,10 +212,12 @@ pub(super) fn is_about_anonymous(error: &Error) -> bool {
         .contains("Cannot replicate anonymous transaction")
 }
 
+/// Returns the reason if the last event that was read is no longer at its position. A purged file
+/// cannot be checked, and neither can a position beyond the 32 bits of a request.
 async fn check_anchor(
     database: &Database<'_>,
     position: &Position,
-    files: &[Place],
+    files: &[FilePosition],
 ) -> Result<Option<String>, Error> {
     let Some((place, fingerprint)) = position
         .anchor
@@ -206,6 +226,7 @@ async fn check_anchor(
     else {
         return Ok(None);
     };
+
     let found = match check_place(place, files) {
         None => anchor_at(database, place).await?,
         Some(_) => None,
@@ -215,12 +236,12 @@ async fn check_anchor(
     }))
 }
 
-/// Returns the first event at or after a place, as an anchor.
+/// Returns the first event at or after a position, as an anchor.
 pub(super) async fn anchor_at(
     database: &Database<'_>,
-    place: &Place,
-) -> Result<Option<(Place, i64)>, Error> {
-    let start = Place {
+    place: &FilePosition,
+) -> Result<Option<(FilePosition, i64)>, Error> {
+    let start = FilePosition {
         file: place.file.clone(),
         pos: place.pos.max(FIRST),
     };
@@ -229,17 +250,10 @@ pub(super) async fn anchor_at(
         match log.next().await {
             Ok(Some(_)) if log.last.0 == 0 => {}
             Ok(event) => {
-                return Ok(event.map(|_| {
-                    (
-                        Place {
-                            pos: log.last.0,
-                            ..log.place
-                        },
-                        log.last.1,
-                    )
-                }));
+                let (pos, fingerprint) = log.last;
+                return Ok(event.map(|_| (FilePosition { pos, ..log.place }, fingerprint)));
             }
-            // The place is in the middle of an event.
+            // The position is in the middle of an event.
             Err(error) if log.connection.error_code == CANNOT_READ || error.is_data() => {
                 return Ok(None);
             }

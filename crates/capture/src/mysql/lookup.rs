@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use klamm_connect_api::Error;
 
-use super::binlog::{Begin, Place, Query, Reading, kind};
+use super::binlog::{Begin, FilePosition, Query, Reading, kind};
 use super::catalog::renamed;
 use super::database::Database;
 use super::ddl::Statement;
@@ -24,12 +24,13 @@ pub(super) struct Proven {
     pub(super) databases: BTreeMap<String, String>,
 }
 
-/// `passed` is the end of the events that count as being before the position, for a reader within a transaction.
+/// Returns the definitions of `names` at the position `from`. For a reader within a transaction,
+/// `passed` is the end of the events that count as being before that position.
 pub(super) async fn prove(
     database: &mut Database<'_>,
     names: &[Name],
     from: &Position,
-    passed: &Place,
+    passed: &FilePosition,
 ) -> Result<Proven, Error> {
     for _ in 0..ATTEMPTS {
         let end = database.end().await?;
@@ -46,19 +47,20 @@ pub(super) async fn prove(
                     .and_then(|shown| shown.definition),
             );
         }
+
         let statements = statements_ahead(database, &proven, from, passed).await?;
         // A statement after `end` may or may not be in what the server has shown.
         if statements
             .last()
             .is_none_or(|(place, _)| place.rank() <= end.rank())
         {
-            statements
-                .iter()
-                .rev()
-                .for_each(|(_, statement)| proven.undo(statement));
+            for (_, statement) in statements.iter().rev() {
+                proven.undo(statement);
+            }
             return Ok(proven);
         }
     }
+
     Err(Error::new(
         "the tables keep changing while their definitions are read",
     ))
@@ -69,8 +71,8 @@ async fn statements_ahead(
     database: &mut Database<'_>,
     proven: &Proven,
     from: &Position,
-    passed: &Place,
-) -> Result<Vec<(Place, Statement)>, Error> {
+    passed: &FilePosition,
+) -> Result<Vec<(FilePosition, Statement)>, Error> {
     let mut log = database
         .log(&from.place, from.gtids.as_ref(), Reading::default())
         .await?;
@@ -83,11 +85,9 @@ async fn statements_ahead(
             let query = Query::parse(&event)?;
             if query.text != b"BEGIN" {
                 let (_, statement) = database.statement(&query).await?;
-                statements.extend(
-                    proven
-                        .is_concerned(&statement)
-                        .then(|| (log.place.clone(), statement)),
-                );
+                if proven.is_concerned(&statement) {
+                    statements.push((log.place.clone(), statement));
+                }
             }
         }
     }
@@ -105,6 +105,8 @@ impl Proven {
         }
     }
 
+    /// Turns the definitions back to their state before a statement. One that cannot be restored
+    /// becomes `None`.
     pub(super) fn undo(&mut self, statement: &Statement) {
         match statement {
             // If it did create the table, no row comes before it, and the definition does no harm there.
@@ -120,7 +122,7 @@ impl Proven {
                 changes: Some(changes),
             } if renamed(name, Some(changes)) == name => {
                 if let Some(definition) = self.tables.get_mut(name) {
-                    *definition = definition.take().and_then(|it| it.before(changes));
+                    *definition = definition.take().and_then(|later| later.before(changes));
                 }
             }
             Statement::DropDatabase(name)
@@ -130,15 +132,21 @@ impl Proven {
                 ..
             } => {
                 self.databases.remove(name);
-                self.tables.retain(|table, _| table.0 != *name);
+                self.tables.retain(|(database, _), _| database != name);
             }
             Statement::CreateDatabase { name, .. } | Statement::AlterDatabase { name, .. } => {
                 drop(self.databases.remove(name))
             }
-            Statement::Unreadable => self.tables.values_mut().for_each(|it| *it = None),
+            Statement::Unreadable => {
+                for definition in self.tables.values_mut() {
+                    *definition = None;
+                }
+            }
             _ => {
                 for name in redefined(statement) {
-                    self.tables.entry(name.clone()).and_modify(|it| *it = None);
+                    if let Some(definition) = self.tables.get_mut(name) {
+                        *definition = None;
+                    }
                 }
             }
         }

@@ -37,7 +37,7 @@ use std::sync::LazyLock;
 use klamm_connect_api::config::{Config, ConfigDef, NameRule};
 use klamm_connect_api::{Error, Outbox, Plugin, Problem, Reader, SourceRecord, SourceTaskContext};
 
-use self::binlog::Place;
+use self::binlog::FilePosition;
 use self::catalog::Catalog;
 use self::database::Database;
 use self::position::Position;
@@ -121,6 +121,7 @@ async fn run(
     capture.warnings = context.warnings().clone();
     capture.common.attach(&context).await?;
     capture.common.share_headers(&context, Vec::new());
+
     let capture = &capture;
     let (database, position, catalog, backlog) = loop {
         match prepare(capture, &context, &mut outbox).await {
@@ -128,6 +129,7 @@ async fn run(
             Err(error) => stall::sit_out(error, &outbox, &capture.warnings).await?,
         }
     };
+
     if capture.snapshot_mode == SnapshotMode::InitialOnly {
         drop(database);
         return std::future::pending().await;
@@ -153,6 +155,7 @@ async fn prepare<'c>(
     let offsets = context.offsets(parts).await?;
     let [offset, definitions, backlog] = [0, 1, 2].map(|index| offsets[index].as_ref());
     let mut backlog = Backlog::new(backlog, offset)?;
+
     let read = |offset| {
         Position::from_offset(offset).ok_or_else(|| halt("the stored offset is malformed"))
     };
@@ -180,7 +183,7 @@ async fn prepare<'c>(
             .await?;
             if position.is_in_snapshot && capture.snapshot_mode != SnapshotMode::NoData {
                 let snapshot = Snapshot::begin(&mut database).await?;
-                // Its definitions are only checked, since the stream goes on from the older ones.
+                // Its definitions are only checked, since the stream continues from the older ones.
                 snapshot.catalog(capture, &catalog)?;
                 snapshot.read(&mut database, &mut position, outbox).await?;
             }
@@ -188,24 +191,26 @@ async fn prepare<'c>(
         }
         None => begin(&mut database, version, &earlier, outbox).await?,
     };
+
     // After a commit MariaDB would log the snapshot's savepoint, which gives a replica a transaction of its own.
     database.connection.query("ROLLBACK").await?;
-    (position.is_in_snapshot, position.snapshot_row) = (false, None);
+    position.is_in_snapshot = false;
+    position.snapshot_row = None;
     outbox
         .send(vec![SourceRecord::offset_only(
             common.partition(),
             position.to_offset(),
         )])
         .await?;
-    position
-        .stopped
-        .iter()
-        .for_each(|(table, reason)| capture.warn_of_stop(table, reason));
+
+    for (table, reason) in &position.stopped {
+        capture.warn_of_stop(table, reason);
+    }
     common.coverage.set_stopped_tables(position.stopped.len());
     Ok((database, position, catalog, backlog))
 }
 
-/// Connects, and fails if the server's binlog will not do.
+/// Connects, and fails if the server's binlog is not fit for change capture.
 async fn open(capture: &Capture) -> Result<Database<'_>, Error> {
     let mut database = Database::open(capture).await?;
     if let Some(problem) = check::server(&mut database).await?.first() {
@@ -221,7 +226,8 @@ async fn open(capture: &Capture) -> Result<Database<'_>, Error> {
     Ok(database)
 }
 
-/// Returns the stored position in this server, with the definitions there. `None` if the task begins anew.
+/// Returns the stored position in this server, with the definitions there. `None` if the task
+/// starts from the beginning.
 async fn resume(
     database: &mut Database<'_>,
     stored: Option<(Position, Option<Catalog>)>,
@@ -240,6 +246,7 @@ async fn resume(
         }
         return Ok(None);
     }
+
     let Some((mut position, catalog)) = stored else {
         let missing = Error::halt(
             "snapshot.mode is recovery, and there is no stored offset; choose initial or no_data",
@@ -254,6 +261,7 @@ async fn resume(
     if mode == SnapshotMode::InitialOnly {
         return Ok(Some((position, catalog.unwrap_or_default())));
     }
+
     match identity::adopt(database, &mut position).await? {
         Some(loss) if mode == SnapshotMode::WhenNeeded => {
             let message = format!(
@@ -265,15 +273,18 @@ async fn resume(
         Some(loss) => return Err(halt(&loss)),
         None => {}
     }
+
     let mut catalog = catalog.unwrap_or_default();
     let is_known = !catalog.filters.is_empty();
     if catalog.filters != capture.filters {
         catalog.refilter(capture)?;
-        // The order of the tables may be another now.
+        // The order of the tables may have changed.
         position.snapshot_row = None;
+
         let mut names = Vec::from_iter(database.tables(Capture::reads).await?.into_keys());
         names.retain(|name| !catalog.tables.contains_key(name));
-        let proven = lookup::prove(database, &names, &position, &Place::default()).await?;
+        let proven = lookup::prove(database, &names, &position, &FilePosition::default()).await?;
+
         for name in proven.tables.keys() {
             if is_known && capture.includes(name)? {
                 capture.common.coverage.note_inclusion(&table::dotted(name));
@@ -286,11 +297,13 @@ async fn resume(
                 backlog.add_new(&capture.common, name)?;
             }
         }
+
         catalog.tables.extend(proven.tables);
         if !is_known {
             catalog.databases = proven.databases;
         }
     }
+
     Ok(Some((position, catalog)))
 }
 
@@ -310,6 +323,7 @@ async fn begin(
         catalog: version,
         ..snapshot.position.clone()
     };
+
     store(
         capture,
         &mut position,
@@ -325,7 +339,7 @@ async fn begin(
     Ok((position, catalog))
 }
 
-/// Sends records, and behind them the definitions and the position.
+/// Sends records, followed by the gaps, the definitions and the position.
 async fn store(
     capture: &Capture,
     position: &mut Position,

@@ -1,4 +1,4 @@
-//! The source offset: where the stream goes on, and what that is a position in.
+//! The source offset: where the stream continues, and which server and history that refers to.
 //!
 //! `file`, `pos` and `gtids` name the start of a transaction, as in Debezium's offsets, which are read here too. A
 //! transaction that was delivered in part is read again, and its delivered rows are skipped.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use klamm_connect_api::data::{Map, Value};
 
-use super::binlog::{GtidSet, Place};
+use super::binlog::{FilePosition, GtidSet};
 use super::table::KeyText;
 use crate::engine::Name;
 
@@ -16,13 +16,14 @@ pub(super) type RowCounts = BTreeMap<String, u64>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Position {
-    pub(super) place: Place,
+    pub(super) place: FilePosition,
     /// The transactions before `place`; `None` if the server has no GTIDs.
     pub(super) gtids: Option<GtidSet>,
     /// The server whose binlog `place` is in. Debezium's offsets do not say.
     pub(super) server: Option<String>,
-    /// The place and fingerprint of the last event that was read. A log with another history does not have it.
-    pub(super) anchor: Option<(Place, i64)>,
+    /// The position and fingerprint of the last event that was read. A log with another history
+    /// does not have it.
+    pub(super) anchor: Option<(FilePosition, i64)>,
     /// The delivered rows of unfinished transactions, by their ids. Only a fail-over makes them more than one.
     pub(super) partial: BTreeMap<String, RowCounts>,
     /// The events since BEGIN, and the rows of the next event, that Debezium delivered of the transaction at `place`.
@@ -31,8 +32,8 @@ pub(super) struct Position {
     pub(super) is_in_snapshot: bool,
     /// The table and the key of its last row that was delivered. Without a key, the table begins again.
     pub(super) snapshot_row: Option<(Name, KeyText)>,
-    /// The [rank](Place::rank) of the binlog's end after the first snapshot, until the stream has passed it. The
-    /// snapshot may lack rows of a table that was renamed before that.
+    /// The [rank](FilePosition::rank) of the binlog's end after the first snapshot, until the
+    /// stream has passed it. The snapshot may lack rows of a table that was renamed before that.
     pub(super) snapshot_end: Option<(u64, u64)>,
     /// The version of the stored definitions that hold here.
     pub(super) catalog: i64,
@@ -48,25 +49,27 @@ impl Position {
         let number = |name| {
             offset
                 .get(name)
-                .and_then(|it| it.as_i64().or_else(|| it.as_str()?.parse().ok()))
+                .and_then(|member| member.as_i64().or_else(|| member.as_str()?.parse().ok()))
         };
         let count = |name| u64::try_from(number(name).unwrap_or(0)).ok();
         let is_true = |name| {
-            offset.get(name).is_some_and(|it| {
-                it.as_bool()
-                    .unwrap_or(!it.is_null() && it.as_str() != Some("false"))
+            offset.get(name).is_some_and(|member| {
+                member
+                    .as_bool()
+                    .unwrap_or(!member.is_null() && member.as_str() != Some("false"))
             })
         };
         let anchor = || {
-            let place = Place {
+            let place = FilePosition {
                 file: text("last_file")?.to_owned(),
                 pos: count("last_pos")?,
             };
             Some((place, number("last_hash")?))
         };
-        let gtids = text("gtids").filter(|it| !it.is_empty() || text("server").is_some());
+
+        let gtids = text("gtids").filter(|gtids| !gtids.is_empty() || text("server").is_some());
         Some(Self {
-            place: Place {
+            place: FilePosition {
                 file: text("file")?.to_owned(),
                 pos: number("pos").and(count("pos"))?,
             },
@@ -95,12 +98,13 @@ impl Position {
         begun.filter_map(|(id, _)| GtidSet::parse(id)).collect()
     }
 
-    /// Connect's offsets are flat, so lists are texts.
+    /// Returns the position as an offset. Connect's offsets are flat, so lists are texts.
     pub(super) fn to_offset(&self) -> Map {
         let number = |number: u64| Some(Value::from(number as i64));
         let json = |is_empty: bool, json: serde_json::Result<String>| {
             json.ok().filter(|_| !is_empty).map(Value::from)
         };
+
         let anchor = self.anchor.as_ref();
         let members = [
             ("file", Some(self.place.file.as_str().into())),
@@ -153,6 +157,7 @@ impl Position {
                 ),
             ),
         ];
+
         members
             .into_iter()
             .filter_map(|(name, value)| Some((name.into(), value?)))

@@ -76,7 +76,8 @@ pub(super) struct Capture {
     pub(super) announces_schemas: bool,
     /// Changes of the other tables of the captured databases are announced too.
     announces_others: bool,
-    /// It differs if other tables may be chosen.
+    /// The values of the settings that choose tables. It changes whenever other tables may be
+    /// chosen.
     pub(super) filters: String,
     /// The schema of the `source` block.
     pub(super) source: Schema,
@@ -145,12 +146,14 @@ impl Capture {
             adjusts_years: config.get("enable.time.adjuster")?,
             keeps_nulls: false,
         };
+
         let hash = twox_hash::XxHash3_64::oneshot(
             format!("{} {}", text("name")?, common.prefix).as_bytes(),
         );
         let replica_id = config
             .get::<Option<u32>>("database.server.id")?
             .unwrap_or(hash as u32 | 1 << 31);
+
         let source = source_schema(connector)
             .field("table", Schema::string().optional())
             .field("server_id", Schema::int64())
@@ -160,6 +163,7 @@ impl Capture {
             .field("row", Schema::int32())
             .field("thread", Schema::int64().optional())
             .field("query", Schema::string().optional());
+
         Ok(Self {
             server: Server::new(config)?,
             booleans: Booleans::new(config)?,

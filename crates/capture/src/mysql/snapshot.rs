@@ -1,7 +1,8 @@
 //! The first snapshot: all tables as of one position, each in the order of its key.
 //!
-//! After an interruption it goes on behind its last row, as of a later moment. The stream keeps the position of the
-//! first attempt, so it brings the earlier rows up to date, and repeats some changes that the later ones have.
+//! After an interruption it continues after its last row, as of a later moment. The stream keeps
+//! the position of the first attempt, so it brings the earlier rows up to date, and repeats some
+//! changes that the later ones have.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use klamm_connect_api::data::Value;
 use klamm_connect_api::{Context, Error, Outbox, SourceRecord};
 
-use super::binlog::{FIRST, Place};
+use super::binlog::{FIRST, FilePosition};
 use super::catalog::Catalog;
 use super::database::{Database, Shown};
 use super::position::Position;
@@ -54,9 +55,12 @@ impl Snapshot {
         database.connection.query("SAVEPOINT unlocked").await?;
         let later = show_all(database).await?;
         release(database).await?;
-        // The statements differ in their next AUTO_INCREMENT.
+
+        // Only the definitions are compared, since the statements differ in their next
+        // AUTO_INCREMENT.
         let is_same = |name: &&Name| {
-            tables.get(*name).map(|it| &it.definition) == later.get(*name).map(|it| &it.definition)
+            tables.get(*name).map(|shown| &shown.definition)
+                == later.get(*name).map(|shown| &shown.definition)
         };
         for name in Vec::from_iter(
             tables
@@ -73,9 +77,10 @@ impl Snapshot {
             }
             tables.remove(&name);
         }
+
         let anchor = identity::anchor_at(
             database,
-            &Place {
+            &FilePosition {
                 pos: FIRST,
                 ..cut.place.clone()
             },
@@ -91,6 +96,7 @@ impl Snapshot {
             time_s,
             ..Position::default()
         };
+
         Ok(Self {
             position,
             tables,
@@ -99,13 +105,15 @@ impl Snapshot {
         })
     }
 
-    /// It fails if the tables have a column that was hidden in the `earlier` definitions.
+    /// Returns the snapshot's definitions. Fails if the tables would publish a column that was
+    /// hidden in the `earlier` definitions.
     pub(super) fn catalog(&self, capture: &Capture, earlier: &Catalog) -> Result<Catalog, Error> {
         let mut catalog = Catalog::default();
-        (catalog.databases, catalog.filters) = (self.databases.clone(), capture.filters.clone());
-        self.tables.iter().try_for_each(|(name, shown)| {
-            catalog.put(capture, name.clone(), shown.definition.clone())
-        })?;
+        catalog.databases = self.databases.clone();
+        catalog.filters = capture.filters.clone();
+        for (name, shown) in &self.tables {
+            catalog.put(capture, name.clone(), shown.definition.clone())?;
+        }
         catalog.check_hidden_since(capture, earlier)?;
         Ok(catalog)
     }
@@ -133,9 +141,11 @@ impl Snapshot {
                            again in the stream";
             capture.warnings.set("snapshot", message);
         }
+
         let order = |name: &Name| (capture.common.tables.rank(&dotted(name)), name.clone());
         let mut tables = Vec::from_iter(&self.tables);
         tables.sort_by_cached_key(|(name, _)| order(name));
+
         // Two tables with one topic halt the task before either is read.
         let mut topics = Topics::default();
         for (name, _) in &tables {
@@ -143,6 +153,7 @@ impl Snapshot {
                 stop(capture, position, name, &error)?;
             }
         }
+
         let resumed = position.snapshot_row.clone();
         let mut sender = Sender {
             capture,
@@ -165,6 +176,7 @@ impl Snapshot {
             {
                 continue;
             }
+
             let after = resumed
                 .clone()
                 .filter(|(last, _)| last == name)
@@ -182,9 +194,11 @@ impl Snapshot {
             }
             release(database).await?;
         }
+
         sender.emit(Some(Phase::Last));
         sender.position.snapshot_end = Some(database.end().await?.rank());
-        (sender.position.is_in_snapshot, sender.position.snapshot_row) = (false, None);
+        sender.position.is_in_snapshot = false;
+        sender.position.snapshot_row = None;
         let records = sender.take();
         sender.outbox.send(records).await
     }
@@ -201,6 +215,7 @@ impl Snapshot {
 }
 
 impl Sender<'_> {
+    /// Sends the rows of one table that come after the key `after`.
     async fn table(
         &mut self,
         database: &mut Database<'_>,
@@ -213,6 +228,7 @@ impl Sender<'_> {
             .as_ref()
             .ok_or_else(|| Error::data("its definition is not understood"))?;
         let table = Arc::new(database.table(name, definition).await?);
+
         // From this query on, the table cannot be altered.
         database
             .connection
@@ -225,10 +241,11 @@ impl Sender<'_> {
         {
             return Err(Error::new("it was changed after the snapshot began"));
         }
-        let own = self.capture.common.snapshot_statement(name);
+
+        let own_query = self.capture.common.snapshot_statement(name);
         let rows = Rows::select(
             &mut database.connection,
-            &own.map_or_else(|| table.select(None, after), str::to_owned),
+            &own_query.map_or_else(|| table.select(None, after), str::to_owned),
         )
         .await?;
         let mut places = table.places(&rows);
@@ -243,6 +260,7 @@ impl Sender<'_> {
                     continue;
                 }
             };
+
             let phase = match previous {
                 Some(_) => Phase::Snapshot,
                 None if self.held.is_none() && self.position.snapshot_row.is_none() => Phase::First,
@@ -251,13 +269,15 @@ impl Sender<'_> {
             self.emit(previous.is_none().then_some(Phase::LastInTable));
             self.held = Some((Arc::clone(&table), row, phase));
             self.bytes += packet.len();
+
             if self.records.len() >= BATCH_RECORDS || self.bytes >= BATCH_BYTES {
-                let key = previous
-                    .as_ref()
-                    .map_or(Some(after.clone()), |it| table.key_text(&rows, known, it));
+                // The newest row is held back, so the offset names the one before it.
+                let key = previous.as_ref().map_or(Some(after.clone()), |packet| {
+                    table.key_text(&rows, known, packet)
+                });
                 self.position.snapshot_row = Some((
                     name.clone(),
-                    key.filter(|_| own.is_none()).unwrap_or_default(),
+                    key.filter(|_| own_query.is_none()).unwrap_or_default(),
                 ));
                 let records = self.take();
                 stall::send(self.outbox, records, blocking(self.capture, name)).await?;
@@ -275,6 +295,7 @@ impl Sender<'_> {
         let phase = ending
             .filter(|ending| *ending == Phase::Last || phase != Phase::First)
             .unwrap_or(phase);
+
         let source = self.capture.source(&table.name, phase, self.origin);
         let change = Change {
             op: Op::Read,
@@ -330,7 +351,8 @@ async fn blocking(capture: &Capture, name: &Name) {
     }
 }
 
-/// A new query waits behind a waiting statement, and needs no right to see that.
+/// Whether a statement waits for the table. A new query queues behind such a statement, and needs
+/// no right to see that.
 async fn is_blocking(capture: &Capture, name: &Name) -> Result<bool, Error> {
     let mut connection = capture.server.connect().await?;
     connection
@@ -361,7 +383,8 @@ async fn show_all(database: &mut Database<'_>) -> Result<BTreeMap<Name, Shown>, 
     Ok(tables)
 }
 
-/// Lets go of the tables that were read. An ALTER TABLE would wait for them, and all statements behind it.
+/// Releases the locks of the tables that were read. An ALTER TABLE would wait for them, and all
+/// later statements behind it.
 async fn release(database: &mut Database<'_>) -> Result<(), Error> {
     database
         .connection

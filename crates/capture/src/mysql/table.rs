@@ -22,7 +22,7 @@ pub(super) struct Table {
     /// `DATABASE.TABLE`.
     pub(super) dotted: String,
     pub(super) events: engine::Table,
-    /// The places of the columns of the table's own key.
+    /// The indexes of the columns of the table's own key.
     pub(super) key: Vec<usize>,
     columns: Vec<Column>,
     /// The query of the settings that stands for the table in every snapshot.
@@ -70,6 +70,7 @@ impl Table {
                 capture.forms,
             ));
         }
+
         let described =
             Vec::from_iter(converters.iter().map(|Converter { column, schema, .. }| {
                 engine::Column {
@@ -87,6 +88,7 @@ impl Table {
                 .filter_map(|name| definition.index_of(name)),
         );
         let events = engine::Table::new(&capture.common, name, &described, &key, &capture.source)?;
+
         let is_signal = capture.common.is_signal_table(&name.0, &name.1);
         let column = |(index, mut converter): (usize, Converter)| {
             converter.trims_fractions =
@@ -100,6 +102,7 @@ impl Table {
         };
         let columns = converters.into_iter().enumerate().map(column).collect();
         let statement = capture.common.snapshot_statement(name).map(str::to_owned);
+
         Ok(Self {
             name: name.clone(),
             dotted,
@@ -121,7 +124,7 @@ impl Table {
         let mut row = Vec::with_capacity(self.columns.len());
         for (index, storage) in storages.iter().enumerate() {
             let column = self.columns.get(index);
-            let is_unsigned = column.is_some_and(|it| it.converter.column.is_unsigned);
+            let is_unsigned = column.is_some_and(|column| column.converter.column.is_unsigned);
             let cell = if is_set(nulls, index) {
                 Cell::Null
             } else {
@@ -137,13 +140,15 @@ impl Table {
     /// Returns the query for the columns that events need, in the order of the key and beyond the row `after`.
     pub(super) fn select(&self, filter: Option<&str>, after: &KeyText) -> String {
         let wanted = self.columns.iter().filter(|column| column.is_wanted);
-        let list = Vec::from_iter(wanted.map(|it| quoted(&it.converter.column.name))).join(", ");
+        let list =
+            Vec::from_iter(wanted.map(|column| quoted(&column.converter.column.name))).join(", ");
         let list = if list.is_empty() { "1" } else { &list };
         let rows = match &self.statement {
             // It may leave out columns too. A line break ends a comment at its end.
             Some(statement) => format!("* FROM ({statement}\n) AS {}", quoted(&self.name.1)),
             None => format!("{list} FROM {}", qualified(&self.name)),
         };
+
         let mut query = format!("SELECT {rows} WHERE ({})", filter.unwrap_or("TRUE"));
         let key = Vec::from_iter(
             self.key
@@ -163,23 +168,25 @@ impl Table {
         query
     }
 
-    /// Returns the place in the table of each column of a query. It fails if events need a column that is missing.
+    /// Returns the index in the table of each column of a query. Fails if events need a column that
+    /// is missing.
     pub(super) fn places(&self, rows: &Rows) -> Result<Vec<Option<usize>>, Error> {
         let place = |name: &String| {
             self.columns
                 .iter()
-                .position(|it| it.converter.column.is_named(name))
+                .position(|column| column.converter.column.is_named(name))
         };
         let places = Vec::from_iter(rows.names.iter().map(place));
+
         let is_missing = |(index, column): &(usize, &Column)| {
             column.is_wanted
                 && !column.converter.column.is_nullable
                 && !places.contains(&Some(*index))
         };
         match self.columns.iter().enumerate().find(is_missing) {
-            Some((_, it)) => Err(Error::data(format!(
+            Some((_, column)) => Err(Error::data(format!(
                 "its query lacks the column {}",
-                it.converter.column.name
+                column.converter.column.name
             ))),
             None => Ok(places),
         }
@@ -249,6 +256,7 @@ impl Table {
                 return Err(Error::data(format!("a value of {} {reason}", name())));
             }
         };
+
         if !has_warned.swap(true, Ordering::Relaxed) {
             capture.warnings.set(
                 &format!("value {}", name()),

@@ -3,7 +3,9 @@
 use klamm_connect_api::config::Config;
 use klamm_connect_api::data::{Map, json};
 
-use super::binlog::{Begin, Event, GtidSet, Place, Query, RowsEvent, Storage, TableMap, json_text};
+use super::binlog::{
+    Begin, Event, FilePosition, GtidSet, Query, RowsEvent, Storage, TableMap, json_text,
+};
 use super::catalog::Catalog;
 use super::cell::{Cell, Civil};
 use super::ddl::{self, Body, Session, Statement};
@@ -475,7 +477,7 @@ fn only_transactions_with_delivered_rows_count_as_begun() {
 
 #[test]
 fn a_place_must_be_within_the_files() {
-    let place = |number: u32, pos| Place {
+    let place = |number: u32, pos| FilePosition {
         file: format!("b.{number:06}"),
         pos,
     };

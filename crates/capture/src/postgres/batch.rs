@@ -36,7 +36,8 @@ impl Batch {
         self.records.is_empty()
     }
 
-    /// The next batch gets room for as many records, so that a busy stream does not grow it step by step.
+    /// Takes the records. The next batch gets room for as many, so that a busy stream does not grow
+    /// it step by step.
     pub(super) fn take(&mut self) -> Vec<SourceRecord> {
         let next = Vec::with_capacity(self.records.len().min(BATCH_RECORDS) + 2);
         self.bytes = 0;

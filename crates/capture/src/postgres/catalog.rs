@@ -18,8 +18,8 @@ pub(super) const LOG_END: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal
 #[derive(Default, PartialEq)]
 pub(super) struct Description {
     pub(super) attributes: Vec<Attribute>,
-    /// The columns of three indexes, in their order: the primary key's, the replica identity's if it has its own,
-    /// and the first other unique one's.
+    /// The columns of three indexes, each in the index's order: the primary key, the replica
+    /// identity if it has its own index, and the first other unique index.
     pub(super) primary: Vec<String>,
     pub(super) identity: Vec<String>,
     pub(super) unique: Vec<String>,
@@ -46,7 +46,7 @@ pub(super) struct Published {
 }
 
 impl Description {
-    /// Returns the columns that tell rows apart in the stream, and by which snapshots read them.
+    /// Returns the columns that identify a row in the stream, and by which snapshots order rows.
     pub(super) fn order(&self) -> &[String] {
         if self.identity.is_empty() {
             &self.primary
@@ -59,7 +59,8 @@ impl Description {
 impl Published {
     /// Selects the columns, with null for those that no event has, since the role may lack the right to read them.
     ///
-    /// With `after`, the columns of the key follow, and order the rows. They begin after that key unless it is empty.
+    /// With `after`, the key's columns are selected too, and order the rows. The rows start after
+    /// that key, unless it is empty.
     pub(super) fn select(
         &self,
         table: &Table<'_>,
@@ -69,22 +70,26 @@ impl Published {
         let key = after.map_or(&[][..], |_| self.description.order());
         let key = Vec::from_iter(key.iter().map(|name| escape_identifier(name)));
         let columns = self.relation.columns.iter().enumerate();
-        let columns = columns.map(|(at, it)| {
-            if table.wants(at) {
-                escape_identifier(&it.name)
+        let columns = columns.map(|(index, column)| {
+            if table.wants(index) {
+                escape_identifier(&column.name)
             } else {
                 "NULL".into()
             }
         });
+
         let mut query = format!(
             "SELECT {} {}",
             Vec::from_iter(columns.chain(key.clone())).join(", "),
             self.rows
         );
-        query.extend(filter.map(|filter| format!(" AND ({filter})")));
+        if let Some(filter) = filter {
+            query.push_str(&format!(" AND ({filter})"));
+        }
         if key.is_empty() {
             return query;
         }
+
         let order = key.join(", ");
         if let Some(after) = after.filter(|after| after.len() == key.len()) {
             let bounds = Vec::from_iter(after.iter().map(|text| escape_literal(text)));
@@ -122,6 +127,7 @@ pub(super) async fn system(connection: &mut Connection) -> Result<System, Error>
             end_lsn,
         })
     };
+
     connection
         .query("IDENTIFY_SYSTEM")
         .await?
@@ -200,12 +206,14 @@ pub(super) async fn published(
         ),
         _ => format!("(SELECT * FROM pg_publication_tables WHERE pubname = {})", escape_literal(&capture.publication)),
     };
+
     let query = format!(
         "SELECT schemaname, tablename, c.oid, relkind, coalesce(to_jsonb(p) ->> 'rowfilter', 'true'),
              to_jsonb(p) -> 'attnames', relreplident
          FROM {listed} p JOIN pg_namespace n ON nspname = schemaname
          JOIN pg_class c ON relnamespace = n.oid AND relname = tablename"
     );
+
     let mut tables = Vec::new();
     for row in connection.query(&query).await? {
         let name = name_in(&row);
@@ -225,21 +233,27 @@ async fn read_published(
     let id = row.text(2).parse().map_err(malformed)?;
     let identity = row.text(6).bytes().next().unwrap_or(b'd');
     let description = describe(connection, capture, id, None).await?;
+
     let mut listed = serde_json::from_str::<Vec<String>>(row.text(5)).ok();
-    let is_listed = |listed: &Option<Vec<String>>, it: &Attribute| {
+    let is_listed = |listed: &Option<Vec<String>>, attribute: &Attribute| {
         listed
             .as_ref()
-            .is_none_or(|all| all.contains(&it.column.name))
+            .is_none_or(|all| all.contains(&attribute.column.name))
     };
     // Debezium's snapshot has generated columns, though the stream lacks them. They might show what a list hides.
     let has_generated = capture.is_debezium()
         && description
             .attributes
             .iter()
-            .all(|it| it.is_generated || is_listed(&listed, it));
-    listed.take_if(|_| has_generated);
+            .all(|attribute| attribute.is_generated || is_listed(&listed, attribute));
+    if has_generated {
+        listed = None;
+    }
     let mut attributes = Vec::from_iter(&description.attributes);
-    attributes.retain(|it| is_listed(&listed, it) && (has_generated || !it.is_generated));
+    attributes.retain(|attribute| {
+        is_listed(&listed, attribute) && (has_generated || !attribute.is_generated)
+    });
+
     let statement = capture.common.snapshot_statement(&name);
     let rows = match statement {
         Some(statement) => {
@@ -248,8 +262,9 @@ async fn read_published(
                 .column_names(&format!("SELECT * {rows} LIMIT 0"))
                 .await?;
             // A column of the key stays, so that a query without it fails.
-            attributes.retain(|it| {
-                selected.contains(&it.column.name) || description.order().contains(&it.column.name)
+            attributes.retain(|attribute| {
+                selected.contains(&attribute.column.name)
+                    || description.order().contains(&attribute.column.name)
             });
             rows
         }
@@ -260,9 +275,10 @@ async fn read_published(
             row.text(4)
         ),
     };
-    let column = |it: &Attribute| Column {
-        is_key: identity == b'f' || description.order().contains(&it.column.name),
-        ..it.column.clone()
+
+    let column = |attribute: &Attribute| Column {
+        is_key: identity == b'f' || description.order().contains(&attribute.column.name),
+        ..attribute.column.clone()
     };
     let relation = Relation {
         id,
@@ -278,7 +294,8 @@ async fn read_published(
     })
 }
 
-/// The types are those of `relation` if there is one, since they may have changed.
+/// Describes a table as it is today. With `relation`, it reads the types of that relation's
+/// columns, since the columns may have other types by now.
 pub(super) async fn describe(
     connection: &mut Connection,
     capture: &Capture,
@@ -307,6 +324,7 @@ pub(super) async fn describe(
             default: Some(row.text(5).to_owned()).filter(|text| !text.is_empty() && !is_generated),
         });
     }
+
     let query = format!(
         "SELECT indisprimary, indisreplident, (
              SELECT json_agg(attname ORDER BY place) FROM generate_series(0, indnkeyatts - 1) place, pg_attribute
@@ -316,12 +334,14 @@ pub(super) async fn describe(
     );
     for row in connection.query(&query).await? {
         let names = serde_json::from_str(row.text(2)).map_err(malformed)?;
-        *match (row.text(0), row.text(1)) {
+        let index_columns = match (row.text(0), row.text(1)) {
             ("t", _) => &mut description.primary,
             (_, "t") => &mut description.identity,
             _ => &mut description.unique,
-        } = names;
+        };
+        *index_columns = names;
     }
+
     if capture.is_debezium() {
         let ids = match relation {
             Some(relation) => relation
@@ -332,7 +352,7 @@ pub(super) async fn describe(
             None => description
                 .attributes
                 .iter()
-                .map(|it| it.column.type_id)
+                .map(|attribute| attribute.column.type_id)
                 .collect(),
         };
         description.types = Types::read(connection, ids).await?;

@@ -13,7 +13,7 @@ use super::position::{Position, Resume};
 use super::settings::Capture;
 use super::source::{self, Origin};
 use super::table::Table;
-use super::watch::Shared;
+use super::watch::SharedWatch;
 use super::{catalog, toast};
 use crate::engine::{Op, Phase, TransactionCounts};
 
@@ -25,7 +25,7 @@ pub(super) struct Changes<'c> {
     pub(super) resume: Resume,
     pub(super) batch: Batch,
     pub(super) lookup: Lookup<'c>,
-    pub(super) shared: &'c Shared,
+    pub(super) shared: &'c SharedWatch,
     pub(super) chunks: Chunks<'c>,
     /// By id.
     pub(super) tables: HashMap<u32, Followed<'c>>,
@@ -43,7 +43,7 @@ pub(super) struct Changes<'c> {
 pub(super) struct Followed<'c> {
     /// `None` if it is published but not captured, or if the settings cannot be obeyed for it.
     pub(super) table: Option<Table<'c>>,
-    /// A stopped table sends only its deletes, so that a later snapshot makes its copies right.
+    /// A stopped table sends only its deletes, so that a later snapshot can correct its copies.
     pub(super) is_stopped: bool,
     has_signals: bool,
 }
@@ -51,7 +51,7 @@ pub(super) struct Followed<'c> {
 impl<'c> Changes<'c> {
     pub(super) fn new(
         capture: &'c Capture,
-        shared: &'c Shared,
+        shared: &'c SharedWatch,
         resume: Resume,
         chunks: Chunks<'c>,
     ) -> Self {
@@ -91,9 +91,9 @@ impl<'c> Changes<'c> {
                 self.change(op, lsn, table, old, new)?;
             }
             Message::Truncate { lsn, tables } => {
-                tables
-                    .into_iter()
-                    .try_for_each(|table| self.change(Op::Truncate, lsn, table, None, None))?;
+                for table in tables {
+                    self.change(Op::Truncate, lsn, table, None, None)?;
+                }
             }
             Message::Logical {
                 lsn,
@@ -106,7 +106,9 @@ impl<'c> Changes<'c> {
     }
 
     fn begin(&mut self, lsn: i64, transaction: Transaction) {
-        (self.transaction, self.upstream) = (Some(transaction), None);
+        self.transaction = Some(transaction);
+        self.upstream = None;
+
         let common = &self.capture.common;
         if common.has_transaction_metadata {
             let id = format!("{}:{lsn}", transaction.id);
@@ -116,7 +118,8 @@ impl<'c> Changes<'c> {
                 .resume
                 .partial
                 .as_ref()
-                .is_some_and(|it| it.transaction == transaction.id);
+                .is_some_and(|partial| partial.transaction == transaction.id);
+            // If Debezium stopped inside this transaction, it has already delivered the `BEGIN`.
             self.push(0, is_begun.into());
         }
     }
@@ -137,9 +140,12 @@ impl<'c> Changes<'c> {
                 .partial
                 .take_if(|partial| partial.transaction == id);
         }
-        (self.transaction, self.resume.previous_lsn) = (None, Some(end_lsn));
+
+        self.transaction = None;
+        self.resume.previous_lsn = Some(end_lsn);
     }
 
+    /// Handles a new version of a table, which the following changes refer to.
     async fn define(&mut self, relation: Relation) -> Result<(), Error> {
         let id = relation.id;
         let name = relation.name.clone();
@@ -154,12 +160,15 @@ impl<'c> Changes<'c> {
             },
         );
         self.note_name(id, &name)?;
+
         if !self.capture.includes(&name.0, &name.1)? {
             self.shared.lock().pass_over(id);
             return Ok(());
         }
+
         self.chunks.reopen(&name);
         self.check_hidden(&relation).await?;
+
         let mut description = Default::default();
         if self.capture.is_debezium() || relation.has_full_identity() {
             if let Some(transaction) = self.transaction {
@@ -173,6 +182,7 @@ impl<'c> Changes<'c> {
             )
             .await?;
         }
+
         let earlier = earlier.and_then(|followed| followed.table);
         match Table::new(self.capture, relation, &description, earlier.as_ref()) {
             Ok(table) => self.tables.entry(id).or_default().table = Some(table),
@@ -181,6 +191,7 @@ impl<'c> Changes<'c> {
         Ok(())
     }
 
+    /// Fills in the large values that an update did not change, and that the log therefore lacks.
     async fn complete(&mut self, id: u32, old: Option<&Row>, new: &mut Row) -> Result<(), Error> {
         let Some((
             transaction,
@@ -193,9 +204,11 @@ impl<'c> Changes<'c> {
         else {
             return Ok(());
         };
+
         table.skip_unwanted(new);
         toast::fill_from(old, new);
-        // Debezium sends placeholders. They will not do if no sink has the row yet.
+
+        // Debezium sends placeholders. They are not enough if no sink has the row yet.
         let needs_values = !self.capture.is_debezium()
             || table.lacks_placeholder(new)
             || table.is_new_key(old, new)
@@ -206,6 +219,7 @@ impl<'c> Changes<'c> {
         Ok(())
     }
 
+    /// Turns a change of the table `id` into records, and obeys it if it is a signal.
     fn change(
         &mut self,
         op: Op,
@@ -222,11 +236,13 @@ impl<'c> Changes<'c> {
             .as_mut()
             .filter(|partial| partial.transaction == transaction.id);
         let delivered = partial.map_or(0, |partial| partial.delivered(lsn));
+
         let followed = self.tables.get_mut(&id).ok_or_else(|| malformed(()))?;
         let signal = new
             .as_ref()
             .filter(|_| followed.has_signals && op == Op::Create)
             .cloned();
+
         let mut failure = None;
         if let Some(table) = &mut followed.table {
             let origin = Origin {
@@ -237,6 +253,7 @@ impl<'c> Changes<'c> {
                 previous_lsn: self.resume.previous_lsn,
                 upstream: self.upstream.as_ref(),
             };
+
             if op == Op::Truncate && capture.common.skips(op) {
                 let (schema, name) = &table.relation.name;
                 capture
@@ -244,9 +261,11 @@ impl<'c> Changes<'c> {
                     .note_skipped_truncate(&format!("{schema}.{name}"), &lsn.to_string());
                 self.batch.push_gaps(capture);
             }
+
             let keys = self
                 .chunks
                 .observe(table, transaction.id, op, [old.as_ref(), new.as_ref()]);
+
             let counts = capture
                 .common
                 .has_transaction_metadata
@@ -256,6 +275,8 @@ impl<'c> Changes<'c> {
             } else {
                 table.change(op, old, new, origin, counts, &mut self.records)
             };
+
+            // A stopped table cannot be stopped again, so its errors are dropped.
             failure = outcome
                 .err()
                 .filter(|_| !followed.is_stopped)
@@ -263,12 +284,15 @@ impl<'c> Changes<'c> {
             if self.push(lsn, delivered) {
                 self.chunks.touch(&keys);
             } else if self.is_delivered(transaction.commit_lsn, lsn) || delivered > 0 {
+                // An earlier task has already passed this change, so it must not stop the table.
                 failure = None;
             }
         }
+
         if let Some((name, error)) = failure {
             self.stop(id, &name, error)?;
         }
+
         if let Some(signal) = signal {
             // The signal's own offset keeps a restart from obeying it again.
             self.records.push(SourceRecord::offset_only(
@@ -297,21 +321,26 @@ impl<'c> Changes<'c> {
         if !capture.message_prefixes.includes(prefix)? {
             return Ok(());
         }
+
         let origin = Origin {
             lsn,
-            time_us: transaction
-                .map_or_else(|| jiff::Timestamp::now().as_microsecond(), |it| it.time_us),
-            transaction: transaction.map(|it| it.id.into()),
+            time_us: transaction.map_or_else(
+                || jiff::Timestamp::now().as_microsecond(),
+                |open| open.time_us,
+            ),
+            transaction: transaction.map(|open| open.id.into()),
             phase: Phase::Stream,
             previous_lsn: self.resume.previous_lsn,
             upstream: self.upstream.as_ref().filter(|_| transaction.is_some()),
         };
+
         let block = match transaction.filter(|_| capture.common.has_transaction_metadata) {
-            Some(it) => self
+            Some(open) => self
                 .counts
-                .block(&format!("{}:{lsn}", it.id), "LOGICAL_DECODING_MESSAGE"),
+                .block(&format!("{}:{lsn}", open.id), "LOGICAL_DECODING_MESSAGE"),
             None => Value::Null,
         };
+
         self.records
             .push(source::message(capture, prefix, content, origin, block));
         self.push(lsn, 0);
@@ -323,12 +352,13 @@ impl<'c> Changes<'c> {
     fn push(&mut self, lsn: i64, delivered: usize) -> bool {
         let (commit_lsn, lsn) = self
             .transaction
-            .map_or((lsn, BEFORE_TRANSACTION), |it| (it.commit_lsn, lsn));
+            .map_or((lsn, BEFORE_TRANSACTION), |open| (open.commit_lsn, lsn));
         let time_us = self.transaction.map(|transaction| transaction.time_us);
         let previous_lsn = self
             .resume
             .previous_lsn
             .filter(|_| self.capture.is_debezium());
+
         let before = self.batch.len();
         for (index, record) in self.records.drain(..).enumerate() {
             let is_same_entry = (self.position.commit_lsn, self.position.lsn) == (commit_lsn, lsn);
@@ -337,6 +367,7 @@ impl<'c> Changes<'c> {
             } else {
                 0
             };
+
             self.position = Position {
                 commit_lsn,
                 lsn,

@@ -1,4 +1,5 @@
-//! Looks at the server before a connector starts, and finds the statements that would mend it. It changes nothing.
+//! Checks the server before a connector starts, and finds the statements that would fix its
+//! problems. It changes nothing.
 
 use klamm_connect_api::{Error, Problem};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
@@ -24,12 +25,14 @@ pub(super) async fn run(capture: &Capture) -> Result<Vec<Problem>, Error> {
         role: escape_identifier(&capture.server.user),
         problems: Vec::new(),
     };
+
     let version = catalog::version(&mut check.connection).await?;
     if version < OLDEST_VERSION {
         return Ok(vec![Problem::error(format!(
             "change capture needs PostgreSQL {OLDEST_VERSION}, and this is {version}"
         ))]);
     }
+
     let found = publication::read(&mut check.connection, capture).await?;
     if capture.snapshot_mode != SnapshotMode::InitialOnly {
         check.server(version).await?;
@@ -40,6 +43,7 @@ pub(super) async fn run(capture: &Capture) -> Result<Vec<Problem>, Error> {
             check.table(name, *table).await?;
         }
     }
+
     // Reading the tables has left the warnings that a task would have.
     check.problems.extend(
         capture
@@ -70,6 +74,7 @@ impl Check<'_> {
             .is_some_and(|row| row.text(0) == "t"))
     }
 
+    /// Checks the server's settings, the role's right to replicate, and the slot.
     async fn server(&mut self, version: u32) -> Result<(), Error> {
         let Capture {
             slot,
@@ -90,6 +95,7 @@ impl Check<'_> {
             .await?
             .pop()
             .ok_or_else(|| malformed(()))?;
+
         if row.text(0) != "logical" {
             let problem = Problem::error(format!(
                 "wal_level is {}, and change capture needs logical",
@@ -98,6 +104,7 @@ impl Check<'_> {
             self.problems
                 .push(problem.remedy(format!("ALTER SYSTEM SET wal_level = logical; {RESTART}")));
         }
+
         match Connection::open(server, true).await {
             Ok(connection) => connection.close().await,
             Err(error) => {
@@ -117,6 +124,7 @@ impl Check<'_> {
                 );
             }
         }
+
         let slot_problem = match catalog::slot(&mut self.connection, slot).await {
             Err(error) => Some(Problem::error(error.to_string())),
             Ok(None) => (row.text(2) == "t").then(|| {
@@ -136,12 +144,14 @@ impl Check<'_> {
             }),
         };
         self.problems.extend(slot_problem);
+
         if row.text(4).contains('*') {
             self.problems.push(Problem::warning(
                 "synchronous_standby_names has *, so while no standby is connected, a confirmation of the slot can \
                  release commits that wait for one; name the standbys",
             ));
         }
+
         if *slot_fails_over && version < FAILOVER_VERSION {
             self.problems.push(Problem::warning(format!(
                 "slot.failover needs PostgreSQL 17, and this is {version}"
@@ -156,6 +166,7 @@ impl Check<'_> {
         Ok(())
     }
 
+    /// Checks the chosen tables for flaws, and that the publication has them or can get them.
     async fn publication(&mut self, found: &Publication) -> Result<(), Error> {
         let capture = self.capture;
         let is_wanted = |_: &Name, table: Chosen| {
@@ -171,17 +182,19 @@ impl Check<'_> {
             {
                 missing.push(name);
             }
-            self.problems.extend(flaw.map(|flaw| {
-                let problem = if flaw.is_fatal && !capture.is_debezium() {
-                    Problem::error
+            if let Some(flaw) = flaw {
+                let mut problem = if flaw.is_fatal && !capture.is_debezium() {
+                    Problem::error(flaw.message)
                 } else {
-                    Problem::warning
+                    Problem::warning(flaw.message)
                 };
-                flaw.remedy
-                    .into_iter()
-                    .fold(problem(flaw.message), Problem::remedy)
-            }));
+                if let Some(remedy) = flaw.remedy {
+                    problem = problem.remedy(remedy);
+                }
+                self.problems.push(problem);
+            }
         }
+
         if found.tables.is_empty() {
             self.problems
                 .push(Problem::error(publication::no_table(capture)));
@@ -190,6 +203,7 @@ impl Check<'_> {
             self.problems
                 .push(Problem::warning(problem).remedy(format!("{statement};")));
         }
+
         for table in capture.common.signal_tables() {
             if !found
                 .tables
@@ -205,22 +219,28 @@ impl Check<'_> {
                 );
             }
         }
+
         let Some(statement) = publication::statement(capture, found, &missing) else {
             return Ok(());
         };
         let may_run = found.is_managed
             || (capture.publication_mode == PublicationMode::NoTables && found.id.is_none());
-        let reason = match may_run {
-            true if self.may_publish(found, &missing).await? => return Ok(()),
-            true => "the role may not change that; run this as the owner of the tables",
-            false => "publication.autocreate.mode leaves that to you",
+        if may_run && self.may_publish(found, &missing).await? {
+            return Ok(());
+        }
+
+        let reason = if may_run {
+            "the role may not change that; run this as the owner of the tables"
+        } else {
+            "publication.autocreate.mode leaves that to you"
         };
+
         let lack = if found.id.is_some() {
             "lacks chosen tables"
         } else {
             "does not exist"
         };
-        let problem = if found.tables.values().any(|it| it.is_published) {
+        let problem = if found.tables.values().any(|table| table.is_published) {
             Problem::warning
         } else {
             Problem::error
@@ -258,14 +278,15 @@ impl Check<'_> {
         let role = self.role.clone();
         let quoted = qualified(name);
         let description = catalog::describe(&mut self.connection, capture, id, None).await?;
+
         let is_full = self
             .is_true(&format!(
                 "relreplident = 'f' FROM pg_class WHERE oid = {id}"
             ))
             .await?;
-        let columns = description.attributes.iter().map(|it| Column {
-            is_key: is_full || description.order().contains(&it.column.name),
-            ..it.column.clone()
+        let columns = description.attributes.iter().map(|attribute| Column {
+            is_key: is_full || description.order().contains(&attribute.column.name),
+            ..attribute.column.clone()
         });
         let identity = if is_full { b'f' } else { b'i' };
         let relation = Relation {
@@ -274,6 +295,7 @@ impl Check<'_> {
             identity,
             columns: columns.collect(),
         };
+
         let table = match Table::new(capture, relation, &description, None) {
             Ok(table) => table,
             Err(error) => {
@@ -281,16 +303,17 @@ impl Check<'_> {
                 return Ok(());
             }
         };
+
         let wanted = table
             .relation
             .columns
             .iter()
             .enumerate()
-            .filter(|(at, _)| table.wants(*at));
-        let rights = wanted.map(|(_, it)| {
+            .filter(|(index, _)| table.wants(*index));
+        let rights = wanted.map(|(_, column)| {
             format!(
                 " AND has_column_privilege({id}::oid, {}, 'SELECT')",
-                escape_literal(&it.name)
+                escape_literal(&column.name)
             )
         });
         let problem = if capture.snapshot_mode == SnapshotMode::NoData {
@@ -303,6 +326,7 @@ impl Check<'_> {
             escape_literal(&name.0),
             String::from_iter(rights)
         );
+
         if !self.is_true(&condition).await? {
             let remedy = format!(
                 "GRANT USAGE ON SCHEMA {} TO {role}; GRANT SELECT ON {quoted} TO {role};",
@@ -311,6 +335,7 @@ impl Check<'_> {
             self.problems
                 .push(problem(format!("the role may not read {quoted}")).remedy(remedy));
         }
+
         if self
             .is_true(&format!("row_security_active({id}::oid)"))
             .await?

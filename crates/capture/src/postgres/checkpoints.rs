@@ -1,8 +1,9 @@
 //! The machine that decides how far the slot may advance, and that notices a log which is not the one that was read.
 //!
-//! The stream tells it of each begin, commit and keepalive. From time to time it asks for an *announcement*: a log
-//! position that goes to the worker as an offset, behind all records before it. Only a stored announcement is
-//! confirmed to PostgreSQL. So a slot that is ahead of the stored one was moved by somebody else.
+//! The stream tells it of each begin, commit and keepalive. From time to time it asks for an
+//! *announcement*: a log position that goes to the worker as an offset, after all earlier records.
+//! Only a stored announcement is confirmed to PostgreSQL. So a slot that is ahead of the stored
+//! position was moved by another client.
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,7 @@ pub(super) struct Commit {
     pub(super) time_us: i64,
 }
 
-/// The log has passed the place of the last delivered transaction, and does not have it.
+/// The log has passed the position of the last delivered transaction, and does not have it.
 #[derive(Debug, PartialEq)]
 pub(super) struct Diverged;
 
@@ -29,7 +30,8 @@ pub(super) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// The stream is started at `delivered`, so that comes first unless the slot has passed it.
+    /// The stream starts at `delivered`, so that transaction comes first unless the slot has passed
+    /// it.
     pub(super) fn new(slot_lsn: i64, delivered: Option<Commit>) -> Self {
         Self {
             awaited: delivered.filter(|commit| slot_lsn <= commit.lsn),
@@ -71,10 +73,12 @@ impl Checkpoints {
             .announced
             .back()
             .map_or(self.confirmed_lsn, |(_, lsn)| *lsn);
-        (self.received_lsn > last).then(|| {
-            self.announced.push_back((sent + 1, self.received_lsn));
-            self.received_lsn
-        })
+        if self.received_lsn <= last {
+            return None;
+        }
+
+        self.announced.push_back((sent + 1, self.received_lsn));
+        Some(self.received_lsn)
     }
 
     /// Returns the position that the slot may advance to, now that the offsets of `stored` records are stored.

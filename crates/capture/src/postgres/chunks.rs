@@ -17,7 +17,7 @@ use super::pgoutput::{Row, malformed};
 use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
-use super::watch::Shared;
+use super::watch::SharedWatch;
 use crate::engine::{Backlog, Job, Name, Op, Phase, TopicSignals, Window};
 use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 
@@ -82,7 +82,10 @@ impl<'c> Chunks<'c> {
         &mut self,
         change: impl FnOnce(&mut Backlog) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        (self.reading, self.open, self.due) = (None, None, Instant::now());
+        self.reading = None;
+        self.open = None;
+        self.due = Instant::now();
+
         let outcome = change(&mut self.backlog);
         self.show_progress();
         outcome
@@ -96,7 +99,8 @@ impl<'c> Chunks<'c> {
         self.open.is_none() && self.backlog.current().is_some() && Instant::now() >= self.due
     }
 
-    /// Has a waiting chunk of this table read again, since its columns or all its rows may have changed.
+    /// Drops a waiting chunk of this table, so that it is read again. The table's columns or all
+    /// its rows may have changed.
     pub(super) fn reopen(&mut self, name: &Name) {
         if self
             .reading
@@ -116,13 +120,20 @@ impl<'c> Chunks<'c> {
         rows: [Option<&Row>; 2],
     ) -> Vec<Key> {
         let relation = &table.relation;
-        let Some(reading) = self.reading.as_mut().filter(|it| it.name == relation.name) else {
+        let Some(reading) = self
+            .reading
+            .as_mut()
+            .filter(|reading| reading.name == relation.name)
+        else {
             return Vec::new();
         };
         if reading.unseen.last() != Some(&transaction) {
             reading.unseen.push(transaction);
         }
-        let places = self
+
+        // After a truncate, or without one of the key's columns, the changed rows cannot be found
+        // in the chunk. It is then read again.
+        let key_indexes = self
             .open
             .as_ref()
             .filter(|_| op != Op::Truncate)
@@ -132,26 +143,36 @@ impl<'c> Chunks<'c> {
                     .map(|name| relation.place_of(name))
                     .collect::<Option<Vec<_>>>()
             });
-        let Some(places) = places else {
+        let Some(key_indexes) = key_indexes else {
             self.open = None;
             return Vec::new();
         };
+
         rows.into_iter()
             .flatten()
-            .map(|row| places.iter().map(|at| row.text(*at).to_owned()).collect())
+            .map(|row| {
+                key_indexes
+                    .iter()
+                    .map(|index| row.text(*index).to_owned())
+                    .collect()
+            })
             .collect()
     }
 
     pub(super) fn touch(&mut self, keys: &[Key]) {
         if let Some(open) = &mut self.open {
-            keys.iter().for_each(|key| drop(open.window.touch(key)));
+            for key in keys {
+                open.window.touch(key);
+            }
         }
     }
 
+    /// Moves the waiting chunk into the batch, if the stream has reached the chunk's end position.
     pub(super) fn close(&mut self, received_lsn: i64, batch: &mut Batch) {
         let Some(open) = self.open.take_if(|open| received_lsn >= open.end_lsn) else {
             return;
         };
+
         // A job that was given up has no key.
         if let Some(job) = self
             .backlog
@@ -168,10 +189,14 @@ impl<'c> Chunks<'c> {
                 coverage.end_closing(job, &common.output(&job.table));
             }
         }
-        open.window.close().for_each(|record| batch.push(record));
+
+        for record in open.window.close() {
+            batch.push(record);
+        }
         if open.last_key.is_none() {
             self.reading = None;
         }
+
         self.backlog.advance(
             open.last_key
                 .map(|key| open.key_names.into_iter().zip(key).collect()),
@@ -182,10 +207,11 @@ impl<'c> Chunks<'c> {
     }
 
     /// Reads the next chunk, or finds that it has to wait. A failure only postpones its job.
-    pub(super) async fn read(&mut self, lookup: &mut Lookup<'_>, shared: &Shared) {
+    pub(super) async fn read(&mut self, lookup: &mut Lookup<'_>, shared: &SharedWatch) {
         let Some(job) = self.backlog.current().cloned() else {
             return;
         };
+
         let capture = self.capture;
         let subject = format!("snapshot of {}", qualified(&job.table));
         let reading = self.reading.get_or_insert_with(|| Reading {
@@ -195,8 +221,9 @@ impl<'c> Chunks<'c> {
             source: None,
             rows: capture.common.requests.chunk_rows,
         });
+
         capture.warnings.clear(&subject);
-        let impatient = async {
+        let with_lock_timeout = async {
             // Queries of the catalog lock the table too. After an error the connection is dropped with its setting.
             let timeout_ms = CHUNK_LOCK_TIMEOUT.as_millis();
             lookup
@@ -214,7 +241,8 @@ impl<'c> Chunks<'c> {
                 .await?;
             Ok::<_, Error>(open)
         };
-        match impatient.await {
+
+        match with_lock_timeout.await {
             Ok(None) => self.due = Instant::now() + WAIT,
             Ok(open) => self.open = open,
             Err(error) => {
@@ -223,7 +251,8 @@ impl<'c> Chunks<'c> {
                     .warnings
                     .set(&subject, &format!("the {subject} is put off: {error}"));
                 self.backlog.postpone();
-                (self.reading, self.due) = (None, Instant::now() + CHUNK_RETRY_PAUSE);
+                self.reading = None;
+                self.due = Instant::now() + CHUNK_RETRY_PAUSE;
             }
         }
     }
@@ -250,12 +279,13 @@ impl<'c> Chunks<'c> {
 }
 
 impl<'c> Reading<'c> {
-    /// `None` if the chunk has to wait.
+    /// Reads the job's next chunk. `None` if the chunk has to wait. An empty chunk without a key
+    /// gives the job up.
     async fn next(
         &mut self,
         capture: &'c Capture,
         lookup: &mut Lookup<'_>,
-        shared: &Shared,
+        shared: &SharedWatch,
         job: &Job,
         subject: &str,
     ) -> Result<Option<Open>, Error> {
@@ -265,6 +295,7 @@ impl<'c> Reading<'c> {
             end_lsn: 0,
             last_key: None,
         };
+
         let connection = lookup.connection().await?;
         let Some(id) = catalog::table_id(connection, &self.name)
             .await?
@@ -272,6 +303,7 @@ impl<'c> Reading<'c> {
         else {
             return Ok(Some(nothing()));
         };
+
         let description = catalog::describe(connection, capture, id, None).await?;
         if self
             .source
@@ -289,11 +321,14 @@ impl<'c> Reading<'c> {
                 &published.description,
                 None,
             )?;
-            (self.source, self.writers) = (Some((published, table)), None);
+            self.source = Some((published, table));
+            self.writers = None;
         }
+
         if !self.is_settled(lookup, id).await? {
             return Ok(None);
         }
+
         let connection = lookup.connection().await?;
         let (published, table) = self.source.as_mut().expect("it was set");
         let key_names = published.description.order().to_vec();
@@ -311,7 +346,8 @@ impl<'c> Reading<'c> {
             }
             return Ok(Some(nothing()));
         }
-        // A key that has changed since the last chunk begins again.
+
+        // If the key has changed since the last chunk, the table starts again.
         let is_same_key = job.after.iter().map(|(name, _)| name).eq(&key_names);
         let after: Key = job
             .after
@@ -319,6 +355,7 @@ impl<'c> Reading<'c> {
             .filter(|_| is_same_key)
             .map(|(_, text)| text.clone())
             .collect();
+
         if job
             .filter
             .as_ref()
@@ -328,11 +365,13 @@ impl<'c> Reading<'c> {
                 "its filter has a semicolon; send the signal stop-snapshot",
             ));
         }
+
         let select = published.select(table, job.filter.as_deref(), Some(&after));
         connection.query("BEGIN READ ONLY").await?;
         connection
             .start(&format!("{select} LIMIT {}", self.rows))
             .await?;
+
         let origin = Origin::of_snapshot(0, None, Phase::Incremental);
         let mut rows = Vec::new();
         let mut records = Vec::new();
@@ -340,6 +379,7 @@ impl<'c> Reading<'c> {
         let mut count = 0;
         while let Some(mut row) = connection.next_row().await? {
             count += 1;
+            // Rows beyond this size are only counted. The next chunk reads them again.
             if bytes < 4 * EVENT_BATCH_BYTES {
                 bytes += row.size();
                 let key = row.split_texts(published.relation.columns.len());
@@ -347,12 +387,14 @@ impl<'c> Reading<'c> {
                 rows.extend(records.pop().map(|record| (key, record)));
             }
         }
+
         // The query's lock keeps the columns as they were read.
         if shared.lock().hidden.is_needed(capture) {
             for layout in hidden::layouts(connection, capture, &[id]).await? {
                 shared.lock().hidden.check(capture, &self.name, &layout)?;
             }
         }
+
         // The end of the log is asked for after the rows, so it is beyond every commit that they show.
         let end = connection
             .query(&format!("COMMIT; SELECT {LOG_END}"))
@@ -361,6 +403,9 @@ impl<'c> Reading<'c> {
         let end_lsn = end
             .and_then(|row| row.text(0).parse().ok())
             .ok_or_else(|| malformed(()))?;
+
+        // After a chunk that was cut short, the next one asks for as many rows as did fit. The size
+        // then doubles back up to the setting.
         let is_last = count < self.rows && count == rows.len();
         self.rows = if count > rows.len() {
             rows.len()
@@ -385,6 +430,7 @@ impl<'c> Reading<'c> {
                 .is_none_or(|writers| !writers.is_empty())
             {
                 let mut writers = catalog::writers(lookup.connection().await?, id).await?;
+                // Only the writers that were open at the first look are waited for.
                 writers.retain(|writer| {
                     self.writers
                         .as_ref()

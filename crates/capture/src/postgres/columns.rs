@@ -48,6 +48,7 @@ impl ColumnType {
                 is_array: false,
             };
         };
+
         // The modifier of a numeric is 4 more than its precision and scale, side by side.
         let kind = match (
             kind,
@@ -94,7 +95,8 @@ impl ColumnType {
         }
     }
 
-    /// An array of numbers spells the placeholder. Other arrays without room for text are empty.
+    /// Returns the stand-in for a large value that is not in the log. An array of numbers spells
+    /// the placeholder. Other arrays that cannot hold text are empty.
     pub(super) fn placeholder(self) -> Value {
         let numbers = |item: fn(u8) -> Value| Value::Array(UNAVAILABLE.bytes().map(item).collect());
         match self.kind {

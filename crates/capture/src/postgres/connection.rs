@@ -28,6 +28,14 @@ pub(super) const TOO_MANY_SESSIONS: &str = "java.sql.SQLNonTransientConnectionEx
 
 const REFUSED: &str = "java.sql.SQLException";
 
+// The kinds of the server's `Authentication` message.
+const AUTH_OK: i32 = 0;
+const AUTH_CLEARTEXT_PASSWORD: i32 = 3;
+const AUTH_MD5_PASSWORD: i32 = 5;
+const AUTH_SASL: i32 = 10;
+const AUTH_SASL_CONTINUE: i32 = 11;
+const AUTH_SASL_FINAL: i32 = 12;
+
 /// Fixes the text of values, and keeps limits and row policies from cutting a snapshot short.
 const SESSION: [(&str, &str); 10] = [
     ("application_name", "klamm-connect"),
@@ -80,7 +88,7 @@ impl Server {
             address: Address {
                 host,
                 port: config.get("database.port")?,
-                tls: tls.as_ref().map(|it| it.connector.clone()),
+                tls: tls.as_ref().map(|tls| tls.connector.clone()),
             },
             tls,
             user: config.get("database.user")?,
@@ -110,6 +118,7 @@ impl Connection {
             connection.authenticate(server).await?;
             connection.next_row().await.map(|_| connection)
         };
+
         let failed = format!(
             "could not connect to PostgreSQL at {}:{}",
             server.address.host, server.address.port
@@ -124,6 +133,7 @@ impl Connection {
         let mut stream = address.dial().await?;
         let mut output = BytesMut::new();
         let input = BytesMut::new();
+
         if let Some(tls) = tls {
             frontend::ssl_request(&mut output);
             stream.write_all_buf(&mut output).await?;
@@ -147,6 +157,7 @@ impl Connection {
                 ));
             }
         }
+
         Ok(Self {
             socket: Box::new(stream),
             input,
@@ -162,11 +173,12 @@ impl Connection {
             let (b'R', mut body) = self.receive().await? else {
                 continue;
             };
+
             let out = &mut self.output;
             match body.try_get_i32().map_err(malformed)? {
-                0 => return Ok(()),
-                3 => frontend::password_message(password, out)?,
-                5 => frontend::password_message(
+                AUTH_OK => return Ok(()),
+                AUTH_CLEARTEXT_PASSWORD => frontend::password_message(password, out)?,
+                AUTH_MD5_PASSWORD => frontend::password_message(
                     md5_hash(
                         server.user.as_bytes(),
                         password,
@@ -175,11 +187,11 @@ impl Connection {
                     .as_bytes(),
                     out,
                 )?,
-                10 => frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)?,
-                11 => scram
+                AUTH_SASL => frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)?,
+                AUTH_SASL_CONTINUE => scram
                     .update(&body)
                     .and_then(|()| frontend::sasl_response(scram.message(), out))?,
-                12 => scram.finish(&body)?,
+                AUTH_SASL_FINAL => scram.finish(&body)?,
                 _ => {
                     return Err(Error::new(
                         "the server asks for another method than scram-sha-256, md5 or password",
@@ -263,7 +275,7 @@ impl Connection {
         }
     }
 
-    /// Says goodbye, so that the server logs no lost connection.
+    /// Ends the session properly, so that the server logs no lost connection.
     pub(super) async fn close(mut self) {
         frontend::terminate(&mut self.output);
         let _ = self.flush().await;
@@ -294,6 +306,8 @@ impl Connection {
         }
     }
 
+    /// Returns the tag and body of the next message, if all of it has arrived. A message is a tag
+    /// byte and a size of four bytes, which counts itself but not the tag.
     fn arrived(&mut self) -> Result<Option<(u8, Bytes)>, Error> {
         let Some(&[tag, size @ ..]) = self.input.first_chunk::<5>() else {
             return Ok(None);
@@ -305,6 +319,7 @@ impl Connection {
         if self.input.len() <= size {
             return Ok(None);
         }
+
         self.input.advance(5);
         let body = self.input.split_to(size - 4).freeze();
         if tag == b'E' {
@@ -331,6 +346,8 @@ fn server_error(body: &[u8]) -> Error {
         .filter_map(|field| field.strip_prefix(['M', 'D', 'H']))
         .collect::<Vec<_>>()
         .join("; ");
+
+    // The field `C` has the SQLSTATE.
     let class = match text.split('\0').find_map(|field| field.strip_prefix('C')) {
         Some("42P01" | "42703") => UNDEFINED,
         Some("57P01" | "57P03") => SHUTTING_DOWN,

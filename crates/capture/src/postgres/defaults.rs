@@ -33,6 +33,7 @@ pub(super) fn parse(form: &Form, expression: &str, capture: &Capture) -> Option<
     if has_none || expression.starts_with("NULL::") {
         return None;
     }
+
     let value = match name {
         _ if !is_call(expression) => {
             let mut text = literal(expression, matches!(form, Form::Text(_)))?;
@@ -53,6 +54,7 @@ pub(super) fn parse(form: &Form, expression: &str, capture: &Capture) -> Option<
         "io.debezium.data.Enum" => return None,
         _ => zero(form, capture),
     };
+
     // Kafka's schemas cannot have a struct as their default.
     Some(value).filter(|value| !matches!(value, Value::Null | Value::Struct(_)))
 }
@@ -80,7 +82,9 @@ fn is_call(expression: &str) -> bool {
     let name = expression.strip_prefix('(').unwrap_or(expression);
     let rest = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_.".contains(c));
     (rest.len() < name.len() && rest.starts_with('('))
-        || CLOCKS.iter().any(|it| it.eq_ignore_ascii_case(expression))
+        || CLOCKS
+            .iter()
+            .any(|clock| clock.eq_ignore_ascii_case(expression))
 }
 
 /// Reads `7` or `'it''s'::text`. A text without quotes is an expression such as `CURRENT_USER`.

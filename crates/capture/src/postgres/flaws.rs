@@ -1,4 +1,5 @@
-//! Finds the tables whose capture would harm the application or mix up rows, and the statements that mend them.
+//! Finds the tables whose capture would harm the application or mix up rows, and the statements
+//! that fix them.
 
 use klamm_connect_api::Error;
 
@@ -31,6 +32,7 @@ pub(super) async fn find(
     tables.retain(|(name, table)| table.is_published || is_wanted(name, **table));
     // A published table keeps its topic.
     tables.sort_by_key(|(_, table)| !table.is_published);
+
     let mut topics = Topics::default();
     let mut found = Vec::new();
     for (name, chosen) in tables {
@@ -38,6 +40,7 @@ pub(super) async fn find(
         if !is_wanted(name, *chosen) {
             continue;
         }
+
         let flaw = match claim {
             Ok(()) => flaw(connection, *chosen, publication.has_roots).await?,
             Err(Taken { owner }) => Some(fatal(
@@ -45,6 +48,7 @@ pub(super) async fn find(
                 None,
             )),
         };
+
         let named = |flaw: Flaw| {
             let otherwise = if flaw.is_fatal {
                 ", or name it in table.exclude.list"
@@ -87,6 +91,7 @@ async fn flaw(
                        give it another key";
         return Ok(Some(fatal(message.to_owned(), None)));
     }
+
     let harm = if table.is_published {
         None
     } else {

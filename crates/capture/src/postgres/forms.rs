@@ -10,7 +10,8 @@ use crate::types::{from_hex, parse_micros, parse_time};
 
 const DAY_US: i64 = DAY_MS * 1000;
 
-/// A number in a variant is the digits after the second, or the length of bits.
+/// The form of a column's values. A number in a variant is the digits after the second, or the
+/// length of a bit string.
 pub(super) enum Form {
     Boolean,
     Int16,

@@ -36,7 +36,7 @@ pub(super) struct Layout {
     unsent: Vec<String>,
 }
 
-/// Returns those of the tables that still exist.
+/// Returns the layouts of the tables that still exist.
 pub(super) async fn layouts(
     connection: &mut Connection,
     capture: &Capture,
@@ -58,6 +58,7 @@ pub(super) async fn layouts(
         capture.publishes_roots,
         Vec::from_iter(ids.iter().map(u32::to_string)).join(",")
     );
+
     let layout = |row: &Row| {
         Ok(Layout {
             id: row.text(2).parse().map_err(malformed)?,
@@ -98,14 +99,19 @@ impl Hidden {
 
     /// Returns the record that stores the state, if that has changed.
     pub(super) fn record(&mut self, capture: &Capture) -> Option<SourceRecord> {
-        (self.secrets != self.stored).then(|| {
-            self.stored = self.secrets.clone();
-            let offset = Map::from([("hidden", pack(&self.secrets).into())]);
-            SourceRecord::offset_only(capture.common.partition_of(PART), offset)
-        })
+        if self.secrets == self.stored {
+            return None;
+        }
+
+        self.stored = self.secrets.clone();
+        let offset = Map::from([("hidden", pack(&self.secrets).into())]);
+        Some(SourceRecord::offset_only(
+            capture.common.partition_of(PART),
+            offset,
+        ))
     }
 
-    /// `layouts` are those of all published tables.
+    /// Checks all captured tables. `layouts` are those of all published tables.
     pub(super) fn check_all(&mut self, capture: &Capture, layouts: &[Layout]) -> Result<(), Error> {
         let mut live = BTreeSet::new();
         let mut columns = Vec::new();
@@ -122,6 +128,7 @@ impl Hidden {
                 );
             }
         }
+
         self.secrets.prune(&live);
         capture
             .common
@@ -148,24 +155,27 @@ impl Hidden {
             common,
             &named,
             name,
-            columns.map(|(_, it)| (it.to_owned(), it)),
+            columns.map(|(_, column)| (column.to_owned(), column)),
             |_| true,
         )?;
+
         if !self.secrets.has(&streamed) {
             self.secrets.inherit(&named, &streamed);
-            // The stream would seem to have lost them, which looks like a rename.
+            // The stream never has the unsent columns. They would seem to have vanished, which
+            // looks like a rename.
             self.secrets.relabel(
                 &streamed,
-                &Vec::from_iter(layout.unsent.iter().map(|it| (it.clone(), None))),
+                &Vec::from_iter(layout.unsent.iter().map(|column| (column.clone(), None))),
             );
         }
+
         let Some(root) = &layout.root else {
             return Ok(());
         };
-        layout
-            .columns
-            .iter()
-            .try_for_each(|(_, column)| common.check_partition(root, name, column))
+        for (_, column) in &layout.columns {
+            common.check_partition(root, name, column)?;
+        }
+        Ok(())
     }
 
     /// Checks a table as the stream describes it. `today` is `None` if it has been dropped since.
@@ -183,9 +193,10 @@ impl Hidden {
             None if self.secrets.has(&streamed) => {}
             None => self.secrets.inherit(&named, &streamed),
         }
+
         let exists = |column: &str| {
-            today.is_some_and(|it| {
-                it.name == *name && it.columns.iter().any(|(_, other)| other == column)
+            today.is_some_and(|layout| {
+                layout.name == *name && layout.columns.iter().any(|(_, other)| other == column)
             })
         };
         let columns = columns
@@ -196,6 +207,8 @@ impl Hidden {
     }
 }
 
+/// Returns the three keys under which a table is remembered: for its columns' numbers, for the
+/// stream's names, and for its own name.
 fn keys(id: u32, name: &Name) -> [String; 3] {
     [
         format!("numbers {id}"),

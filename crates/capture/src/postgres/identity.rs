@@ -1,4 +1,5 @@
-//! What the stored position is a position in, and whether the server still has that.
+//! Identifies what the stored position refers to (server, slot, publication and tables), and checks
+//! that the server still has it.
 //!
 //! The identity is an offset of its own, beside that of the last record. Offsets without one adopt what the task
 //! finds. The checks return what is wrong; [`Capture::halt`](super::settings::Capture::halt) adds how to go on.
@@ -180,6 +181,7 @@ impl Identity {
             let has_stayed = both
                 .as_ref()
                 .is_none_or(|(earlier, now)| earlier.lasts_until(now));
+
             let id = match known.remove(name) {
                 Some(id) if id == now.id && now.is_published && has_stayed => {
                     if let Some((earlier, now)) = both {
@@ -187,6 +189,8 @@ impl Identity {
                     }
                     id
                 }
+                // The table is lost if it has left the publication for a while, or if its
+                // replacement was not published from its first row on.
                 Some(id) if id == LOST || id == now.id || !now.is_implied => LOST,
                 None if !now.is_published => continue,
                 _ => {
@@ -194,17 +198,22 @@ impl Identity {
                     now.id
                 }
             };
+
             self.tables.insert(name.clone(), id);
-            self.memberships.extend(
-                membership
-                    .filter(|_| id != LOST)
-                    .map(|it| (name.clone(), it)),
-            );
+            if let Some(membership) = membership
+                && id != LOST
+            {
+                self.memberships.insert(name.clone(), membership);
+            }
         }
+
+        // The rest of `known` no longer exists. Up to a limit, the tables with the highest ids are
+        // remembered.
         let mut dropped = Vec::from_iter(known.into_iter().filter(|(name, _)| is_chosen(name)));
         dropped.sort_by_key(|(_, id)| *id);
         self.tables
             .extend(dropped.into_iter().rev().take(DROPPED_TABLES_MAX));
+
         self.memberships
             .retain(|name, _| self.tables.contains_key(name));
         for (name, membership) in &mut self.memberships {
@@ -226,15 +235,16 @@ impl Identity {
             if self
                 .memberships
                 .get(other)
-                .is_some_and(|it| it.since_lsn <= commit_lsn)
+                .is_some_and(|membership| membership.since_lsn <= commit_lsn)
             {
-                (*known, is_away) = (AWAY, true);
+                *known = AWAY;
+                is_away = true;
             }
         }
         is_away
     }
 
-    /// The first reason stays.
+    /// Stops a table. If it is already stopped, the first reason stays.
     pub(super) fn stop(&mut self, name: &Name, reason: &Error) {
         self.stopped
             .entry(name.clone())
@@ -245,7 +255,7 @@ impl Identity {
         self.tables.get(name) == Some(&LOST)
     }
 
-    /// Lets these tables go on. A replaced one joins as a new table.
+    /// Resumes these tables. A replaced one joins as a new table.
     pub(super) fn resume(&mut self, names: &[Name]) {
         self.stopped.retain(|name, _| !names.contains(name));
         self.tables
@@ -271,6 +281,7 @@ impl Identity {
             serde_json::from_str(text("stopped").unwrap_or("[]")).ok()?;
         let memberships: Vec<(Name, Membership)> =
             text("memberships").map_or(Some(Vec::new()), unpack)?;
+
         Some(Self {
             memberships: memberships.into_iter().collect(),
             stopped: stopped.into_iter().collect(),
@@ -286,7 +297,7 @@ impl Identity {
         })
     }
 
-    /// Connect's offsets are flat, so the tables are one text.
+    /// Returns the identity as an offset. Connect's offsets are flat, so the tables are one text.
     pub(super) fn to_offset(&self) -> Map {
         let tables: serde_json::Value = self
             .tables
@@ -301,6 +312,7 @@ impl Identity {
             ("publication_id", self.publication_id.into()),
             ("tables", tables.to_string().into()),
         ]);
+
         if !self.memberships.is_empty() {
             offset.insert("memberships", pack(&Vec::from_iter(&self.memberships)));
         }

@@ -16,10 +16,14 @@ pub(super) fn array(text: &str, parse: impl Fn(&str) -> Option<Value>) -> Option
     let mut item = String::new();
     let mut is_quoted = false;
     let mut was_quoted = false;
+
     while let Some(next) = chars.next() {
         match next {
             '\\' => item.push(chars.next()?),
-            '"' => (is_quoted, was_quoted) = (!is_quoted, true),
+            '"' => {
+                is_quoted = !is_quoted;
+                was_quoted = true;
+            }
             '{' if !is_quoted => return None,
             ',' | '}' if !is_quoted => {
                 match (item.as_str(), std::mem::take(&mut was_quoted)) {
@@ -103,6 +107,7 @@ pub(super) fn zoned_time(text: &str) -> Option<i64> {
         } else {
             1_000_000
         };
+
     let us = parse_time(clock)?;
     Some(if offset_us == 0 {
         us
@@ -111,22 +116,30 @@ pub(super) fn zoned_time(text: &str) -> Option<i64> {
     })
 }
 
-/// Years, months, days, hours and minutes, and microseconds.
-pub(super) struct Interval([i64; 5], i64);
+pub(super) struct Interval {
+    /// Years, months, days, hours and minutes.
+    whole: [i64; 5],
+    /// The seconds, in microseconds.
+    seconds_us: i64,
+}
 
 impl Interval {
     /// Parses `P1Y2M3DT4H5M6.78S`, in which any part may be missing or negative.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_prefix('P')?;
         let (date, time) = text.split_once('T').unwrap_or((text, ""));
-        let mut interval = Self([0; 5], 0);
+
+        let mut interval = Self {
+            whole: [0; 5],
+            seconds_us: 0,
+        };
         for (part, units, first) in [(date, "YMD", 0), (time, "HMS", 3)] {
             for field in part.split_inclusive(|c: char| c.is_ascii_uppercase()) {
                 let (number, unit) = field.split_at_checked(field.len() - 1)?;
-                match interval.0.get_mut(first + units.find(unit)?) {
+                match interval.whole.get_mut(first + units.find(unit)?) {
                     Some(whole) => *whole = number.parse().ok()?,
                     None => {
-                        interval.1 = number
+                        interval.seconds_us = number
                             .parse::<Decimal>()
                             .ok()?
                             .with_scale(6)?
@@ -141,18 +154,20 @@ impl Interval {
     }
 
     pub(super) fn micros(&self) -> Option<i64> {
-        let [years, months, days, hours, minutes] = self.0.map(i128::from);
+        let [years, months, days, hours, minutes] = self.whole.map(i128::from);
         let seconds =
             (years * 12 + months) * MONTH_SECONDS + ((days * 24 + hours) * 60 + minutes) * 60;
-        (seconds * 1_000_000 + i128::from(self.1)).try_into().ok()
+        (seconds * 1_000_000 + i128::from(self.seconds_us))
+            .try_into()
+            .ok()
     }
 }
 
 /// Prints all parts, as Debezium does.
 impl fmt::Display for Interval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [years, months, days, hours, minutes] = self.0;
-        let seconds = Decimal::new(self.1, 6).to_plain_string();
+        let [years, months, days, hours, minutes] = self.whole;
+        let seconds = Decimal::new(self.seconds_us, 6).to_plain_string();
         let seconds = seconds.trim_end_matches('0').trim_end_matches('.');
         write!(f, "P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S")
     }

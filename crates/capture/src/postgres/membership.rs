@@ -50,12 +50,13 @@ pub(super) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Pu
             None if !earlier.is_gone => {
                 "it was dropped or renamed, and its rows have no delete events"
             }
-            // Any other table that is replaced stops, and gets its gap when it goes on.
+            // Any other table that is replaced is stopped, and gets its gap when it is resumed.
             Some(now) if now.id != *id && now.is_implied => {
                 "it was replaced, and its old rows have no delete events"
             }
             _ => continue,
         };
+
         if capture.includes(schema, table).unwrap_or(true) {
             capture.common.coverage.open_gap(
                 &format!("{schema}.{table}"),
@@ -66,7 +67,8 @@ pub(super) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Pu
     }
 }
 
-/// Many partitions are empty when they are attached, so their table is not read again.
+/// Opens a gap for each table that has got a partition. Many partitions are empty when they are
+/// attached, so the table is not read again.
 fn note_attachments(capture: &Capture, identity: &Identity, publication: &Publication) {
     for (name @ (schema, table), now) in &publication.memberships {
         let Some(earlier) = identity.memberships.get(name) else {
@@ -75,7 +77,7 @@ fn note_attachments(capture: &Capture, identity: &Identity, publication: &Public
         if now
             .attachments
             .iter()
-            .any(|it| !earlier.attachments.contains(it))
+            .any(|attachment| !earlier.attachments.contains(attachment))
         {
             let reason = format!(
                 "a partition was attached to {schema}.{table}, and the rows that it brought along have no events; ask \
@@ -116,6 +118,7 @@ pub(super) async fn read(
          WHERE NOT d.xmin = i.xmin AND to_jsonb(i) ->> 'inhdetachpending' IS DISTINCT FROM 'true'
          ORDER BY 1, 2"
     );
+
     let mut found = HashMap::<u32, Membership>::new();
     for row in connection.query(&query).await? {
         let Ok(table) = row.text(0).parse() else {
@@ -133,21 +136,23 @@ pub(super) async fn read(
         };
         list.push(row.text(1).parse().map_err(malformed)?);
     }
+
     let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
     let since_lsn = end
         .and_then(|row| row.text(0).parse().ok())
         .ok_or_else(|| malformed(()))?;
+
     let published = publication
         .tables
         .iter()
         .filter(|(_, table)| table.is_published);
     Ok(published
-        .map(|(name, it)| {
+        .map(|(name, table)| {
             (
                 name.clone(),
                 Membership {
                     since_lsn,
-                    ..found.remove(&it.id).unwrap_or_default()
+                    ..found.remove(&table.id).unwrap_or_default()
                 },
             )
         })

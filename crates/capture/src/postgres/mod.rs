@@ -125,6 +125,7 @@ async fn prepare(
         )
         .await?;
     }
+
     connection.query("COMMIT").await?;
     Ok((connection, start))
 }
@@ -140,6 +141,7 @@ async fn run(
         }
         return Ok(());
     }
+
     let (
         connection,
         Start {
@@ -158,7 +160,8 @@ async fn run(
             Err(error) => stall::sit_out(error, &outbox, &capture.warnings).await?,
         }
     };
-    let watched = watch::Shared::new(identity, hidden, rewrites);
+
+    let watched = watch::SharedWatch::new(identity, hidden, rewrites);
     let is_stalled = AtomicBool::new(false);
     let changes = Changes::new(capture, &watched, resume, Chunks::new(capture, backlog));
     tokio::select! {

@@ -29,8 +29,9 @@ impl Changes<'_> {
         self.batch.push(self.capture.identity_record(identity));
     }
 
-    /// Adds the snapshots of the tables that the watch has found. It must come before the identity is stored, since
-    /// they are not new after that. It stores new gaps and newly hidden columns too.
+    /// Adds the snapshots of the tables that the watch has found. It must be called before the
+    /// identity is stored, since the tables are no longer new after that. It also stores new gaps
+    /// and newly hidden columns.
     pub(super) fn store_news(&mut self) -> Result<(), Error> {
         let rewrites = self.shared.lock().rewrites.record(self.capture);
         self.batch.push_gaps(self.capture);
@@ -40,6 +41,7 @@ impl Changes<'_> {
         {
             self.batch.push(record);
         }
+
         let fresh = std::mem::take(&mut self.shared.lock().fresh);
         if !fresh.is_empty() {
             self.chunks
@@ -75,6 +77,7 @@ impl Changes<'_> {
         if let Some(transaction) = self.transaction {
             self.lookup.wait_for(transaction.id).await?;
         }
+
         let today = hidden::layouts(
             self.lookup.connection().await?,
             self.capture,
@@ -111,17 +114,19 @@ impl Changes<'_> {
         Ok(())
     }
 
-    /// Returns whether it could be obeyed. The batch then has the backlog.
+    /// Obeys a signal, and returns whether that succeeded. If so, the batch has the record of the
+    /// backlog.
     fn obey_signal(&mut self, id: &str, signal: Result<Signal, Error>) -> bool {
         let captured = watch::captured(self.capture, &self.shared.lock().identity);
         let mut requested = Vec::new();
         let obeyed = signal.and_then(|signal| {
             self.chunks.change_backlog(|backlog| {
-                backlog
-                    .obey(signal, &captured)
-                    .map(|()| requested = backlog.whole_tables())
+                backlog.obey(signal, &captured)?;
+                requested = backlog.whole_tables();
+                Ok(())
             })
         });
+
         match obeyed.and_then(|()| self.store_news()) {
             Ok(()) => self.batch.push(self.chunks.record()),
             Err(error) => {
@@ -132,13 +137,15 @@ impl Changes<'_> {
                 return false;
             }
         }
+
         let capture = self.capture;
         self.store_identity(|identity| capture.resume_tables(identity, &requested));
         for followed in self.tables.values_mut() {
-            followed.is_stopped &= !followed
-                .table
-                .as_ref()
-                .is_some_and(|it| requested.contains(&it.relation.name));
+            if let Some(table) = &followed.table
+                && requested.contains(&table.relation.name)
+            {
+                followed.is_stopped = false;
+            }
         }
         true
     }
@@ -158,7 +165,8 @@ impl Changes<'_> {
         }
     }
 
-    /// A heartbeat needs no offset, since the slot advances without it.
+    /// Sends a heartbeat, and runs the heartbeat's statement. A heartbeat needs no offset, since
+    /// the slot advances without it.
     pub(super) async fn beat(&mut self) {
         const SUBJECT: &str = "heartbeat";
         let capture = self.capture;

@@ -8,6 +8,9 @@ use crate::engine::{Name, Op};
 
 /// PostgreSQL counts time from the year 2000.
 const EPOCH_US: i64 = 946_684_800_000_000;
+/// The bytes after a column's name in a `RowDescription`: its table, number, type, size, modifier
+/// and format.
+const COLUMN_DETAILS_BYTES: usize = 18;
 
 pub(super) enum Message {
     /// All transactions that committed before `lsn` were sent.
@@ -99,7 +102,7 @@ impl Relation {
     }
 
     pub(super) fn place_of(&self, column: &str) -> Option<usize> {
-        self.columns.iter().position(|it| it.name == column)
+        self.columns.iter().position(|known| known.name == column)
     }
 }
 
@@ -148,7 +151,11 @@ impl Row {
 /// Parses a `RowDescription`.
 pub(super) fn column_names(bytes: Bytes) -> Result<Vec<String>, Error> {
     Input(bytes)
-        .list(|input| input.name().filter(|_| input.skip(18).is_some()))
+        .list(|input| {
+            let name = input.name()?;
+            input.skip(COLUMN_DETAILS_BYTES)?;
+            Some(name)
+        })
         .ok_or_else(|| malformed(()))
 }
 
@@ -179,11 +186,15 @@ impl Input {
         let tag = self.byte()?;
         let lsn = self.long()?;
         if tag == b'k' {
+            // The server's time is skipped.
             return Some(Message::Keepalive {
                 lsn,
                 wants_reply: self.skip(8)?.byte()? == 1,
             });
         }
+
+        // This is `XLogData`. The end of the log and the server's time precede the message of
+        // `pgoutput`.
         Some(match self.skip(16)?.byte()? {
             b'B' => {
                 let commit_lsn = self.long()?;
@@ -202,6 +213,7 @@ impl Input {
                 name: self.name()?,
             },
             b'M' => {
+                // The flags are skipped.
                 let lsn = self.skip(1)?.long()?;
                 let prefix = self.name()?;
                 let size = self.int()?;
@@ -211,6 +223,7 @@ impl Input {
                     content: self.0.get(..size as usize)?.to_vec(),
                 }
             }
+            // The flags and the commit's own position are skipped.
             b'C' => Message::Commit {
                 end_lsn: self.skip(9)?.long()?,
             },
@@ -220,6 +233,7 @@ impl Input {
             b'D' => self.change(Op::Delete, lsn)?,
             b'T' => {
                 let count = self.int()?;
+                // The options, such as `CASCADE`, are skipped.
                 self.skip(1)?;
                 Message::Truncate {
                     lsn,
@@ -299,9 +313,11 @@ impl Input {
     }
 
     fn skip(&mut self, size: usize) -> Option<&mut Self> {
-        (size <= self.0.len())
-            .then(|| self.0.advance(size))
-            .map(|()| self)
+        if size > self.0.len() {
+            return None;
+        }
+        self.0.advance(size);
+        Some(self)
     }
 
     fn byte(&mut self) -> Option<u8> {

@@ -7,7 +7,8 @@ use klamm_connect_api::unstable::MapModel;
 
 use super::checkpoints::Commit;
 
-/// A record's place in the stream. Transactions arrive in commit order, and their changes in log order.
+/// A record's position in the stream. Transactions arrive in commit order, and their changes in log
+/// order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, PartialOrd)]
 pub(super) struct Position {
     pub(super) commit_lsn: i64,
@@ -53,6 +54,7 @@ impl Position {
                 MapModel::new(names.map(|name| ((*name).into(), Value::Null)).collect())
             })
         });
+
         let [commit_lsn, lsn, sequence] =
             [self.commit_lsn, self.lsn, self.sequence].map(Value::from);
         let [bare, with_time, with_previous, with_both] = &*MODELS;
@@ -102,12 +104,14 @@ impl Resume {
         if is_in_snapshot && !is_set("snapshot_completed") && !is_set("last_snapshot_record") {
             return None;
         }
+
         let lsn = number("lsn")?;
         let previous_lsn = number("lsn_commit");
         // An offset of a snapshot has the server's newest position, and not that of a change.
         let is_change = offset.get("snapshot").is_none()
             && matches!(text("messageType"), Some("INSERT" | "UPDATE" | "DELETE"));
         let changes = number("lsn_events_processed").unwrap_or(1);
+
         Some(Self {
             position: Position {
                 commit_lsn: previous_lsn.unwrap_or(0),

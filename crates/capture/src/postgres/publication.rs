@@ -42,6 +42,7 @@ pub(super) async fn read(
             || text(2).map_or(capture.publishes_roots, |flag| flag == "t"),
         ..Publication::default()
     };
+
     let operations = [
         (Op::Create, "insert"),
         (Op::Update, "update"),
@@ -51,10 +52,11 @@ pub(super) async fn read(
     for (index, (op, word)) in (4..).zip(operations) {
         // A truncate that is skipped is still needed, since it opens a gap.
         let is_needed = op == Op::Truncate || !capture.common.skips(op);
-        publication
-            .omitted
-            .extend((is_needed && text(index) == Some("f")).then_some(word));
+        if is_needed && text(index) == Some("f") {
+            publication.omitted.push(word);
+        }
     }
+
     let query = format!(
         "SELECT nspname, relname, c.oid, false, false, pg_partition_root(c.oid)::oid, false
          FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relpersistence = 'p' AND c.oid >= 16384
@@ -68,6 +70,7 @@ pub(super) async fn read(
          ORDER BY 4",
         publication.has_roots
     );
+
     let mut roots = BTreeSet::new();
     for row in connection.query(&query).await? {
         let id = row.text(2).parse().map_err(malformed)?;
@@ -83,6 +86,7 @@ pub(super) async fn read(
             publication.tables.insert(name_in(&row), table);
         }
     }
+
     // A table whose partitions have their own topics needs none.
     publication
         .tables
@@ -115,6 +119,7 @@ pub(super) async fn prepare(
     if is_new && !has_tables && !may_be_empty {
         return Err(Error::new(no_table(capture)));
     }
+
     if !is_new {
         return add_each(connection, capture, &missing).await.map(drop);
     }
@@ -194,6 +199,7 @@ pub(super) fn statement(
         return (!missing.is_empty())
             .then(|| format!("ALTER PUBLICATION {name} ADD TABLE {tables}"));
     }
+
     let tables = if missing.is_empty() {
         tables
     } else {
@@ -227,6 +233,7 @@ async fn review(
             publication.is_managed && !identity.tables.contains_key(name)
         }
     };
+
     let mut missing = Vec::new();
     let mut messages = Vec::new();
     for (name, flaw) in flaws::find(connection, capture, publication, is_wanted).await? {
@@ -243,7 +250,8 @@ async fn review(
     Ok((missing, messages))
 }
 
-/// A table that cannot be added gets a warning. Returns whether any was added.
+/// Adds the tables one by one, and returns whether any was added. A table that cannot be added gets
+/// a warning.
 async fn add_each(
     connection: &mut Connection,
     capture: &Capture,
@@ -278,6 +286,7 @@ pub(super) async fn set_full_identities(
         {
             continue;
         }
+
         let query = format!(
             "SELECT oid::regclass, {}, EXISTS (
                  SELECT FROM pg_publication_rel r WHERE to_jsonb(r) ->> 'prattrs' IS NOT NULL
@@ -319,19 +328,23 @@ pub(super) fn warn_of_unpublished(
     let unpublished = publication
         .tables
         .iter()
-        .filter(|(name, it)| !it.is_published && !identity.tables.contains_key(*name));
+        .filter(|(name, table)| !table.is_published && !identity.tables.contains_key(*name));
     let names: Vec<_> = unpublished
         .map(|((schema, table), _)| format!("{schema}.{table}"))
         .collect();
-    let advice = match publication.is_managed {
-        _ if publication.tables.is_empty() => {
-            return capture.warnings.set(SUBJECT, &no_table(capture));
-        }
-        _ if names.is_empty() => return capture.warnings.clear(SUBJECT),
-        true => "each joins once it is fit",
-        // Without a list, the publication alone chooses.
-        false if capture.common.tables.includes_all() => return capture.warnings.clear(SUBJECT),
-        false => "a partitioned one needs publish_via_partition_root",
+
+    if publication.tables.is_empty() {
+        return capture.warnings.set(SUBJECT, &no_table(capture));
+    }
+    // Without an include list, a publication that the user manages chooses the tables alone.
+    if names.is_empty() || (!publication.is_managed && capture.common.tables.includes_all()) {
+        return capture.warnings.clear(SUBJECT);
+    }
+
+    let advice = if publication.is_managed {
+        "each joins once it is fit"
+    } else {
+        "a partitioned one needs publish_via_partition_root"
     };
     let message = format!(
         "these tables are not in the publication and not captured ({advice}): {}",

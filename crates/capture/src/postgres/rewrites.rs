@@ -1,5 +1,5 @@
-//! Finds the statements that change or take existing rows, which PostgreSQL's stream leaves out, by comparing the
-//! catalog with its state at the last check. That state is an offset of its own.
+//! Finds the statements that change or remove existing rows, which PostgreSQL's stream leaves out.
+//! It compares the catalog with its state at the last check. That state is an offset of its own.
 //!
 //! `ALTER COLUMN TYPE` gives the table a new file, and so do `VACUUM FULL` and `TRUNCATE`. A column was rewritten only
 //! if its row in the catalog has changed too. With the same type as before, it must be the same transaction that has
@@ -80,7 +80,8 @@ enum Values {
     Changed,
 }
 
-/// Reads all in one statement, so that a rewrite shows as a whole. It takes no lock on any table.
+/// Reads everything in one statement, so that a rewrite shows as a whole. It takes no lock on any
+/// table.
 pub(super) async fn read(
     connection: &mut Connection,
     publication: &Publication,
@@ -103,6 +104,7 @@ pub(super) async fn read(
          UNION ALL
          SELECT 'label', 0::oid, oid, json_build_array(enumtypid::int8, hashname(enumlabel)) FROM pg_enum"
     );
+
     let mut storage = Storage::default();
     for row in connection.query(&query).await? {
         let table = row.text(1).parse().map_err(malformed)?;
@@ -150,6 +152,7 @@ impl Rewrites {
         else {
             return Ok(Self::default());
         };
+
         let known = unpack(text).ok_or_else(|| {
             Error::halt("the stored state of rewrites is malformed; remove that offset")
         })?;
@@ -164,6 +167,7 @@ impl Rewrites {
         if now == self.known {
             return;
         }
+
         let is_renamed = |(id, label): &(&u32, &Label)| {
             self.known.labels.get(id).is_some_and(|old| old != *label)
         };
@@ -173,6 +177,7 @@ impl Rewrites {
                 .filter(is_renamed)
                 .map(|(_, label)| label.type_id),
         );
+
         for (name, chosen) in &publication.tables {
             if let Some((old, new)) = self
                 .known
@@ -184,16 +189,19 @@ impl Rewrites {
                 compare(capture, name, old, new, &renamed);
             }
         }
-        (self.known, self.is_unstored) = (now, true);
+
+        self.known = now;
+        self.is_unstored = true;
     }
 
     /// Returns the record that stores the state, if that has changed. The gaps must be taken after it, and sent before.
     pub(super) fn record(&mut self, capture: &Capture) -> Option<SourceRecord> {
-        let mut text = Some(std::mem::take(&mut self.is_unstored).then(|| pack(&self.known))?);
-        if text
-            .take_if(|text| text.len() > DEFINITIONS_BYTES_MAX)
-            .is_some()
-        {
+        if !std::mem::take(&mut self.is_unstored) {
+            return None;
+        }
+
+        let text = Some(pack(&self.known)).filter(|text| text.len() <= DEFINITIONS_BYTES_MAX);
+        if text.is_none() {
             let message = "the columns of the tables are too many to store, so an ALTER TABLE that changes values goes \
                            unnoticed while the task is stopped; divide the tables among connectors";
             capture.warnings.set(PART, message);
@@ -205,7 +213,8 @@ impl Rewrites {
     }
 }
 
-/// `renamed` are the enums of which a label was renamed.
+/// Opens the gaps between two states of a table. `renamed` are the enums of which a label was
+/// renamed.
 fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, renamed: &[u32]) {
     let common = &capture.common;
     let dotted = format!("{schema}.{table}");
@@ -215,12 +224,14 @@ fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, 
             "a partition was dropped or detached, and its rows have no delete events",
         );
     }
+
     let is_new = |(id, file): &(&u32, &File)| {
         old.files
             .get(id)
             .is_some_and(|old| old.number != file.number)
     };
     let writers = Vec::from_iter(new.files.iter().filter(is_new).map(|(_, file)| file.writer));
+
     let mut changed = Vec::new();
     let mut rewritten = Vec::new();
     for (number, column) in &new.columns {
@@ -235,19 +246,20 @@ fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, 
         } else {
             column.since(old.columns.get(number), &writers)
         };
+
         if values != Values::Kept
             && common
                 .includes_column(schema, table, &column.name)
                 .unwrap_or(true)
         {
             if values == Values::Changed {
-                &mut changed
+                changed.push(column.name.clone());
             } else {
-                &mut rewritten
+                rewritten.push(column.name.clone());
             }
-            .push(column.name.clone());
         }
     }
+
     common
         .coverage
         .note_changed_values(&dotted, &jiff::Timestamp::now().to_string(), &changed);
@@ -264,7 +276,8 @@ fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, 
 }
 
 impl Column {
-    /// `writers` are the transactions behind the table's new files.
+    /// Returns what has happened to the column's values since `old`, which is `None` for a new
+    /// column. `writers` are the transactions that wrote the table's new files.
     fn since(&self, old: Option<&Self>, writers: &[u32]) -> Values {
         let Some(old) = old else {
             return match writers {
@@ -278,6 +291,7 @@ impl Column {
         if writers.is_empty() || self.writer == old.writer {
             return Values::Kept;
         }
+
         let is_explained = if (self.type_id, self.modifier) == (old.type_id, old.modifier) {
             !writers.contains(&self.writer)
                 || self.name != old.name

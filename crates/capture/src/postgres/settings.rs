@@ -31,7 +31,8 @@ pub(super) struct Capture {
 pub(super) enum PublicationMode {
     /// The chosen tables are added to it.
     Filtered,
-    /// The same if Klamm has made it. `FOR ALL TABLES` would make PostgreSQL refuse updates of tables without a key.
+    /// Like `Filtered`, if Klamm has created the publication. `FOR ALL TABLES` would make
+    /// PostgreSQL refuse updates of tables without a key.
     AllTables,
     /// It is made empty, and left to the user.
     NoTables,
@@ -72,6 +73,7 @@ impl Capture {
             choice("publication.autocreate.mode", values)
                 .doc("filtered adds the chosen tables to the publication.")
         };
+
         let shared = Server::config()
             .and(Common::basic_config("SCHEMA"))
             .and(Filter::config("schema", "SCHEMA"))
@@ -90,6 +92,7 @@ impl Capture {
                 choice("array.handling.mode", &["array", "string"])
                     .doc("string keeps arrays as PostgreSQL prints them."),
             );
+
         let slot = Setting::string("slot.name");
         let publication = Setting::string("publication.name");
         match style {
@@ -163,6 +166,7 @@ impl Capture {
         } else {
             config.clone()
         };
+
         let is_forbidden = |c: char| !matches!(c, 'a'..='z' | '0'..='9' | '_');
         let connector = config
             .get::<Option<String>>("name")?
@@ -176,6 +180,7 @@ impl Capture {
                 "slot.name must have 1 to 63 lower-case letters, digits or underscores, unlike {slot}"
             )));
         }
+
         Ok(Self {
             common: Common::new(config, "postgresql", style)?,
             server: Server::new(config, style)?,
@@ -249,7 +254,8 @@ impl Capture {
             .refuse(&format!("{schema}.{table}"), &error.to_string())
     }
 
-    /// Lets stopped tables go on. The copies of a replaced one keep the rows that it has lost, which is a gap.
+    /// Resumes stopped tables. The copies of a replaced table keep the rows that it has lost, which
+    /// is a gap.
     pub(super) fn resume_tables(&self, identity: &mut Identity, names: &[Name]) {
         for (schema, table) in names.iter().filter(|name| identity.is_lost(name)) {
             let reason = "it was stopped, and the rows that were deleted meanwhile have no events";

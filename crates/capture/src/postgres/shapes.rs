@@ -80,7 +80,7 @@ impl Shape {
                 .field("radius", Schema::float64()),
             Self::Line => (["a", "b", "c"].into_iter()).fold(
                 geometric("Line", "Geometry (LINE)").optional(),
-                |it, name| it.field(name, Schema::float64()),
+                |schema, name| schema.field(name, Schema::float64()),
             ),
             Self::Vector => vector(Schema::float64(), "DoubleVector"),
             Self::HalfVector => vector(Schema::float32(), "FloatVector"),
@@ -105,9 +105,12 @@ impl Shape {
         let structure = |values| Some(Struct::from_values(&self.schema(), values).into());
         let labelled = |kind, wkb: Vec<u8>, closed: Option<bool>| {
             let mut labels = Map::from([("type", Value::String(kind))]);
-            closed.map(|is_closed| labels.insert("closed", is_closed.to_string()));
+            if let Some(is_closed) = closed {
+                labels.insert("closed", is_closed.to_string());
+            }
             structure(vec![wkb.into(), Value::Null, labels.into()])
         };
+
         if let Self::Geometry | Self::Geography = self {
             let wkb = from_hex(text)?;
             let srid = srid(&wkb)?;
@@ -119,6 +122,7 @@ impl Shape {
                     .collect(),
             );
         }
+
         let parts = text
             .split(|c| "()[]{}<>,:/".contains(c))
             .filter(|part| !part.is_empty());
@@ -154,7 +158,7 @@ impl Shape {
             (Self::HalfVector, _) => Some(Value::Array(
                 numbers
                     .into_iter()
-                    .map(|it| Value::from(it as f32))
+                    .map(|number| Value::from(number as f32))
                     .collect(),
             )),
             (Self::SparseVector, [pairs @ .., dimensions]) => {
@@ -205,6 +209,8 @@ fn wkb(kind: u32, coordinates: &[f64]) -> Vec<u8> {
         WKB_LINE => &[kind, points],
         _ => &[kind, 1, points],
     };
+
+    // The first byte says that the numbers are little-endian.
     let head = [1]
         .into_iter()
         .chain(counts.iter().flat_map(|count| count.to_le_bytes()));

@@ -40,20 +40,23 @@ pub(super) async fn take_alone(
     if Resume::from_offset(&offset).is_some() {
         return Ok(());
     }
+
     let mut connection = Connection::open(&capture.server, false).await?;
     connection
         .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
         .await?;
+
     let mut hidden = Hidden::load(capture, context).await?;
     if hidden.is_needed(capture) {
         let published = catalog::published(&mut connection, capture, None).await?;
-        let ids = Vec::from_iter(published.iter().map(|it| it.relation.id));
+        let ids = Vec::from_iter(published.iter().map(|table| table.relation.id));
         hidden.check_all(
             capture,
             &hidden::layouts(&mut connection, capture, &ids).await?,
         )?;
         outbox.send(Vec::from_iter(hidden.record(capture))).await?;
     }
+
     take(
         capture,
         &mut connection,
@@ -67,7 +70,8 @@ pub(super) async fn take_alone(
     Ok(())
 }
 
-/// Goes on after the offset `stored`. A table that the settings say to stop is noted in `identity`.
+/// Takes the snapshot, continuing after the offset `stored`. A table that the settings say to stop
+/// is noted in `identity`.
 pub(super) async fn take(
     capture: &Capture,
     connection: &mut Connection,
@@ -88,19 +92,26 @@ pub(super) async fn take(
             .filter(|_| is_same_order)
             .unwrap_or_default()
     };
+
     let rank =
         |(schema, table): &Name| order.and_then(|_| filter.rank(&format!("{schema}.{table}")));
     let mut sources = Vec::new();
     let mut tables = Vec::new();
     let mut published = catalog::published(connection, capture, None).await?;
-    published.sort_by_cached_key(|it| (rank(&it.relation.name), qualified(&it.relation.name)));
-    let is_done = |it: &Published| {
-        order.is_none() && qualified(&it.relation.name).as_str() < text("snapshot_table")
+    published.sort_by_cached_key(|source| {
+        (
+            rank(&source.relation.name),
+            qualified(&source.relation.name),
+        )
+    });
+    let is_done = |source: &Published| {
+        order.is_none() && qualified(&source.relation.name).as_str() < text("snapshot_table")
     };
     let current = published
         .iter()
-        .position(|it| qualified(&it.relation.name) == text("snapshot_table"));
+        .position(|source| qualified(&source.relation.name) == text("snapshot_table"));
     let done = current.unwrap_or_else(|| published.partition_point(is_done));
+
     for source in published.into_iter().skip(done) {
         let name = &source.relation.name;
         let quoted = qualified(&source.relation.name);
@@ -115,6 +126,7 @@ pub(super) async fn take(
             sources.push(source);
         }
     }
+
     let next = connection
         .query("SELECT pg_snapshot_xmax(pg_current_snapshot()), pg_backend_pid()")
         .await?
@@ -132,6 +144,7 @@ pub(super) async fn take(
         records: Vec::new(),
         batch: Batch::default(),
     };
+
     let mut phase = if text("snapshot_table").is_empty() {
         Phase::First
     } else {
@@ -143,8 +156,10 @@ pub(super) async fn take(
         let after: Option<Vec<String>> = serde_json::from_str(text("snapshot_key"))
             .ok()
             .filter(|_| name == text("snapshot_table"));
+
         tracing::info!(target: "klamm_connectors::postgres::snapshot", "reading the existing rows of {name}");
-        // A query of the user's has its own order, and a hidden key is not stored. Both begin again after a restart.
+        // A user's query has its own order, and a hidden key is not stored. Such a table starts
+        // again after a restart.
         let is_hidden = |column: &String| {
             capture
                 .common
@@ -153,12 +168,13 @@ pub(super) async fn take(
         let is_by_key = !source.is_query && !source.description.order().iter().any(is_hidden);
         let after = after.unwrap_or_default();
         let select = source.select(table, None, is_by_key.then_some(&after));
+
         let failed = format!("could not read {name}");
         connection.start(&select).await?;
         while let Some(row) = connection
             .next_row()
             .await
-            .map_err(|it| Error::new(&failed).caused_by(it))?
+            .map_err(|error| Error::new(&failed).caused_by(error))?
         {
             snapshot.push(Held {
                 table: index,
@@ -170,12 +186,13 @@ pub(super) async fn take(
                 stall::send(outbox, snapshot.batch.take(), blocking(capture, session)).await?;
             }
         }
-        phase = if phase == Phase::First {
-            phase
-        } else {
-            Phase::FirstInTable
-        };
+
+        // `First` stays until the snapshot has had a row.
+        if phase != Phase::First {
+            phase = Phase::FirstInTable;
+        }
     }
+
     snapshot.finish()?;
     stall::send(outbox, snapshot.batch.take(), blocking(capture, session)).await
 }
@@ -185,7 +202,7 @@ async fn blocking(capture: &Capture, session: i32) {
     loop {
         tokio::time::sleep(stall::PROBE_INTERVAL).await;
         let found = is_blocking(capture, session).await;
-        if found.unwrap_or_else(|error| error.chain().any(|it| it.class() == SHUTTING_DOWN)) {
+        if found.unwrap_or_else(|error| error.chain().any(|cause| cause.class() == SHUTTING_DOWN)) {
             return;
         }
     }
@@ -207,7 +224,7 @@ struct Snapshot<'s> {
     origin: Origin<'s>,
     /// With the models of their offsets.
     tables: Vec<(Table<'s>, MapModel)>,
-    /// The newest row, whose event has to say whether it is the last.
+    /// The newest row. It is held back, since its event has to say whether it is the last.
     held: Option<Held>,
     records: Vec<SourceRecord>,
     batch: Batch,
@@ -220,6 +237,7 @@ struct Held {
 }
 
 impl Snapshot<'_> {
+    /// Holds this row back, and emits the one before it.
     fn push(&mut self, next: Held) -> Result<(), Error> {
         let table = next.table;
         match self.held.replace(next) {
@@ -259,6 +277,7 @@ impl Snapshot<'_> {
         if self.identity.stopped.contains_key(&table.relation.name) {
             return Ok(());
         }
+
         let key = row.split_texts(table.relation.columns.len());
         let origin = Origin {
             phase,
@@ -271,6 +290,7 @@ impl Snapshot<'_> {
             watch::warn_of_stopped(self.capture, self.identity);
             self.batch.push(self.capture.identity_record(self.identity));
         }
+
         let Some(record) = self.records.pop() else {
             return Ok(());
         };

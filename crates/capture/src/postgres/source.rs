@@ -41,7 +41,7 @@ static DEBEZIUM: LazyLock<Schema> = LazyLock::new(|| {
         .field("origin_lsn", Schema::int64().optional())
 });
 
-/// An event's place in the database's history.
+/// An event's position in the database's history.
 #[derive(Clone, Copy)]
 pub(super) struct Origin<'o> {
     pub(super) lsn: i64,
@@ -88,6 +88,7 @@ pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_
     let common = &capture.common;
     let database = capture.server.database.as_str();
     let lsn = Some(lsn).filter(|_| phase != Phase::Incremental);
+
     if !capture.is_debezium() {
         let snapshot = if phase == Phase::Stream {
             "false"
@@ -110,12 +111,14 @@ pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_
             .chain(numbers.map(Value::from));
         return Struct::from_values(&RELEASED, values.collect());
     }
+
     let mut sequence = String::with_capacity(48);
     let _ = match (previous_lsn, lsn) {
         (Some(previous), Some(lsn)) => write!(sequence, "[\"{previous}\",\"{lsn}\"]"),
         (None, Some(lsn)) => write!(sequence, "[null,\"{lsn}\"]"),
         (_, None) => write!(sequence, "[null,null]"),
     };
+
     let mut values = source_values(common, time_us, phase, database, sequence.into());
     values.extend([
         schema.as_str().into(),
@@ -149,6 +152,7 @@ pub(super) fn message(
         .field("source", DEBEZIUM.clone())
         .field("transaction", TRANSACTION_BLOCK.clone())
         .field("message", body.clone());
+
     let values = vec![
         "m".into(),
         jiff::Timestamp::now().as_millisecond().into(),

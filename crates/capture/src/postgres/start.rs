@@ -22,7 +22,7 @@ pub(super) struct Start {
     pub(super) resume: Resume,
     pub(super) backlog: Backlog,
     pub(super) slot_lsn: i64,
-    /// The offset from which a snapshot goes on, if one is due.
+    /// The offset from which a snapshot continues, if one is due.
     pub(super) snapshot: Option<Map>,
     /// The server's major version.
     pub(super) version: u32,
@@ -35,13 +35,14 @@ pub(super) async fn run(
     outbox: &mut Outbox,
 ) -> Result<Start, Error> {
     let common = &capture.common;
-    // The slot is read before the offsets, or a predecessor's last confirmation could look like a stranger's.
+    // The slot is read before the offsets. Otherwise the previous task's last confirmation could
+    // look like that of another client.
     let mut slot = catalog::slot(connection, &capture.slot).await?;
     let mut offset = context.offset(&common.partition()).await?;
     let malformed = || capture.halt("the stored identity is malformed");
     let stored = context.offset(&common.partition_of(Identity::PART)).await?;
     let mut stored = stored
-        .map(|it| Identity::from_offset(&it).ok_or_else(malformed))
+        .map(|identity| Identity::from_offset(&identity).ok_or_else(malformed))
         .transpose()?;
     let system = catalog::system(connection).await?;
     let found = publication::read(connection, capture).await?;
@@ -58,6 +59,7 @@ pub(super) async fn run(
         if capture.snapshot_mode != SnapshotMode::WhenNeeded {
             return Err(capture.halt(&reason));
         }
+
         let reason = format!(
             "{reason}; all tables are read again, but sinks keep the rows that were deleted"
         );
@@ -67,20 +69,23 @@ pub(super) async fn run(
                 .query(&format!("DROP_REPLICATION_SLOT \"{}\"", capture.slot))
                 .await?;
         }
-        (offset, stored) = (None, None);
+        offset = None;
+        stored = None;
         records.push(SourceRecord::offset_only(
             common.partition(),
             snapshot::beginning(),
         ));
     }
+
     let is_new = offset.is_none() && stored.is_none();
     if is_new {
         check_leftovers(capture, slot.as_ref(), &found)?;
     }
-    // A slot that has stayed still has the deletes.
+    // A slot that has survived the reset of the offsets still has the deletes.
     if is_new && slot.is_none() {
         common.coverage.note_beginning();
     }
+
     let (mut identity, fresh) =
         identify(capture, connection, system, found, stored.clone(), is_new).await?;
     for name @ (schema, table) in &fresh {
@@ -91,6 +96,7 @@ pub(super) async fn run(
             common.coverage.note_inclusion(&format!("{schema}.{table}"));
         }
     }
+
     let prepared = publication::read(connection, capture).await?;
     // Without an identity, the stored state may be that of another server.
     let mut rewrites = if stored.is_some() {
@@ -104,6 +110,7 @@ pub(super) async fn run(
         rewrites::read(connection, &prepared).await?,
     );
     records.extend(rewrites.record(capture));
+
     let mut hidden = Hidden::load(capture, context).await?;
     if hidden.is_needed(capture) {
         let ids = prepared.published_ids();
@@ -116,12 +123,14 @@ pub(super) async fn run(
         stored_backlog.as_ref(),
         offset.as_ref().filter(|_| stored_backlog.is_none()),
     )?;
+
     let resume = offset.as_ref().and_then(Resume::from_offset);
     let snapshot = match capture.snapshot_mode {
         SnapshotMode::NoData => None,
         _ if resume.is_none() => Some(offset.unwrap_or_default()),
         mode => (mode == SnapshotMode::Always).then(Map::new),
     };
+
     let before = backlog.clone();
     plan(
         capture,
@@ -131,9 +140,9 @@ pub(super) async fn run(
         is_new && snapshot.is_some(),
     )?;
     // The jobs go first: once the identity has a table, it is no longer new.
-    records.extend(
-        (backlog != before || backlog.jobs().next().is_some()).then(|| backlog.record(common)),
-    );
+    if backlog != before || backlog.jobs().next().is_some() {
+        records.push(backlog.record(common));
+    }
 
     let version = catalog::version(connection).await?;
     let slot_lsn = begin(capture, connection, slot, version).await?;
@@ -143,10 +152,14 @@ pub(super) async fn run(
                        means missing changes if the slot was made again";
         capture.warnings.set("slot", message);
     }
+
     identity.confirmed_lsn = identity.confirmed_lsn.max(slot_lsn);
-    // An unchanged identity is not written, since a predecessor may still have the slot and a newer position.
-    records
-        .extend((stored.as_ref() != Some(&identity)).then(|| capture.identity_record(&identity)));
+    // An unchanged identity is not written, since the previous task may still have the slot and a
+    // newer position.
+    if stored.as_ref() != Some(&identity) {
+        records.push(capture.identity_record(&identity));
+    }
+    // The gaps must be stored before the offsets that pass them.
     records.splice(..0, common.coverage.take_record());
     outbox.send(records).await?;
     Ok(Start {
@@ -161,7 +174,7 @@ pub(super) async fn run(
     })
 }
 
-/// Returns why the stream cannot go on from the stored offsets.
+/// Returns why the stream cannot continue from the stored offsets.
 fn verify(
     capture: &Capture,
     system: &System,
@@ -225,19 +238,26 @@ async fn identify(
         slot: capture.slot.clone(),
         ..stored.unwrap_or_default()
     };
+
     membership::note_gaps(capture, &identity, &found);
     let mut fresh = identity.adopt_tables(&found, |name| capture.may_follow(name));
     // Offsets without an identity belong to the tables that are published.
-    fresh.retain(|_| is_known);
+    if !is_known {
+        fresh.clear();
+    }
+
     publication::set_full_identities(connection, capture, &found).await?;
     publication::prepare(connection, capture, &found, &identity, is_new).await?;
     let prepared = publication::read(connection, capture).await?;
     identity.publication_id = prepared
         .id
         .ok_or_else(|| Error::new("the publication was dropped just now"))?;
+
     membership::note_gaps(capture, &identity, &prepared);
     fresh.extend(identity.adopt_tables(&prepared, |name| capture.may_follow(name)));
-    fresh.retain(|_| !is_new);
+    if is_new {
+        fresh.clear();
+    }
     Ok((identity, fresh))
 }
 
@@ -259,6 +279,7 @@ fn plan(
         );
         capture.warnings.set("new tables", &message);
     }
+
     match backlog.obey_settings(
         &capture.common.requests,
         &watch::captured(capture, identity),
@@ -293,12 +314,14 @@ async fn begin(
             .query(&format!("ALTER_REPLICATION_SLOT \"{name}\" (FAILOVER)"))
             .await?;
     }
+
     connection
         .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
         .await?;
     if let Some(slot) = slot {
         return Ok(slot.confirmed_lsn);
     }
+
     let options = if fails_over {
         "(SNAPSHOT 'use', FAILOVER)"
     } else {

@@ -54,6 +54,7 @@ impl<'c> Stream<'c> {
     /// Keeps `is_stalled` true while the worker takes no records, so that the stream is not read.
     pub(super) async fn run(mut self, version: u32, is_stalled: &AtomicBool) -> Result<(), Error> {
         self.start(version).await?;
+
         let mut ticks = interval(STATUS_INTERVAL);
         let mut active = Instant::now();
         let mut announcements = interval(ANNOUNCE_INTERVAL);
@@ -64,6 +65,7 @@ impl<'c> Stream<'c> {
                 .unwrap_or(REQUEST_TIMEOUT),
         );
         let has_heartbeats = self.capture.common.heartbeat_interval.is_some();
+
         loop {
             let has_room = self.changes.batch.has_room();
             tokio::select! {
@@ -117,6 +119,7 @@ impl<'c> Stream<'c> {
             ""
         };
         let options = format!("proto_version '1', publication_names '{publication}'{messages}");
+
         self.connection
             .query(&format!(
                 "START_REPLICATION SLOT \"{slot}\" LOGICAL {start} ({options})"
@@ -152,6 +155,7 @@ impl<'c> Stream<'c> {
             Message::Commit { end_lsn } => self.checkpoints.on_commit(end_lsn),
             _ => {}
         }
+
         self.changes.handle(message).await?;
         if may_close {
             self.changes.close_window(self.checkpoints.received_lsn());
@@ -159,7 +163,8 @@ impl<'c> Stream<'c> {
         Ok(())
     }
 
-    /// The stream rests meanwhile, but must still answer.
+    /// Reads a chunk of a snapshot. The stream is not read meanwhile, but the server must still get
+    /// status updates.
     async fn read_chunk(&mut self) -> Result<(), Error> {
         let received_lsn = self.checkpoints.received_lsn();
         {
@@ -178,7 +183,8 @@ impl<'c> Stream<'c> {
         self.report(true).await
     }
 
-    /// Quiet tables have no commits that would say how far the stream has come.
+    /// Updates the gauges from the end of the log, since quiet tables have no commits that show the
+    /// stream's progress.
     fn note_progress(&self) {
         let received_lsn = self.checkpoints.received_lsn();
         let watched = &mut *self.changes.shared.lock();
@@ -203,6 +209,7 @@ impl<'c> Stream<'c> {
         Ok(())
     }
 
+    /// Sends a status update. It confirms a newly stored position first, and then withdraws it.
     async fn report(&mut self, wants_reply: bool) -> Result<(), Error> {
         let lsn = self.checkpoints.confirm(self.outbox.stored());
         let mut updates = Vec::new();

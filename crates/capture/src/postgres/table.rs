@@ -41,6 +41,7 @@ impl<'c> Table<'c> {
         let name = format!("{}.{}", relation.name.0, relation.name.1);
         let common = &capture.common;
         let primary_key = primary_key(capture, &relation, description, earlier);
+
         let mut columns = Vec::new();
         let mut parsers = Vec::new();
         for (index, column) in relation.columns.iter().enumerate() {
@@ -59,6 +60,7 @@ impl<'c> Table<'c> {
             columns.push(described);
             parsers.push(parser);
         }
+
         let events = engine::Table::new(
             common,
             &relation.name,
@@ -67,8 +69,11 @@ impl<'c> Table<'c> {
             source::schema(capture),
         )?;
         for (index, parser) in parsers.iter_mut().enumerate() {
-            parser.take_if(|_| !events.wants(index));
+            if !events.wants(index) {
+                *parser = None;
+            }
         }
+
         let has_identity = relation.columns.iter().any(|column| column.is_key);
         if has_identity
             && events
@@ -81,6 +86,7 @@ impl<'c> Table<'c> {
             );
             capture.warnings.set(&format!("key of {name}"), &message);
         }
+
         Ok(Self {
             capture,
             relation,
@@ -111,7 +117,7 @@ impl<'c> Table<'c> {
             *cell == Cell::Unchanged
                 && parser
                     .as_ref()
-                    .is_some_and(|it| self.placeholder(it).is_null())
+                    .is_some_and(|parser| self.placeholder(parser).is_null())
         })
     }
 
@@ -245,6 +251,7 @@ impl<'c> Table<'c> {
             let Some(Parser::Debezium(form)) = &self.parsers[index] else {
                 continue;
             };
+
             if let Some(value) = before
                 .as_mut()
                 .map(|row| &mut row[index])
@@ -256,14 +263,17 @@ impl<'c> Table<'c> {
                     .cloned()
                     .unwrap_or_else(|| defaults::zero(form, self.capture));
             }
+
             if [&*before, &*after]
                 .into_iter()
                 .flatten()
                 .any(|row| row[index].is_null())
             {
-                (column.schema, is_relaxed) = (Some(schema.clone().optional()), true);
+                column.schema = Some(schema.clone().optional());
+                is_relaxed = true;
             }
         }
+
         if is_relaxed {
             let common = &self.capture.common;
             let source = source::schema(self.capture);
@@ -285,7 +295,8 @@ impl<'c> Table<'c> {
         }
     }
 
-    /// The value stays in the log even after its row is corrected, so only a setting gets the stream past it.
+    /// Handles a value that its schema cannot express. The value stays in the log even after its
+    /// row is corrected, so only a setting gets the stream past it.
     fn inexpressible(
         &self,
         index: usize,
@@ -302,6 +313,7 @@ impl<'c> Table<'c> {
             self.capture.warnings.set(&column, &message);
             return Ok(Value::Null);
         }
+
         let instead = if is_key {
             ""
         } else {
@@ -342,17 +354,19 @@ fn describe(
             Some(Parser::Released(kind)),
         );
     }
+
     let attribute = description
         .attributes
         .iter()
-        .find(|it| it.column.name == column.name);
+        .find(|attribute| attribute.column.name == column.name);
     // A default belongs to the type that the column has today.
     let default = attribute
-        .filter(|it| it.column.type_id == column.type_id)
-        .and_then(|it| it.default.as_deref());
+        .filter(|attribute| attribute.column.type_id == column.type_id)
+        .and_then(|attribute| attribute.default.as_deref());
     let (mut described, form) = description.types.describe(column, default, capture);
+
     if let Some(form) = &form {
-        let is_required = attribute.map_or(is_key, |it| it.is_required);
+        let is_required = attribute.map_or(is_key, |attribute| attribute.is_required);
         let schema = form.schema(capture);
         let schema = if is_required {
             schema
@@ -369,9 +383,11 @@ fn describe(
     (described, form.map(Parser::Debezium))
 }
 
-/// Returns the places of the key's columns: in the table's order under the short name, and else in the index's.
+/// Returns the indexes of the key's columns: in the table's order under the short name, and else in
+/// the order of the key's index.
 ///
-/// The stream marks the columns of the replica identity as it was at the time, so they count more than the catalog.
+/// The stream marks the columns of the replica identity as it was at the time, so these marks
+/// override the catalog.
 fn primary_key(
     capture: &Capture,
     relation: &Relation,
@@ -384,6 +400,7 @@ fn primary_key(
             .map(|name| relation.place_of(name))
             .collect::<Option<Vec<_>>>()
     };
+
     let mut marked =
         Vec::from_iter((0..relation.columns.len()).filter(|at| relation.columns[*at].is_key));
     let listed = match description {
@@ -392,14 +409,22 @@ fn primary_key(
         _ if !description.order().is_empty() => description.order(),
         _ => &description.unique,
     };
+
     // A table that was dropped keeps its last key.
     let earlier = earlier.filter(|_| description.attributes.is_empty());
-    let earlier = earlier
-        .map(|it| Vec::from_iter(it.primary_key.iter().map(|at| it.columns[*at].name.clone())));
+    let earlier = earlier.map(|table| {
+        Vec::from_iter(
+            table
+                .primary_key
+                .iter()
+                .map(|at| table.columns[*at].name.clone()),
+        )
+    });
     let mut listed = places(earlier.as_deref().unwrap_or(listed)).unwrap_or_default();
     let is_in_index = relation.identity == b'i'
         && !listed.is_empty()
         && listed.iter().all(|at| marked.contains(at));
+
     if !capture.is_debezium() {
         listed.sort_unstable();
         return if relation.has_full_identity() {
@@ -408,6 +433,7 @@ fn primary_key(
             marked
         };
     }
+
     if relation.has_full_identity() || marked.is_empty() || is_in_index {
         return listed;
     }

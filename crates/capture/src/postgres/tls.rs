@@ -44,9 +44,10 @@ impl Tls {
             Ok::<_, Error>(
                 config
                     .get::<Option<String>>(name)?
-                    .filter(|it| !it.is_empty()),
+                    .filter(|text| !text.is_empty()),
             )
         };
+
         let is_local = host == "localhost"
             || host
                 .parse::<IpAddr>()
@@ -59,6 +60,7 @@ impl Tls {
             None | Some("disable") => return Ok(None),
             Some(mode) => mode,
         };
+
         let checks_name = if mode == "verify-full" { "https" } else { "" };
         let mut settings =
             SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", checks_name)]);
@@ -66,6 +68,7 @@ impl Tls {
             settings.set("ssl.truststore.type", "PEM");
             settings.set("ssl.truststore.location", file);
         }
+
         for (name, own, label) in [
             (
                 "ssl.keystore.certificate.chain",
@@ -94,6 +97,7 @@ impl Tls {
         if let Some(password) = text("database.sslpassword")? {
             settings.set("ssl.key.password", &password);
         }
+
         let connector = TlsConnector::new(&settings).map_err(|error| error.reason);
         Ok(Some(Self {
             connector: connector

@@ -33,6 +33,7 @@ pub(super) async fn look_up(
         return Ok(());
     };
     lookup.wait_for(transaction).await?;
+
     let mut gaps: Vec<Gap<'_>> = (relation.columns.iter().zip(&mut new.0))
         .filter(|(_, cell)| **cell == Cell::Unchanged)
         .map(|(column, cell)| (column.name.as_str(), cell))
@@ -40,6 +41,7 @@ pub(super) async fn look_up(
     if fill(lookup, &qualified(&relation.name), &condition, &mut gaps).await? {
         return Ok(());
     }
+
     // The table has changed since the update. Its other columns are still there, perhaps under another name.
     let query = format!(
         "SELECT attrelid::regclass, attname FROM pg_attribute WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped",
@@ -50,6 +52,7 @@ pub(super) async fn look_up(
     if let Some(row) = present.first() {
         fill(lookup, row.text(0), &condition, &mut gaps).await?;
     }
+
     if new.has_gaps() {
         tracing::warn!(
             target: "klamm_connectors::postgres::toast",
@@ -78,9 +81,9 @@ async fn fill(
     match lookup.connection().await?.query(&query).await {
         Ok(rows) => {
             let found = rows.into_iter().flat_map(|row| row.0);
-            gaps.iter_mut()
-                .zip(found)
-                .for_each(|((_, gap), found)| **gap = found);
+            for ((_, gap), cell) in gaps.iter_mut().zip(found) {
+                **gap = cell;
+            }
             Ok(true)
         }
         Err(error) if error.class() == UNDEFINED => Ok(false),
@@ -93,6 +96,7 @@ fn condition(relation: &Relation, row: &Row) -> Option<String> {
     if !row.has_gaps() || relation.has_full_identity() {
         return None;
     }
+
     let key = relation
         .columns
         .iter()

@@ -12,7 +12,7 @@ use super::settings::Capture;
 use super::shapes::Shape;
 use crate::engine::{Column, logical};
 
-/// The ids below belong to PostgreSQL's own types.
+/// Lower ids belong to PostgreSQL's own types.
 const FIRST_USER_ID: u32 = 16384;
 const RANGES: [&str; 6] = [
     "int4range",
@@ -25,13 +25,13 @@ const RANGES: [&str; 6] = [
 
 #[derive(Default, PartialEq)]
 pub(super) struct Types {
-    by_id: BTreeMap<u32, Entry>,
+    by_id: BTreeMap<u32, CatalogType>,
     /// The digits after the point of `money`, which depend on the server's locale.
     money_scale: i32,
 }
 
 #[derive(PartialEq)]
-struct Entry {
+struct CatalogType {
     name: String,
     /// A domain's type, with its modifier.
     base: Option<(u32, i32)>,
@@ -55,10 +55,11 @@ impl Types {
                  scale(0::money::numeric)
              FROM wanted JOIN pg_type t ON t.oid = id"
         );
+
         let mut types = Self::default();
         for row in connection.query(&query).await? {
             let base = row.text(3).parse().ok().zip(row.text(4).parse().ok());
-            let entry = Entry {
+            let entry = CatalogType {
                 name: row.text(1).to_owned(),
                 base: base.filter(|_| row.text(2) == "d"),
                 item: row.text(5).parse().ok(),
@@ -91,6 +92,7 @@ impl Types {
             "int8" if is_counted => "bigserial",
             name => name,
         };
+
         let (id, modifier) = self.root(column.type_id, column.modifier);
         let root = self
             .by_id
@@ -113,7 +115,10 @@ impl Types {
             let Some((base, own)) = self.by_id.get(&id).and_then(|entry| entry.base) else {
                 break;
             };
-            (id, modifier) = (base, if modifier < 0 { own } else { modifier });
+            id = base;
+            if modifier < 0 {
+                modifier = own;
+            }
         }
         (id, modifier)
     }
@@ -125,6 +130,7 @@ impl Types {
         if capture.types.has_text_arrays {
             return Some(Form::Text(Schema::string()));
         }
+
         let (item, modifier) = self.root(item, modifier);
         // Boxes have another delimiter.
         let form = self
@@ -151,50 +157,51 @@ impl Types {
                 logical(Type::String, "data.Enum").parameter("allowed", labels),
             ));
         }
+
         let (length, scale) = size(&entry.name, modifier);
         let precision = scale.unwrap_or(0).unsigned_abs();
         // A composite type of a user may have any name.
-        Some(
-            match if id < FIRST_USER_ID || entry.is_base_type {
-                entry.name.as_str()
-            } else {
-                ""
-            } {
-                "bool" => Form::Boolean,
-                "int2" => Form::Int16,
-                "int4" => Form::Int32,
-                "int8" | "oid" => Form::Int64,
-                "float4" => Form::Float32,
-                "float8" => Form::Float64,
-                "numeric" => Form::decimal(scale.map(|scale| (length, scale)), capture),
-                "money" => Form::Money {
-                    stored_scale: self.money_scale,
-                },
-                "text" | "varchar" | "bpchar" | "char" | "name" | "citext" | "isbn" => {
-                    Form::Text(Schema::string())
-                }
-                "inet" | "cidr" | "macaddr" | "macaddr8" => Form::Text(Schema::string()),
-                name if RANGES.contains(&name) => Form::Text(Schema::string()),
-                "json" | "jsonb" => text("data.Json"),
-                "uuid" => text("data.Uuid"),
-                "xml" => text("data.Xml"),
-                "ltree" => text("data.Ltree"),
-                "tsvector" => text("data.Tsvector"),
-                "bytea" => Form::Bytes,
-                "bit" | "varbit" if length == 1 => Form::Boolean,
-                "bit" | "varbit" => Form::Bits(length),
-                "date" => Form::Date,
-                "time" => Form::Time(precision),
-                "timetz" => Form::ZonedTime,
-                "timestamp" => Form::Timestamp(precision),
-                "timestamptz" => Form::ZonedTimestamp(precision),
-                "interval" => Form::Interval,
-                "hstore" => Form::Hstore,
-                name => Shape::named(name)
-                    .map(Form::Shape)
-                    .or(capture.types.includes_unknown.then_some(Form::Unknown))?,
+        let name = if id < FIRST_USER_ID || entry.is_base_type {
+            entry.name.as_str()
+        } else {
+            ""
+        };
+
+        Some(match name {
+            "bool" => Form::Boolean,
+            "int2" => Form::Int16,
+            "int4" => Form::Int32,
+            "int8" | "oid" => Form::Int64,
+            "float4" => Form::Float32,
+            "float8" => Form::Float64,
+            "numeric" => Form::decimal(scale.map(|scale| (length, scale)), capture),
+            "money" => Form::Money {
+                stored_scale: self.money_scale,
             },
-        )
+            "text" | "varchar" | "bpchar" | "char" | "name" | "citext" | "isbn" => {
+                Form::Text(Schema::string())
+            }
+            "inet" | "cidr" | "macaddr" | "macaddr8" => Form::Text(Schema::string()),
+            name if RANGES.contains(&name) => Form::Text(Schema::string()),
+            "json" | "jsonb" => text("data.Json"),
+            "uuid" => text("data.Uuid"),
+            "xml" => text("data.Xml"),
+            "ltree" => text("data.Ltree"),
+            "tsvector" => text("data.Tsvector"),
+            "bytea" => Form::Bytes,
+            "bit" | "varbit" if length == 1 => Form::Boolean,
+            "bit" | "varbit" => Form::Bits(length),
+            "date" => Form::Date,
+            "time" => Form::Time(precision),
+            "timetz" => Form::ZonedTime,
+            "timestamp" => Form::Timestamp(precision),
+            "timestamptz" => Form::ZonedTimestamp(precision),
+            "interval" => Form::Interval,
+            "hstore" => Form::Hstore,
+            name => Shape::named(name)
+                .map(Form::Shape)
+                .or(capture.types.includes_unknown.then_some(Form::Unknown))?,
+        })
     }
 }
 
@@ -210,6 +217,7 @@ fn size(name: &str, modifier: i32) -> (i32, Option<i32>) {
     let own = modifier.saturating_sub(4);
     let length = match name {
         "numeric" if own < 0 => return (0, None),
+        // The scale is a signed number of 11 bits.
         "numeric" => return (own >> 16, Some(((own & 0x7ff) ^ 0x400) - 0x400)),
         "float4" => return (8, Some(8)),
         "float8" => return (17, Some(17)),

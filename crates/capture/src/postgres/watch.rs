@@ -29,7 +29,7 @@ const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// The state that the watch and the stream share. Only the stream stores it.
-pub(super) struct Shared(Mutex<Watched>);
+pub(super) struct SharedWatch(Mutex<Watched>);
 
 #[derive(Default)]
 pub(super) struct Watched {
@@ -71,7 +71,7 @@ impl Watched {
     }
 }
 
-impl Shared {
+impl SharedWatch {
     pub(super) fn new(identity: Identity, hidden: Hidden, rewrites: Rewrites) -> Self {
         Self(Mutex::new(Watched {
             identity,
@@ -86,8 +86,8 @@ impl Shared {
     }
 }
 
-/// Returns the reason for which the stream has to end.
-pub(super) async fn run(capture: &Capture, shared: &Shared, is_stalled: &AtomicBool) -> Error {
+/// Watches until the stream has to end, and returns the reason.
+pub(super) async fn run(capture: &Capture, shared: &SharedWatch, is_stalled: &AtomicBool) -> Error {
     let mut watch = Watch {
         capture,
         shared,
@@ -100,7 +100,8 @@ pub(super) async fn run(capture: &Capture, shared: &Shared, is_stalled: &AtomicB
             match watch.visit().await {
                 Ok(()) => capture.warnings.clear(SUBJECT),
                 Err(error)
-                    if error.is_halt() || error.chain().any(|it| it.class() == SHUTTING_DOWN) =>
+                    if error.is_halt()
+                        || error.chain().any(|cause| cause.class() == SHUTTING_DOWN) =>
                 {
                     return error;
                 }
@@ -118,7 +119,7 @@ pub(super) async fn run(capture: &Capture, shared: &Shared, is_stalled: &AtomicB
 
 struct Watch<'w> {
     capture: &'w Capture,
-    shared: &'w Shared,
+    shared: &'w SharedWatch,
     check_due: Instant,
     /// The highest id of any table at the last check.
     newest_id: u32,
@@ -132,6 +133,7 @@ impl Watch<'_> {
         let capture = self.capture;
         let began = Instant::now();
         let mut connection = Connection::open(&capture.server, false).await?;
+
         if began >= self.check_due {
             let mut found = publication::read(&mut connection, capture).await?;
             let identity = self.shared.lock().identity.clone();
@@ -141,19 +143,24 @@ impl Watch<'_> {
             if publication::extend(&mut connection, capture, &found, &identity).await? {
                 found = publication::read(&mut connection, capture).await?;
             }
+
             if self.shared.lock().hidden.is_needed(capture) {
                 let layouts =
                     hidden::layouts(&mut connection, capture, &found.published_ids()).await?;
                 self.shared.lock().hidden.check_all(capture, &layouts)?;
             }
+
             let storage = rewrites::read(&mut connection, &found).await?;
             let time_ms = jiff::Timestamp::now().as_millisecond();
             let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
             let end = end
                 .and_then(|row| row.text(0).parse().ok())
                 .map(|lsn| LogEnd { lsn, time_ms });
+
             let watched = &mut *self.shared.lock();
             watched.newest_lsn = end.as_ref().map(|end| end.lsn);
+            // An end that the stream has not reached yet stays, or a stream that lags would never
+            // reach one.
             watched.log_end = watched.log_end.take().or(end);
             membership::note_gaps(capture, &watched.identity, &found);
             watched.rewrites.check(capture, &found, storage);
@@ -161,6 +168,7 @@ impl Watch<'_> {
                 publication::note_omitted(capture, &found);
                 self.omitted.clone_from(&found.omitted);
             }
+
             for name in watched
                 .identity
                 .adopt_tables(&found, |name| capture.may_follow(name))
@@ -171,6 +179,8 @@ impl Watch<'_> {
                     is_rewritten,
                     ..
                 } = found.tables[&name];
+                // A table that was created since the last check, and published from its first row
+                // on, has all its rows in the stream.
                 if is_implied
                     && !is_rewritten
                     && id > self.newest_id
@@ -181,12 +191,14 @@ impl Watch<'_> {
                     watched.fresh.push(name);
                 }
             }
+
             self.newest_id = found.newest_id;
             warn_of_stopped(capture, &watched.identity);
             publication::warn_of_unpublished(capture, &found, &watched.identity);
             self.check_due =
                 began + (began.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, PAUSE_MAX);
         }
+
         connection.close().await;
         Ok(())
     }

@@ -1,14 +1,16 @@
-//! Closes a table's gaps by a snapshot that a person has asked for.
+//! Closes a table's gaps with a snapshot that a user has requested.
 //!
-//! The snapshot sends the rows that the topic lacks. The rows that the table has lost are those that it does not send,
-//! so the worker marks the topic's end before it and deletes the keys without a later record afterwards. Each row that
-//! exists gets such a record, from its chunk or from the stream.
+//! The snapshot sends the rows that the topic lacks, but it cannot send the rows that the table has
+//! lost. So the worker marks the topic's end before the snapshot. Afterwards it deletes (sweeps)
+//! each key that has no record after the mark. Every existing row gets such a record, from its
+//! chunk or from the stream.
 //!
-//! A gap that opens behind the mark ends the attempt, since the rows that it takes may have records behind the mark.
+//! A gap that opens after the mark ends the attempt, since the rows lost in that gap may have
+//! records after the mark.
 
 use klamm_connect_api::unstable::{SweepOrder, SweepOutcome, SweepStep};
 
-use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, State};
+use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
 use crate::engine::Job;
 
 pub(crate) const NO_TOMBSTONES: &str = "the connector sends no tombstones";
@@ -31,6 +33,7 @@ impl Coverage {
     pub(crate) fn begin_closing(&self, job: &Job, output: Output<'_>) -> bool {
         let table = dotted(job);
         let state = &mut *self.state();
+
         if !job.is_requested
             || job.filter.is_some()
             || !job.after.is_empty()
@@ -45,6 +48,7 @@ impl Coverage {
         if state.mark(&table, &output).is_some() {
             return false;
         }
+
         self.warnings.clear(&subject(&table));
         let origin = [("name", output.prefix), (output.table_field, &job.table.1)];
         let order = SweepOrder {
@@ -77,8 +81,8 @@ impl Coverage {
         }
     }
 
-    /// Takes the outcomes of the worker's sweeps.
-    pub(super) fn close_gaps(&self, state: &mut State) {
+    /// Closes the gaps of each table whose sweep the worker has finished, or warns if it failed.
+    pub(super) fn close_gaps(&self, state: &mut GapLedger) {
         for SweepOutcome { id, problem } in self.sweeps.take() {
             let Some((table, _)) = state
                 .closing
@@ -87,11 +91,13 @@ impl Coverage {
             else {
                 continue;
             };
+
             state.is_unstored = true;
             if let Some(problem) = problem {
                 self.warn_of_remains(&table, &problem);
                 continue;
             }
+
             for gap in state
                 .gaps
                 .extract_if(.., |gap| gap.table == table && !gap.is_lasting)
@@ -111,8 +117,8 @@ impl Coverage {
     }
 }
 
-impl State {
-    /// Orders the sweeps again that the last task may not have ended.
+impl GapLedger {
+    /// Orders again the sweeps that the previous task may not have finished.
     pub(super) fn resume_closing(&mut self) {
         let mut closing = std::mem::take(&mut self.closing);
         let stored_count = closing.len();
@@ -139,7 +145,8 @@ impl State {
             .any(|gap| [table, ALL_TABLES, FURTHER_TABLES].contains(&gap.table.as_str()))
     }
 
-    /// A mark holds for any later snapshot too, as long as no gap opens.
+    /// Returns the table's mark in this topic. A mark stays valid for later snapshots, as long as
+    /// no gap opens.
     fn mark(&self, table: &str, output: &Output<'_>) -> Option<&SweepOrder> {
         self.closing
             .get(table)

@@ -1,4 +1,5 @@
-//! What the topics have of the database: the time up to which it was read, and the gaps before that.
+//! Tracks how completely the topics cover the database: the time up to which it was read, and the
+//! gaps before that time.
 //!
 //! A gap is a change that the log does not have as rows, such as a dropped table, or one that a setting has left
 //! out. It stays in the status and in the metrics, also after a restart, until a setting accepts it or a
@@ -46,11 +47,12 @@ pub(crate) struct Coverage {
     gauges: SourceGauges,
     sweeps: SweepOutcomes,
     topics: WrittenTopics,
-    state: Mutex<State>,
+    state: Mutex<GapLedger>,
 }
 
+/// The gaps, and the facts from which further gaps are detected.
 #[derive(Default)]
-struct State {
+struct GapLedger {
     gaps: Vec<Gap>,
     /// The number of stopped tables. They count as gaps, but the connector stores their names itself.
     stopped_tables: usize,
@@ -111,8 +113,11 @@ impl Coverage {
 
     /// Shows the stored gaps, and drops those that the settings accept.
     pub(crate) async fn load(&mut self, context: &SourceTaskContext) -> Result<(), Error> {
-        (self.warnings, self.gauges) = (context.warnings().clone(), context.gauges().clone());
-        (self.sweeps, self.topics) = (context.sweeps().clone(), context.written_topics().clone());
+        self.warnings = context.warnings().clone();
+        self.gauges = context.gauges().clone();
+        self.sweeps = context.sweeps().clone();
+        self.topics = context.written_topics().clone();
+
         let stored = context.offset(&self.partition).await?;
         let json = |name: &str| {
             stored
@@ -130,10 +135,11 @@ impl Coverage {
             .as_ref()
             .and_then(|offset| offset.get("stopped"))
             .and_then(Value::as_i64);
+
         let stored_count = gaps.len();
         gaps.retain(|gap| !self.accepts(gap));
         let state = &mut *self.state();
-        *state = State {
+        *state = GapLedger {
             is_unstored: gaps.len() < stored_count,
             gaps,
             stopped_tables: stopped.unwrap_or(0) as usize,
@@ -159,6 +165,7 @@ impl Coverage {
 
     fn add_gap(&self, table: &str, place: &str, reason: &str, is_lasting: bool) {
         self.state().give_up_closing(table);
+
         let hash = twox_hash::XxHash3_64::oneshot(format!("{table} {place}").as_bytes());
         let mut gap = Gap {
             // The top 40 bits of the hash. Users' settings have these ids, so the formula must
@@ -171,6 +178,7 @@ impl Coverage {
         if self.accepts(&gap) {
             return tracing::warn!(target: "klamm_connectors::capture::coverage", "an accepted gap in {table}: {reason}");
         }
+
         let state = &mut *self.state();
         if state.gaps.iter().any(|known| known.id == gap.id) {
             return;
@@ -178,16 +186,16 @@ impl Coverage {
         if state.gaps.len() >= GAPS_SHOWN_MAX {
             tracing::warn!(target: "klamm_connectors::capture::coverage", "gap {} in {table}: {reason}", gap.id);
         }
+
         // One last entry stands for all further gaps. It takes the newest one's id, so accepting an
         // earlier id does not hide this gap.
         if state.gaps.len() >= GAPS_MAX {
             state.gaps.truncate(GAPS_MAX);
-            (gap.table, gap.reason) = (
-                FURTHER_TABLES.to_owned(),
-                "the worker's log names them".to_owned(),
-            );
+            gap.table = FURTHER_TABLES.to_owned();
+            gap.reason = "the worker's log names them".to_owned();
             gap.is_lasting = true;
         }
+
         state.gaps.push(gap);
         state.is_unstored = true;
         self.show(state);
@@ -198,11 +206,13 @@ impl Coverage {
         self.open_gap(table, &jiff::Timestamp::now().to_string(), reason);
     }
 
-    /// Notes the fields of the key with which a table's records are sent. Other fields than before are a gap.
+    /// Notes the fields of the key with which a table's records are sent. A change of these fields
+    /// is a gap.
     pub(crate) fn note_key(&self, table: &str, fields: &str) {
         let [table_hash, key_hash] =
             [table, fields].map(|text| twox_hash::XxHash3_64::oneshot(text.as_bytes()));
         let key_hash = key_hash as u32;
+
         let earlier = {
             let state = &mut *self.state();
             if state.keys.len() >= KEYED_TABLES_MAX && !state.keys.contains_key(&table_hash) {
@@ -212,6 +222,7 @@ impl Coverage {
             state.is_unstored |= earlier != Some(key_hash);
             earlier
         };
+
         if let Some(earlier) = earlier.filter(|earlier| *earlier != key_hash) {
             let reason = format!(
                 "its key has become ({fields}), and its earlier records stay under their old keys"
@@ -246,7 +257,7 @@ impl Coverage {
         }
     }
 
-    /// Each stopped table counts as a gap.
+    /// Sets the number of stopped tables. Each counts as a gap.
     pub(crate) fn set_stopped_tables(&self, count: usize) {
         let state = &mut *self.state();
         state.is_unstored |= std::mem::replace(&mut state.stopped_tables, count) != count;
@@ -268,28 +279,34 @@ impl Coverage {
         self.check_topics();
         let state = &mut *self.state();
         self.close_gaps(state);
-        std::mem::take(&mut state.is_unstored).then(|| {
-            let gaps = serde_json::to_string(&state.gaps).expect("texts are JSON");
-            let keys = serde_json::to_string(&state.keys).expect("numbers are JSON");
-            let mut offset = Map::from([("gaps", gaps.into()), ("keys", keys.into())]);
-            if !state.topic_ids.is_empty() {
-                offset.insert(
-                    "topics",
-                    serde_json::to_string(&state.topic_ids).expect("numbers are JSON"),
-                );
-            }
-            if state.stopped_tables > 0 {
-                offset.insert("stopped", state.stopped_tables as i64);
-            }
-            if !state.closing.is_empty() {
-                offset.insert(
-                    "closing",
-                    serde_json::to_string(&state.closing).expect("texts are JSON"),
-                );
-            }
-            let record = SourceRecord::offset_only(self.partition.clone(), offset);
-            SweepOrder::attach(&std::mem::take(&mut state.orders), record)
-        })
+        if !std::mem::take(&mut state.is_unstored) {
+            return None;
+        }
+
+        let gaps = serde_json::to_string(&state.gaps).expect("texts are JSON");
+        let keys = serde_json::to_string(&state.keys).expect("numbers are JSON");
+        let mut offset = Map::from([("gaps", gaps.into()), ("keys", keys.into())]);
+        if !state.topic_ids.is_empty() {
+            offset.insert(
+                "topics",
+                serde_json::to_string(&state.topic_ids).expect("numbers are JSON"),
+            );
+        }
+        if state.stopped_tables > 0 {
+            offset.insert("stopped", state.stopped_tables as i64);
+        }
+        if !state.closing.is_empty() {
+            offset.insert(
+                "closing",
+                serde_json::to_string(&state.closing).expect("texts are JSON"),
+            );
+        }
+
+        let record = SourceRecord::offset_only(self.partition.clone(), offset);
+        Some(SweepOrder::attach(
+            &std::mem::take(&mut state.orders),
+            record,
+        ))
     }
 
     fn accepts(&self, gap: &Gap) -> bool {
@@ -297,7 +314,8 @@ impl Coverage {
             || self.accepted_tables.matches(&gap.table).unwrap_or(false)
     }
 
-    fn show(&self, state: &State) {
+    /// Publishes the gaps in the task's metrics and status.
+    fn show(&self, state: &GapLedger) {
         self.gauges
             .set_gaps(state.gaps.len() + state.stopped_tables);
         for index in 0..GAPS_SHOWN_MAX {
@@ -313,7 +331,8 @@ impl Coverage {
                 self.warnings.clear(&subject);
                 continue;
             };
-            let advice = if is_lasting {
+
+            let advice = if *is_lasting {
                 "Bring the copies up to date, and then"
             } else {
                 "Request a snapshot of the table, which also deletes the rows that it has lost; or"
@@ -323,6 +342,7 @@ impl Coverage {
                 &format!("gap {id} in {table}: {reason}. {advice} add {id} to {ACCEPTED_IDS}"),
             );
         }
+
         if state.gaps.len() > GAPS_SHOWN_MAX {
             let message = format!(
                 "there are further gaps; the offsets list them, and {ACCEPTED_TABLES} accepts many"
@@ -333,7 +353,7 @@ impl Coverage {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, GapLedger> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

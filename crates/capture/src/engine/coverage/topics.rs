@@ -33,6 +33,7 @@ impl Coverage {
             let Some(table) = self.table_of(topic) else {
                 continue;
             };
+
             let name_hash = XxHash3_64::oneshot(format!("{} {topic}", found.cluster_id).as_bytes());
             let id_hash = id
                 .as_ref()
@@ -47,13 +48,14 @@ impl Coverage {
         }
     }
 
-    /// Returns the earlier id if it was another.
+    /// Stores a topic's id, and returns the earlier id if it differs.
     fn replace_topic_id(&self, name_hash: u64, id_hash: Option<u32>) -> Option<u32> {
         let state = &mut *self.state();
         let earlier = state.topic_ids.get(&name_hash).copied();
         if earlier == id_hash || (earlier.is_none() && state.topic_ids.len() >= KEYED_TABLES_MAX) {
             return None;
         }
+
         state.is_unstored = true;
         match id_hash {
             Some(id_hash) => state.topic_ids.insert(name_hash, id_hash),

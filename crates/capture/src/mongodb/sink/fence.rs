@@ -1,9 +1,10 @@
 //! Keeps a batch that was given up from overwriting a newer one.
 //!
-//! Each partition has a document that every transaction for it changes, so two of them never overlap. It has the
-//! last writer, the next offset and a count of the writes. A task may go back behind that offset only if no other
-//! has written since the task started: such a task repeats everything from there on, while one that was paused
-//! and replaced would leave old documents. No record is ever skipped, so offsets may be reset at will.
+//! Each partition has a document that every transaction for it changes, so two of them never
+//! overlap. The document has the last writer, the next offset and a count of the writes. A task may
+//! go back before that offset only if no other task has written since it started. Such a task
+//! repeats everything from there on, while one that was paused and replaced would leave old
+//! documents. No record is ever skipped, so offsets may be reset at will.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -52,6 +53,7 @@ impl Fences {
         let spans = self.spans(records);
         let own = transaction.session.id.clone();
         let reply = transaction.run(find(&spans)).await?;
+
         for fence in documents(reply.get_document("cursor")?, "firstBatch")? {
             let id = fence.get_str("_id")?;
             let is_taken = fence.get_binary("writer")?.bytes != own.bytes
@@ -64,6 +66,7 @@ impl Fences {
                 .into());
             }
         }
+
         let update = |(id, (_, next)): (&String, &(i64, i64))| {
             rawdoc! {
                 "q": { "_id": id.as_str() },
@@ -110,7 +113,8 @@ impl Fences {
                 "{}/{}/{}",
                 self.connector, first.original_topic, first.original_partition
             );
-            spans.entry(id).or_insert((first.offset, 0)).1 = last.offset + 1;
+            let (_, next) = spans.entry(id).or_insert((first.offset, 0));
+            *next = last.offset + 1;
         }
         spans
     }

@@ -87,6 +87,7 @@ impl Writer for Sink {
             Ok(primary) => primary.connection,
             Err(problem) => return Ok(vec![problem]),
         };
+
         let lacks = || {
             self.server.lacks(
                 &format!("write to the database {}", self.database),
@@ -131,6 +132,7 @@ impl Sink {
             Some(connection) => connection,
             None => self.server.connect().await?.connection,
         };
+
         let mut statements_max = writes.len().max(1);
         let outcome = loop {
             match self
@@ -150,12 +152,15 @@ impl Sink {
                 outcome => break outcome.map_err(Error::from),
             }
         };
+
         if outcome.as_ref().err().is_none_or(Error::is_data) {
             self.connection = Some(connection);
         }
         outcome
     }
 
+    /// Makes the writes in one transaction. Neighbouring writes of one kind and collection share a
+    /// command, with up to `statements_max` statements.
     async fn commit(
         &mut self,
         connection: &mut Connection,
@@ -168,13 +173,14 @@ impl Sink {
         for run in runs().collect::<Vec<_>>() {
             self.create(connection, &run[0].0).await?;
         }
+
         let mut transaction = Transaction::begin(&mut self.session, connection, &self.database);
         let written = async {
             self.fences.pass(&mut transaction, records).await?;
             let commands = Vec::from_iter(runs().flat_map(|run| run.chunks(statements_max)));
             for run in commands {
-                let collection = run[0].0.as_str();
-                let first = &run[0].1;
+                let (collection, first) = &run[0];
+                let collection = collection.as_str();
                 let statements: RawArrayBuf =
                     run.iter().map(|(_, write)| &write.statement).collect();
                 let command = if first.is_delete {
@@ -190,7 +196,8 @@ impl Sink {
         transaction.end(outcome).await
     }
 
-    /// A transaction on several shards cannot create a collection itself.
+    /// Creates a collection unless it is known to exist. A transaction on several shards cannot
+    /// create one itself.
     async fn create(&mut self, connection: &mut Connection, name: &str) -> Result<(), Failure> {
         if self.created.contains(name) {
             return Ok(());
@@ -210,7 +217,8 @@ impl Sink {
         Ok(())
     }
 
-    /// Only the fences are looked at, since the other collections depend on the topics.
+    /// Whether the user may write. Only the fences are checked, since the other collections depend
+    /// on the topics.
     async fn may_write(&self, connection: &mut Connection) -> Result<bool, Failure> {
         match connection
             .run(
@@ -222,6 +230,7 @@ impl Sink {
             Err(failure) if failure.is(UNAUTHORIZED) => return Ok(false),
             other => drop(other?),
         }
+
         let status = connection
             .run(
                 "admin",
@@ -229,13 +238,14 @@ impl Sink {
             )
             .await?;
         let login = status.get_document("authInfo")?;
+
         let mut actions = Vec::new();
         for privilege in documents(login, "authenticatedUserPrivileges")? {
             let resource = privilege.get_document("resource")?;
             let covers = |part, name: &str| {
                 resource
                     .get_str(part)
-                    .is_ok_and(|it| it.is_empty() || it == name)
+                    .is_ok_and(|granted| granted.is_empty() || granted == name)
             };
             if resource.get_bool("anyResource").is_ok()
                 || (covers("db", &self.database) && covers("collection", FENCES))
@@ -243,9 +253,12 @@ impl Sink {
                 actions.extend(strings(privilege, "actions"));
             }
         }
+
         let is_open = documents(login, "authenticatedUsers")?.is_empty();
         Ok(is_open
             || actions.contains(&"anyAction")
-            || ["insert", "update"].iter().all(|it| actions.contains(it)))
+            || ["insert", "update"]
+                .iter()
+                .all(|action| actions.contains(action)))
     }
 }

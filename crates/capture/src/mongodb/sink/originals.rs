@@ -113,6 +113,7 @@ fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
             "it is no change event; mongodb-sink writes other records",
         ));
     }
+
     let no_key = || {
         Error::data(
             "it has no key, so no later change would find its document; set message.key.columns",
@@ -123,6 +124,7 @@ fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
         .filter(|fields| !fields.is_empty())
         .ok_or_else(no_key)?;
     let key = Timestamps::AsGiven.document(key)?;
+
     match Change::of(record) {
         Change::Truncate => Err(unsupported_truncate()),
         Change::Delete => Write::delete(key.into()),
@@ -134,6 +136,7 @@ fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
             if fields.iter().any(|(name, _)| *name == "_id") {
                 return Err(Error::data("it has a column _id outside its key"));
             }
+
             let count = fields.len();
             fields.retain(|(_, field)| !field.is_unchanged());
             let is_partial = fields.len() < count;
@@ -182,12 +185,14 @@ impl Writer for VendorSink {
             Some("kafkametadatastrategy") => Strategy::Coordinates,
             _ => Strategy::NewObjectId,
         };
+
         let deletes = config.get("delete.on.null.values")?;
         if deletes && ![Strategy::InKey, Strategy::FullKey].contains(&strategy) {
             return Err(Error::config(
                 "delete.on.null.values needs ProvidedInKeyStrategy or FullKeyStrategy",
             ));
         }
+
         let own = translated(
             config,
             &Self::config(),
@@ -238,6 +243,7 @@ impl VendorSink {
                 ))
             };
         }
+
         let mut fields = document(Typed::from(&record.value), "value")?;
         let id = match fields.remove("_id") {
             Some(id) if !self.overwrites => id,

@@ -66,6 +66,8 @@ impl<'t> Transaction<'t> {
                 .await
                 .map(drop);
         };
+
+        // A retriable failure without a code is a lost connection, on which no abort can be sent.
         if failure.code.is_some() || !failure.error.is_retriable() {
             // The server has usually aborted already, and then refuses this.
             let aborted = self

@@ -58,6 +58,7 @@ impl Format {
                 "it has neither a key nor a field _id; make a key with the transform ValueToKey",
             )
         };
+
         match Change::of(record) {
             Change::Truncate => Err(unsupported_truncate()),
             Change::Delete => Write::delete(key.ok_or_else(no_key)?),
@@ -115,7 +116,8 @@ impl Format {
     }
 }
 
-/// Integers of both sizes are one `_id`. A key and its value may have had different converters.
+/// Compares two ids. Integers of both sizes are equal, since a key and its value may have had
+/// different converters.
 fn is_same(left: &Bson, right: &Bson) -> bool {
     let integer = |value: &Bson| value.as_i64().or(value.as_i32().map(i64::from));
     let is_nan = |value: &Bson| value.as_f64().is_some_and(f64::is_nan);

@@ -1,4 +1,4 @@
-//! Looks for what would keep the source from working, and for the commands that mend it.
+//! Finds what would keep the source from working, and the commands that fix it.
 
 use klamm_connect_api::Problem;
 
@@ -12,6 +12,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         Ok(primary) => primary,
         Err(problem) => return Ok(vec![problem]),
     };
+
     let is_mongos = primary.replica_set.is_none();
     let mut problems = Vec::from_iter(is_mongos.then(|| Problem::warning(BEHIND_MONGOS)));
     match History::read(&mut primary).await {
@@ -25,6 +26,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         }
         other => drop(other?),
     }
+
     match stream::open(source, &mut primary, &Position::default(), None).await {
         Err(failure) if failure.is(UNAUTHORIZED) => {
             problems.push(match &source.database {
@@ -43,6 +45,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         }
         other => primary.connection.close(other?).await?,
     }
+
     let collections = copy::list(source, &mut primary.connection).await?;
     if collections.is_empty() {
         problems.push(Problem::warning(

@@ -49,6 +49,7 @@ impl Task<'_> {
             Some(RawBsonRef::String(text)) => Ok(text.to_owned()),
             Some(other) => extended_json::write(other),
         };
+
         let kind = document.get_str("type").unwrap_or_default();
         let signal = text(document.get("data")?).and_then(|data| Signal::parse(kind, &data));
         let id = text(document.get("_id")?).unwrap_or_default();
@@ -72,6 +73,7 @@ impl Task<'_> {
                 self.backlog.pass_signal(position);
             }
         }
+
         let began = Instant::now();
         while let Some(job) = self
             .backlog
@@ -86,6 +88,7 @@ impl Task<'_> {
                 read => read?,
             }
         }
+
         if self.backlog != self.sent_backlog {
             self.send(Vec::new()).await?;
         }
@@ -128,24 +131,26 @@ impl Task<'_> {
         let listed = copy::list(self.source, &mut primary.connection).await?;
         Ok(listed
             .into_iter()
-            .filter(|it| it.has_stream)
-            .map(|it| (it.database, it.name))
+            .filter(|collection| collection.has_stream)
+            .map(|collection| (collection.database, collection.name))
             .collect())
     }
 
     async fn read_chunk(&mut self, primary: &mut Primary, job: &Job) -> Result<(), Failure> {
-        let namespace = (job.table.0.as_str(), job.table.1.as_str());
+        let (database, collection) = &job.table;
+        let namespace = (database.as_str(), collection.as_str());
         if job.filter.is_some() {
             let reason =
                 "its snapshot was given up, since it has a condition that Debezium was given";
             self.source
                 .coverage
-                .open_gap_now(&format!("{}.{}", namespace.0, namespace.1), reason);
+                .open_gap_now(&format!("{database}.{collection}"), reason);
         }
         if job.filter.is_some() || !self.events.includes(namespace)? {
             self.backlog.advance(None);
             return Ok(());
         }
+
         if self
             .source
             .coverage
@@ -153,6 +158,7 @@ impl Task<'_> {
         {
             self.send(Vec::new()).await?;
         }
+
         let time = self
             .position
             .reached()
@@ -162,10 +168,10 @@ impl Task<'_> {
             .first()
             .map(|(_, text)| copy::decode_id(text))
             .transpose()?;
-        // The bound lets the last chunk's last document come again.
+        // The lower bound is inclusive, so the last document of the previous chunk comes again.
         let limit = self.source.requests.chunk_rows + usize::from(last.is_some());
         let mut find = rawdoc! {
-            "find": namespace.1,
+        "find": collection.as_str(),
             "sort": { "_id": 1 },
             "hint": { "_id": 1 },
             "limit": limit as i64,
@@ -175,10 +181,11 @@ impl Task<'_> {
         if let Some(last) = &last {
             find.append(cstr!("min"), last);
         }
+
         // A reply ends at 16 MiB, so the first may have only the repeated document.
         let mut records = Vec::new();
         let mut newest = None;
-        let mut next = Some(primary.connection.first(namespace.0, find).await?);
+        let mut next = Some(primary.connection.first(database, find).await?);
         while let Some(batch) = next.take() {
             for document in batch.documents()? {
                 let id = copy::only_id(document)?;
@@ -193,6 +200,7 @@ impl Task<'_> {
                 None => next = primary.connection.next(batch, false).await?,
             }
         }
+
         self.position.note_history(primary).await?;
         if newest.is_none() {
             self.source

@@ -77,7 +77,7 @@ pub(super) async fn list(
                 .get_document("options")?
                 .get_document("changeStreamPreAndPostImages");
             let has_images = images
-                .and_then(|it| it.get_bool("enabled"))
+                .and_then(|images| images.get_bool("enabled"))
                 .unwrap_or(false);
             let has_stream = collection.get_str("type")? == "collection";
             if source.collections.includes(&database, &name)? {
@@ -90,6 +90,7 @@ pub(super) async fn list(
             }
         }
     }
+
     listed.sort_by_key(Listed::full_name);
     Ok(listed)
 }
@@ -110,12 +111,14 @@ impl Task<'_> {
             .transpose()?;
         let is_new_copy = self.position.copying != lists;
         if is_new_copy {
-            (self.position.copying_collection, self.position.copying_id) = (None, None);
+            self.position.copying_collection = None;
+            self.position.copying_id = None;
             self.position.copying.clone_from(&lists);
         }
+
         let listed = list(self.source, &mut primary.connection).await?;
         // Two collections with one topic halt the task before either is copied.
-        for collection in listed.iter().filter(|it| it.has_stream) {
+        for collection in listed.iter().filter(|collection| collection.has_stream) {
             if let Some(copied) = copied.as_ref().filter(|_| is_new_copy)
                 && !copied.includes(&collection.database, &collection.name)?
             {
@@ -124,10 +127,11 @@ impl Task<'_> {
             self.events
                 .includes((&collection.database, &collection.name))?;
         }
+
         for collection in listed {
             let name = collection.full_name();
-            let is_old = copied.as_ref().map_or(Ok(false), |it| {
-                it.includes(&collection.database, &collection.name)
+            let is_old = copied.as_ref().map_or(Ok(false), |copied| {
+                copied.includes(&collection.database, &collection.name)
             })?;
             let is_done = self
                 .position
@@ -141,17 +145,17 @@ impl Task<'_> {
                 self.copy_collection(primary, &collection, time).await?;
             }
         }
+
         let position = &mut self.position;
-        (
-            position.copying,
-            position.copying_collection,
-            position.copying_id,
-        ) = (None, None, None);
+        position.copying = None;
+        position.copying_collection = None;
+        position.copying_id = None;
         position.copied = lists;
         Ok(self.send(Vec::new()).await?)
     }
 
-    /// Warns of the views and time series, of whose creation the stream says nothing. Returns when to look again.
+    /// Warns of the views and time series, whose creation the stream does not report. Returns when
+    /// to check again.
     pub(super) async fn warn_of_streamless(
         &self,
         primary: &mut Primary,
@@ -160,7 +164,7 @@ impl Task<'_> {
         for collection in list(self.source, &mut primary.connection)
             .await?
             .iter()
-            .filter(|it| !it.has_stream)
+            .filter(|collection| !collection.has_stream)
         {
             self.warnings
                 .set(&collection.full_name(), &collection.not_captured());
@@ -181,6 +185,7 @@ impl Task<'_> {
             .as_deref()
             .filter(|_| self.position.copying_collection == name);
         let mut last = last.map(decode_id).transpose()?;
+
         let mut find = rawdoc! {
             "find": collection.name.as_str(),
             "sort": { "_id": 1 },
@@ -192,16 +197,20 @@ impl Task<'_> {
             // Unlike `$gt`, a bound of the index also passes the ids of other types.
             find.append(cstr!("min"), last);
         }
+
         let mut next = Some(primary.connection.first(&collection.database, find).await?);
         while let Some(batch) = next {
             self.position.note_history(primary).await?;
             let mut documents = batch.documents()?;
             let mut records = Vec::new();
+
+            // The bound is inclusive, so the first document may be the one that was sent last.
             if let Some((sent, first)) = last.take().zip(documents.first())
                 && only_id(first)? == sent
             {
                 documents.remove(0);
             }
+
             for document in &documents {
                 let namespace = (collection.database.as_str(), collection.name.as_str());
                 self.events.add(
@@ -209,6 +218,7 @@ impl Task<'_> {
                     &mut records,
                 )?;
             }
+
             if let Some(document) = documents.last() {
                 self.position.copying_id =
                     Some(BASE64_STANDARD.encode(only_id(document)?.as_bytes()));

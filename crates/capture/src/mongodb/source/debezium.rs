@@ -128,6 +128,7 @@ impl Reader for DebeziumSource {
             .iter()
             .map(|path| pattern(path))
             .collect::<Result<_, _>>()?;
+
         let own_mode = if mode.ends_with("with_pre_image") {
             MODES[1]
         } else {
@@ -138,10 +139,12 @@ impl Reader for DebeziumSource {
             (EXCLUDED, excluded.join(",")),
             (SETTING, connection_string(config)?),
         ];
+
         let mut source = Source::new(&translated(config, &Self::config(), Source::config(), own)?)?;
         source.form = Form::Debezium;
         if !mode.contains("update_full") {
-            (source.full_document, source.has_post_images) = (None, false);
+            source.full_document = None;
+            source.has_post_images = false;
         }
         Ok(Self {
             source,
@@ -212,6 +215,7 @@ pub(super) fn record(
 ) -> Result<SourceRecord, Error> {
     let topic = Arc::clone(&collection.topic);
     let root = format!("{}{ROOT_END}", collection.name);
+
     let mut image = |document: Option<&RawDocument>| {
         let Some(document) = document else {
             return Ok::<_, Error>(Value::Null);
@@ -232,6 +236,7 @@ pub(super) fn record(
         Some(description) => describe(source, collection, &root, description)?,
         None => Value::Null,
     };
+
     let now_ms = jiff::Timestamp::now().as_millisecond();
     let values = vec![
         before,
@@ -244,6 +249,7 @@ pub(super) fn record(
     ];
     let envelope = collection.envelope.get_or_insert_with(|| envelope(&topic));
     let value = Struct::from_values(envelope, values);
+
     let key_schema = || {
         Schema::structure()
             .named(format!("{topic}.Key"))
@@ -286,6 +292,7 @@ fn origin(source: &Source, change: &Change<'_>) -> Result<Value, Error> {
     let time_us = wall_ms
         .unwrap_or(i64::from(change.time.time) * 1000)
         .saturating_mul(1000);
+
     let mut values = source_values_of(
         "mongodb",
         &source.prefix,
@@ -294,6 +301,7 @@ fn origin(source: &Source, change: &Change<'_>) -> Result<Value, Error> {
         change.namespace.0,
         Value::Null,
     );
+
     let number = field("txnNumber").and_then(|number| number.as_i64());
     let session = field("lsid")
         .filter(|_| number.is_some())
@@ -322,28 +330,27 @@ fn describe(
     let mut removed = Vec::<Value>::new();
     let mut truncated = Vec::<Value>::new();
     for path in strings(description, "removedFields") {
-        removed.extend(
-            fields
-                .keeps_path(root, path, known)?
-                .then(|| Value::from(path)),
-        );
+        if fields.keeps_path(root, path, known)? {
+            removed.push(path.into());
+        }
     }
+
     for array in documents(description, "truncatedArrays").unwrap_or_default() {
         let path = array.get_str("field").map_err(extended_json::malformed)?;
         let size = integer(array, "newSize");
         let values = vec![path.into(), (size.unwrap_or_default() as i32).into()];
-        truncated.extend(
-            fields
-                .keeps_path(root, path, known)?
-                .then(|| Value::from(Struct::from_values(&TRUNCATED_ARRAY, values))),
-        );
+        if fields.keeps_path(root, path, known)? {
+            truncated.push(Struct::from_values(&TRUNCATED_ARRAY, values).into());
+        }
     }
+
     let updated = description
         .get_document("updatedFields")
         .map_err(extended_json::malformed)?;
     let updated = UPDATED_FIELDS.text(RawBsonRef::Document(
         &fields.apply_to_paths(root, updated, known)?,
     ))?;
+
     let list = |items: Vec<Value>| {
         if items.is_empty() {
             Value::Null

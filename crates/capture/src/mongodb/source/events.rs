@@ -105,7 +105,8 @@ impl<'s> Events<'s> {
         }
     }
 
-    /// Halts if another collection has the same topic, where their keys would replace each other.
+    /// Whether the collection is captured. Halts if another collection has the same topic, where
+    /// their keys would replace each other.
     pub(super) fn includes(&mut self, namespace: (&str, &str)) -> Result<bool, Error> {
         Ok(self.collection(namespace)?.is_some())
     }
@@ -123,6 +124,7 @@ impl<'s> Events<'s> {
         if !std::mem::replace(&mut collection.has_events, true) {
             source.coverage.note_key(&collection.name, "_id");
         }
+
         let made = match &source.form {
             Form::Struct | Form::Json => collection.event(source, change).map(Some),
             Form::Debezium => super::debezium::record(source, collection, change).map(Some),
@@ -145,7 +147,8 @@ impl<'s> Events<'s> {
         }
     }
 
-    /// The document stays in the oplog even after it is corrected, so only a setting gets the task past it.
+    /// Halts at a document that cannot be expressed, or skips it with a gap. The document stays in
+    /// the oplog even after it is corrected, so only a setting gets the task past it.
     fn refuse(&self, change: &Change<'_>, error: &Error) -> Result<(), Error> {
         let id = change
             .key
@@ -157,6 +160,7 @@ impl<'s> Events<'s> {
         let name = format!("{}.{}", change.namespace.0, change.namespace.1);
         let problem =
             format!("the document {id:.200} of {name} cannot be expressed, because {error}");
+
         if self.source.tolerates_documents {
             let place = format!("{} {id}", change.time);
             self.source
@@ -176,8 +180,10 @@ impl<'s> Events<'s> {
         let name = format!("{database}.{collection}");
         if !self.collections.contains_key(&name) {
             if self.collections.len() >= MONGODB_NAMES_MAX {
-                (self.collections, self.topics) = Default::default();
+                self.collections = HashMap::new();
+                self.topics = Topics::default();
             }
+
             let is_included = self.source.collections.includes(database, collection)?;
             let new = is_included
                 .then(|| Collection::new(self.source.topic(database, collection), &name));
@@ -226,6 +232,7 @@ impl Collection {
             from_bson::document(&only_id, &self.empty_key, self.key.as_ref())?
         };
         self.key = Some(key.schema().clone());
+
         let before = change.before.or((change.op == "d").then_some(&only_id));
         let images = [
             self.image(source, before)?,
@@ -236,6 +243,7 @@ impl Collection {
                 .each_ref()
                 .map(|image| image.as_struct().map(Struct::schema)),
         );
+
         let (database, collection) = change.namespace;
         let snapshot = if change.op == "r" { "true" } else { "false" };
         let texts = [
@@ -258,6 +266,7 @@ impl Collection {
                 .chain(numbers.map(Value::from))
                 .collect(),
         );
+
         let rest = [
             origin.into(),
             change.op.into(),
@@ -271,6 +280,7 @@ impl Collection {
         let Some(document) = document else {
             return Ok(Value::Null);
         };
+
         let chosen = source
             .fields
             .apply(&self.name, document, &mut self.decisions)?;
@@ -286,13 +296,14 @@ impl Collection {
     /// Returns the schema of an event whose images have these schemas. JSON text and an absent image have none.
     fn envelope(&mut self, [before, after]: [Option<&Schema>; 2]) -> Schema {
         let images = [before.or(after), after.or(before)]
-            .map(|it| it.cloned().unwrap_or_else(from_bson::json_schema));
+            .map(|image| image.cloned().unwrap_or_else(from_bson::json_schema));
         self.envelope.take_if(|last| {
             last.fields()
                 .iter()
                 .zip(&images)
                 .any(|(field, image)| field.schema != *image)
         });
+
         let [before, after] = images;
         let new = || {
             Schema::structure()

@@ -18,12 +18,14 @@ impl Parsers {
         if Failure::of_reply(&reply).is_some() {
             return true;
         }
+
         let Ok(cursor) = reply.get_document("cursor") else {
             return false;
         };
         let Ok(batch) = documents(cursor, "firstBatch") else {
             return false;
         };
+
         let mut last: Option<Schema> = None;
         for document in batch {
             check_text(document);

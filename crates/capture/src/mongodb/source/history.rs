@@ -1,8 +1,9 @@
 //! Proves that a server has the history to which a position belongs.
 //!
-//! A resume token does not: that of an idle stream is only a time, which a restored server or another replica
-//! set accepts. So a position names a committed entry of the oplog by its time, term and wall clock. Every
-//! later primary has that entry, and a server with another history has not.
+//! A resume token does not prove that. The token of an idle stream is only a time, which a restored
+//! server or another replica set accepts. So a position names a committed entry of the oplog by its
+//! time, term and wall clock. Every later primary has that entry, and a server with another history
+//! does not.
 
 use bson::raw::cstr;
 use bson::{RawDocumentBuf, Timestamp, rawdoc};
@@ -35,6 +36,7 @@ impl History {
                 entry: Some(entry),
             });
         }
+
         let find = rawdoc! { "find": "version", "limit": 1, "singleBatch": true };
         let reply = primary.connection.run("config", find).await?;
         let version = reply
@@ -66,6 +68,7 @@ impl History {
         if position.database.as_deref() != database {
             return stop("capture.scope or capture.target has changed".to_owned());
         }
+
         let Some(stored) = &position.oplog_entry else {
             return Ok(());
         };
@@ -76,6 +79,7 @@ impl History {
         {
             return Ok(());
         }
+
         stop(match entry(primary, rawdoc! {}, 1).await? {
             Some((oldest, _)) if oldest > time => format!(
                 "the oplog no longer reaches back to the stored position {stored}, so changes are lost; it is too small, \
@@ -89,7 +93,8 @@ impl History {
 }
 
 impl Position {
-    /// Names the newest entry. It is called after a read, and before its results are sent.
+    /// Notes the newest entry of the oplog. It must be called after a read, and before its results
+    /// are sent.
     pub(super) async fn note_history(&mut self, primary: &mut Primary) -> Result<(), Failure> {
         if primary.replica_set.is_some() {
             let History { time, entry, .. } = History::read(primary).await?;
@@ -107,7 +112,8 @@ impl Position {
     }
 }
 
-/// Returns the time and the name of the first or the last entry that matches.
+/// Returns the time and the name of the first (`order` 1) or the last (`order` -1) entry that
+/// matches.
 async fn entry(
     primary: &mut Primary,
     filter: RawDocumentBuf,
@@ -124,6 +130,7 @@ async fn entry(
     if order < 0 {
         find.append(cstr!("readConcern"), rawdoc! { "level": "majority" });
     }
+
     let Some(found) = primary.connection.all("local", find).await?.pop() else {
         return Ok(None);
     };

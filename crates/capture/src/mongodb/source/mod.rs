@@ -147,6 +147,7 @@ impl Reader for Source {
                 "capture.target and capture.scope=database must be set together",
             ));
         }
+
         let has_post_images = is_set_to(config, "capture.mode.full.update.type", "post_image")?;
         Ok(Self {
             server: Server::new(config)?,
@@ -187,11 +188,13 @@ impl Reader for Source {
             .map(|offset| self.read_offset(offset))
             .transpose()?
             .unwrap_or_default();
+
         let stored_backlog = context.offset(&self.backlog_partition()).await?;
         let backlog = Backlog::new(
             stored_backlog.as_ref(),
             stored.as_ref().filter(|_| stored_backlog.is_none()),
         )?;
+
         let warnings = context.warnings().clone();
         let mut task = Task {
             source: &self,
@@ -211,6 +214,7 @@ impl Reader for Source {
             warnings,
             failures: 0,
         };
+
         loop {
             let mut primary = self.server.connect().await?;
             match Box::pin(task.follow(&mut primary)).await {
@@ -309,24 +313,28 @@ impl Task<'_> {
         if primary.replica_set.is_none() {
             self.warnings.set("mongos", history::BEHIND_MONGOS);
         }
+
         let mut position = self.position.clone();
         if position.is_new() {
             position = Position::at(&history, self.source.database.clone());
-            self.inherited
-                .iter()
-                .for_each(|inherited| position.inherit(inherited, &self.source.collections.lists));
+            if let Some(inherited) = &self.inherited {
+                position.inherit(inherited, &self.source.collections.lists);
+            }
         }
         history
             .verify(primary, &position, self.source.database.as_deref())
             .await?;
-        // Lists of collections leave out what the user may not read. The stream needs the right to all of them,
-        // so it is tried first, and no copy is stored as complete that is not.
+
+        // Lists of collections leave out what the user may not read. The stream needs the right to
+        // all of them, so it is tried first. That way no incomplete copy is stored as complete.
         let probe = stream::open(self.source, primary, &position, None).await?;
         primary.connection.close(probe).await?;
+
         if std::mem::replace(&mut self.position, position).is_new() {
             self.send(Vec::new()).await?;
             store_first_position(&mut self.outbox, &self.warnings).await?;
         }
+
         let copies_all = self.source.takes_copy && self.position.copied.is_none();
         self.copy(primary, history.time).await?;
         self.obey_settings(primary, copies_all).await?;

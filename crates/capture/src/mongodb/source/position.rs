@@ -1,4 +1,5 @@
-//! The source offset: the deployment and its history, the place in the stream, and the progress of the copy.
+//! The source offset: the deployment and its history, the position in the stream, and the progress
+//! of the copy.
 
 use bson::Timestamp;
 use klamm_connect_api::Error;
@@ -57,7 +58,7 @@ impl Position {
         let position = serde_json::from_value::<Self>(json::to_json(&offset.clone().into()));
         position
             .ok()
-            .filter(|it| !it.is_new())
+            .filter(|position| !position.is_new())
             .ok_or_else(malformed)
     }
 
@@ -82,6 +83,7 @@ impl Position {
                 increment: self.ord,
             });
         };
+
         // A token's digits begin with the mark of a timestamp, its seconds and its increment.
         let token: serde_json::Value = serde_json::from_str(token).ok()?;
         let digits =
@@ -97,7 +99,10 @@ impl Position {
     pub(super) fn inherit(&mut self, inherited: &Inherited, lists: &str) {
         match inherited {
             Inherited::Token(token) => self.resume_token = Some(token.clone()),
-            Inherited::Time(time) => (self.sec, self.ord) = (time.time, time.increment),
+            Inherited::Time(time) => {
+                self.sec = time.time;
+                self.ord = time.increment;
+            }
         }
         self.copied = Some(lists.to_owned());
     }

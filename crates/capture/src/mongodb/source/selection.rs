@@ -168,7 +168,7 @@ impl Fields {
         Ok(kept)
     }
 
-    /// The items of an array have the array's path.
+    /// Applies the lists inside a value. The items of an array have the array's path.
     fn value(
         &self,
         path: &str,
@@ -204,6 +204,7 @@ impl Fields {
         if let Some(stays) = known.get(&key) {
             return Ok(*stays);
         }
+
         let is_included = !is_top || self.included.is_empty() || self.included.matches(path)?;
         let stays = is_included && !self.excluded.matches(path)?;
         if known.len() < MONGODB_NAMES_MAX {

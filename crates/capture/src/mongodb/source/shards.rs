@@ -31,6 +31,7 @@ pub(super) async fn is_move(
     if event.get("txnNumber")?.is_none() {
         return Ok(false);
     }
+
     let key = event.get_document("documentKey")?;
     let mut filter = by_id(event)?;
     let mut old_key = RawDocumentBuf::new();
@@ -43,6 +44,7 @@ pub(super) async fn is_move(
     if old_key.is_empty() {
         return Ok(false);
     }
+
     filter.append(cstr!("$nor"), RawArrayBuf::from_iter([old_key]));
     Ok(find(mongos, namespace, event, filter).await?.is_some())
 }

@@ -43,6 +43,7 @@ pub(super) async fn open(
     } else if !position.is_new() {
         options.append(cstr!("startAtOperationTime"), position.start());
     }
+
     let unset = source
         .form
         .is_own()
@@ -54,6 +55,7 @@ pub(super) async fn open(
     if primary.wire_version >= WIRE_VERSION_SPLITS {
         stages.push(rawdoc! { "$changeStreamSplitLargeEvent": {} });
     }
+
     let command = rawdoc! { "aggregate": 1, "pipeline": stages, "cursor": { "batchSize": 0 } };
     primary
         .connection
@@ -62,12 +64,14 @@ pub(super) async fn open(
 }
 
 impl Task<'_> {
-    /// Returns when the server ends the stream, which it does after its database was dropped.
+    /// Follows the stream. Returns when the server ends it, which it does after its database was
+    /// dropped.
     pub(super) async fn stream(&mut self, primary: &mut Primary) -> Result<(), Failure> {
         let mut last = self.open_filtered(primary).await?;
         let mut fragments = RawDocumentBuf::new();
         let mut sent_at = Instant::now();
         let mut list_due = Instant::now() + MONGODB_LIST_INTERVAL;
+
         while let Some(batch) = primary.connection.next(last, true).await? {
             let events = batch.documents()?;
             // A deposed primary keeps its cursors, and may be cut off from all further changes.
@@ -85,6 +89,7 @@ impl Task<'_> {
                 ))
                 .into());
             }
+
             self.position.note_history(primary).await?;
             let mut records = Vec::new();
             let outcome = self
@@ -96,13 +101,16 @@ impl Task<'_> {
                     &mut records,
                 )
                 .await;
+
             records.extend(self.source.coverage.take_record());
             // The position of an idle stream is stored too, or it would drop out of the oplog.
             if !records.is_empty() || sent_at.elapsed() >= MONGODB_IDLE_INTERVAL {
                 self.send(records).await?;
                 sent_at = Instant::now();
             }
+            // An error is returned only now, after the records before it were sent.
             outcome?;
+
             self.failures = 0;
             if let Some(reached) = self.position.reached() {
                 self.source
@@ -113,6 +121,7 @@ impl Task<'_> {
             if Instant::now() >= list_due {
                 list_due = Box::pin(self.warn_of_streamless(primary)).await?;
             }
+
             last = batch;
             if fragments.is_empty() && self.unwanted.is_worth_a_new_stream() {
                 primary.connection.close(last).await?;
@@ -154,6 +163,9 @@ impl Task<'_> {
             Ok::<_, Failure>(())
         };
         let outcome = taking.await;
+
+        // The batch's own token counts only if all its events were handled, and none is left in
+        // fragments.
         if let Some(token) = end
             .filter(|_| outcome.is_ok() && fragments.is_empty())
             .or(done)
@@ -163,6 +175,7 @@ impl Task<'_> {
         outcome
     }
 
+    /// Adds the records of one whole event.
     async fn take(
         &mut self,
         primary: &mut Primary,
@@ -177,6 +190,7 @@ impl Task<'_> {
             "dropDatabase" | "invalidate" => return Ok(()),
             kind => return self.take_loss(kind, event, records),
         };
+
         let namespace = namespace(event, "ns")?;
         let [before, after] =
             ["fullDocumentBeforeChange", "fullDocument"].map(|name| event.get_document(name).ok());
@@ -188,11 +202,13 @@ impl Task<'_> {
         if let Some(signal) = after.filter(|_| is_signal) {
             Box::pin(self.obey_document(primary, signal)).await?;
         }
+
         if !self.events.includes(namespace)? {
             return Ok(self
                 .unwanted
                 .add(self.source, namespace, event.as_bytes().len())?);
         }
+
         let mut looked_up = None;
         if primary.replica_set.is_none() {
             let mongos = &mut primary.connection;
@@ -208,6 +224,7 @@ impl Task<'_> {
                 looked_up = Box::pin(shards::look_up(mongos, namespace, event)).await?;
             }
         }
+
         let after = after.or(looked_up.as_deref());
         let name = || format!("{}.{}", namespace.0, namespace.1);
         // The lookup found nothing, so an event for the document's end follows. The Java connectors send the update.
@@ -223,6 +240,7 @@ impl Task<'_> {
             ))
             .into());
         }
+
         if op != "c" && before.is_none() && self.source.has_pre_images {
             let message = format!(
                 "changes of {} lack their pre-images; turn on changeStreamPreAndPostImages",
@@ -230,6 +248,7 @@ impl Task<'_> {
             );
             self.warnings.set(&format!("{} images", name()), &message);
         }
+
         let time = event.get_timestamp("clusterTime")?;
         let key = event.get_document("documentKey")?;
         let change = Change {
@@ -245,7 +264,7 @@ impl Task<'_> {
         Ok(self.events.add(&change, records)?)
     }
 
-    /// A drop or a rename changes documents without any event for them.
+    /// Handles a drop or a rename, which changes documents without any event for them.
     fn take_loss(
         &mut self,
         kind: &str,
@@ -254,9 +273,14 @@ impl Task<'_> {
     ) -> Result<(), Failure> {
         let from = namespace(event, "ns")?;
         let to = namespace(event, "to").ok();
-        if !self.events.includes(from)? && !to.map_or(Ok(false), |to| self.events.includes(to))? {
+        let mut is_concerned = self.events.includes(from)?;
+        if !is_concerned && let Some(to) = to {
+            is_concerned = self.events.includes(to)?;
+        }
+        if !is_concerned {
             return Ok(());
         }
+
         let name = format!("{}.{}", from.0, from.1);
         let problem = match (kind, to) {
             ("drop", _) => format!("{name} was dropped, and its documents get no delete events"),
@@ -274,6 +298,7 @@ impl Task<'_> {
             ))
             .into());
         }
+
         let time = event.get_timestamp("clusterTime")?;
         if matches!(self.source.form, Form::Vendor(_)) {
             let change = Change {
@@ -284,6 +309,7 @@ impl Task<'_> {
             };
             self.events.add(&change, records)?;
         }
+
         let place = time.to_string();
         for (database, collection) in [Some(from), to].into_iter().flatten() {
             if self.events.includes((database, collection))? {

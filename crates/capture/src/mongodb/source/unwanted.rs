@@ -1,4 +1,5 @@
-//! Has the server leave out the changes of the databases and collections that the lists do not include.
+//! Makes the server leave out the changes of the databases and collections that the lists do not
+//! include.
 //!
 //! The lists are Java's regular expressions, which the server might read differently. So it gets only exact names
 //! that the lists have refused: those that exist at the start, and those that the stream brings later.
@@ -37,6 +38,7 @@ impl Unwanted {
                 unwanted.add(source, (&database, ""), 0)?;
                 continue;
             }
+
             for collection in connection
                 .all(
                     &database,
@@ -89,8 +91,10 @@ impl Unwanted {
 
     /// Returns the stage for a stream that is opened at this position; `None` if nothing can be left out.
     pub(super) fn take_stage(&mut self, position: &Position) -> Option<RawDocumentBuf> {
-        (self.names_in_stream, self.bytes) = (self.names, 0);
+        self.names_in_stream = self.names;
+        self.bytes = 0;
         let reached = position.reached().filter(|_| self.names > 0)?;
+
         let any_of = |names: &BTreeSet<String>| {
             let names: RawArrayBuf = names.iter().map(String::as_str).collect();
             rawdoc! { "$in": names }
@@ -99,6 +103,7 @@ impl Unwanted {
         for (database, collections) in &self.collections {
             refused.push(rawdoc! { "ns.db": database.as_str(), "ns.coll": any_of(collections) });
         }
+
         let passed = RawArrayBuf::from_iter([
             rawdoc! { "$nor": refused },
             // A rename may lead into an included collection.

@@ -111,6 +111,7 @@ impl Reader for VendorSource {
         let mode = chosen(config, "startup.mode")?;
         let full_document = chosen(config, FULL_DOCUMENT)?;
         let copies = mode == "copy_existing" || (mode.is_empty() && config.get("copy.existing")?);
+
         let mut own = Server::from_vendor(config)?;
         own.extend([
             ("topic.prefix", "mongodb".to_owned()),
@@ -121,6 +122,7 @@ impl Reader for VendorSource {
             ("collection.drop.behavior", "warn".to_owned()),
             ("tombstones.on.delete", "false".to_owned()),
         ]);
+
         let mut watched = database.clone().unwrap_or_default();
         if let Some(database) = database {
             own.extend([
@@ -138,9 +140,11 @@ impl Reader for VendorSource {
                 format!("(?-i:{})", literal(&watched)),
             ));
         }
+
         let mut source = Source::new(&translated(config, &Self::config(), Source::config(), own)?)?;
         source.prefix = given(config, "offset.partition.name")?
             .unwrap_or(format!("{}/{watched}", source.server.origin));
+
         let form = Form::new(config)?;
         source.full_document = match full_document.as_str() {
             _ if form.has_only_documents => Some(LOOK_UP),
@@ -196,6 +200,7 @@ impl Form {
             Some(event) => without_fragments(event)?,
             None => copied(change)?,
         };
+
         let text =
             |document: &RawDocument| self.json.text(document.into()).map(SchemaAndValue::from);
         let value = match change.after {
@@ -205,6 +210,7 @@ impl Form {
             None if self.sends_tombstones && change.op != "u" => SchemaAndValue::null(),
             None => return Ok(None),
         };
+
         let key = match event.get_document("documentKey") {
             Ok(key) if self.has_document_keys => text(key)?,
             _ => {

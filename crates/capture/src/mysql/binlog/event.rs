@@ -46,13 +46,35 @@ const HARMLESS: &[u8] = &[
     3, 4, 5, 9, 11, 13, 14, 15, 17, 27, 28, 35, 36, 37, 41, 161, 163, 164,
 ];
 
+/// The bytes of a GTID event's logical clock: its type, `last_committed` and `sequence_number`.
+const LOGICAL_CLOCK_BYTES: usize = 17;
+/// The bytes that the event of `LOAD DATA` adds to the header of a statement.
+const LOAD_HEADER_BYTES: usize = 13;
+
+// The flags of MariaDB's GTID event.
+const STANDALONE: u8 = 1;
+const GROUP_COMMIT_ID: u8 = 2;
+const PREPARED_XA: u8 = 64;
+const COMPLETED_XA: u8 = 128;
+
+// The extra flags of that event.
+const START_ALTER: u8 = 2;
+const ROLLBACK_ALTER: u8 = 8;
+
+// The codes of a statement's status variables.
+const STATUS_FLAGS: u8 = 0;
+const STATUS_SQL_MODE: u8 = 1;
+const STATUS_AUTO_INCREMENT: u8 = 3;
+const STATUS_CHARSET: u8 = 4;
+const STATUS_CATALOG: u8 = 6;
+
 #[derive(Debug, Clone)]
 pub(crate) struct Event {
     pub(crate) kind: u8,
     pub(crate) time_s: u32,
     pub(crate) server_id: u32,
     pub(crate) is_harmless: bool,
-    /// Its position; within a compressed transaction, the position of that.
+    /// Its position. An event within a compressed transaction has that transaction's position.
     pub(crate) start: u64,
     /// The file has these very bytes at `start`.
     pub(crate) is_in_file: bool,
@@ -66,8 +88,10 @@ impl Event {
         let time_s = header.little(4)? as u32;
         let kind = header.byte()?;
         let server_id = header.little(4)? as u32;
+        // The event's size and its end position are skipped.
         header.take(8)?;
         let is_harmless = header.little(2)? & IGNORABLE != 0 || HARMLESS.contains(&kind);
+
         let body = bytes.split_off(HEADER_BYTES);
         Ok(Self {
             kind,
@@ -106,6 +130,9 @@ impl Event {
             }
             _ => return Ok(self),
         };
+
+        // The head stays as it is. The compressed part starts with the width of its plain length,
+        // and that length.
         let mut body = self.body[..self.body.len() - rest.0.len()].to_vec();
         let width = rest.byte()? & 7;
         let length = rest.big(width.into())?.min(PACKET_BYTES_MAX as u64);
@@ -115,6 +142,7 @@ impl Event {
         if read.ok() != Some(length as usize) {
             return Err(Malformed);
         }
+
         Ok(Self {
             kind,
             body: body.into(),
@@ -148,8 +176,9 @@ impl Begin {
                     origin: (body.array()?, String::new()),
                     number: body.little(8)?,
                 };
+
                 // MySQL 5.7 has no times. The highest bit says that the original time follows.
-                let time = body.take(17).and_then(|_| body.little(7));
+                let time = body.take(LOGICAL_CLOCK_BYTES).and_then(|_| body.little(7));
                 let time = time.and_then(|time| {
                     if time >> 55 == 1 {
                         body.little(7)
@@ -170,45 +199,65 @@ impl Begin {
         }))
     }
 
+    /// Parses a GTID event with a tag. Its fields are numbered: 1 is the server's UUID, 2 the
+    /// transaction's number, 3 the tag, and 6 and 7 are the commit times on this and on the
+    /// original server.
     fn tagged(mut body: Cursor<'_>) -> Result<Self, Malformed> {
-        let mut origin = ([0; 16], String::new());
+        let mut uuid = [0; 16];
+        let mut tag = String::new();
         let mut number = 0;
         let mut time_us = None;
+
         // A version, a size and the last needed field precede the numbered fields.
-        (0..3).try_for_each(|_| body.varying().map(drop))?;
+        for _ in 0..3 {
+            body.varying()?;
+        }
+
         while !body.is_empty() {
             match body.varying()? {
-                1 => origin
-                    .0
-                    .iter_mut()
-                    .try_for_each(|byte| body.varying().map(|it| *byte = it as u8))?,
+                1 => {
+                    for byte in &mut uuid {
+                        *byte = body.varying()? as u8;
+                    }
+                }
                 2 => number = body.varying()? >> 1,
                 3 => {
-                    origin.1 = body
-                        .varying()
-                        .and_then(|length| body.take(length as usize))
-                        .map(text)?
+                    let length = body.varying()?;
+                    tag = text(body.take(length as usize)?);
                 }
                 6 | 7 => time_us = Some((body.varying()? & ((1 << 55) - 1)) as i64),
                 8.. => break,
                 _ => drop(body.varying()?),
             }
         }
+
         Ok(Self {
-            gtid: Some(Gtid::MySql { origin, number }),
+            gtid: Some(Gtid::MySql {
+                origin: (uuid, tag),
+                number,
+            }),
             time_us,
             ..Self::default()
         })
     }
 
+    /// Parses MariaDB's GTID event: the number, the domain, the flags, perhaps the id of a group
+    /// commit, and then the extra flags. An XA transaction has its id before those.
     fn mariadb(mut body: Cursor<'_>, server: u32) -> Result<Self, Malformed> {
         let number = body.little(8)?;
         let domain = body.little(4)? as u32;
         let flags = body.byte()?;
         let [is_standalone, has_group, is_xa, ends_xa] =
-            [1, 2, 64, 128].map(|flag| flags & flag != 0);
-        body.take(if has_group { 8 } else { 0 })?;
-        let is_notice = !is_xa && !ends_xa && body.byte().is_ok_and(|extra| extra & (2 | 8) != 0);
+            [STANDALONE, GROUP_COMMIT_ID, PREPARED_XA, COMPLETED_XA].map(|flag| flags & flag != 0);
+        if has_group {
+            body.take(8)?;
+        }
+        let is_notice = !is_xa
+            && !ends_xa
+            && body
+                .byte()
+                .is_ok_and(|extra| extra & (START_ALTER | ROLLBACK_ALTER) != 0);
+
         let gtid = Some(Gtid::MariaDb {
             domain,
             server,
@@ -237,16 +286,19 @@ pub(crate) struct Query<'a> {
 impl<'a> Query<'a> {
     pub(crate) fn parse(event: &'a Event) -> Result<Self, Malformed> {
         let mut body = Cursor(&event.body);
+        // The cast drops the execution time, which follows the thread's id.
         let thread = body.little(8)? as u32;
-        let (database_length, _, status_length) = (body.byte()?, body.take(2)?, body.little(2)?);
-        body.take(if event.kind == kind::LOAD_QUERY {
-            13
-        } else {
-            0
-        })?;
+        let database_length = body.byte()?;
+        let _error_code = body.take(2)?;
+        let status_length = body.little(2)?;
+        if event.kind == kind::LOAD_QUERY {
+            body.take(LOAD_HEADER_BYTES)?;
+        }
+
         let mut status = Cursor(body.take(status_length as usize)?);
         let database = body.take(database_length.into())?;
         body.byte()?;
+
         let mut query = Self {
             thread,
             database,
@@ -254,14 +306,18 @@ impl<'a> Query<'a> {
             collations: None,
             text: body.0,
         };
+
         // Variables have no lengths. Both servers write the needed ones before any that is unknown here.
         loop {
             match status.byte() {
-                Ok(0 | 3) => drop(status.take(4)?),
-                Ok(1) => query.sql_mode = status.little(8)?,
-                Ok(6) => drop(status.prefixed(1)?),
-                Ok(4) => {
-                    query.collations = Some((status.little(4)? as u16, status.little(2)? as u16))
+                Ok(STATUS_FLAGS | STATUS_AUTO_INCREMENT) => drop(status.take(4)?),
+                Ok(STATUS_SQL_MODE) => query.sql_mode = status.little(8)?,
+                Ok(STATUS_CATALOG) => drop(status.prefixed(1)?),
+                Ok(STATUS_CHARSET) => {
+                    // The cast drops the connection's collation, which follows the client's.
+                    let client = status.little(4)? as u16;
+                    let server = status.little(2)? as u16;
+                    query.collations = Some((client, server));
                 }
                 _ => return Ok(query),
             }
@@ -303,21 +359,26 @@ impl<'a> RowsEvent<'a> {
     pub(crate) fn parse(kind: u8, body: &'a [u8]) -> Result<Self, Malformed> {
         let change = RowChange::of(kind).ok_or(Malformed)?;
         let mut body = Cursor(body);
-        let (table_id, _) = (body.little(6)?, body.take(2)?);
+        let table_id = body.little(6)?;
+        let _flags = body.take(2)?;
+        // Version 2 of the event has extra data, whose length counts its own two bytes.
         if kind >= kind::WRITE {
             let extra = body.little(2)?.checked_sub(2).ok_or(Malformed)?;
             body.take(extra as usize)?;
         }
+
         let column_count = body.packed()?;
-        let mut is_full = true;
-        for _ in 0..if matches!(change, RowChange::Insert | RowChange::Delete) {
+        let image_count = if matches!(change, RowChange::Insert | RowChange::Delete) {
             1
         } else {
             2
-        } {
+        };
+        let mut is_full = true;
+        for _ in 0..image_count {
             let present = body.take(column_count.div_ceil(8))?;
             is_full &= (0..column_count).all(|column| is_set(present, column));
         }
+
         Ok(Self {
             change,
             table_id,

@@ -1,5 +1,5 @@
-//! Entry points for the fuzz targets: a binlog and statements take the ways that they take in a task, without a
-//! server. No input may make them panic.
+//! Entry points for the fuzz targets. A binlog and statements pass through the same code as in a
+//! task, without a server. No input may make them panic.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -9,8 +9,8 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
 
 use super::{
-    Begin, Event, GtidSet, Log, MappedColumn, Place, Query, Reading, RowChange, RowsEvent, Storage,
-    TableMap, json_text, kind,
+    Begin, Event, FilePosition, GtidSet, Log, MappedColumn, Query, Reading, RowChange, RowsEvent,
+    Storage, TableMap, json_text, kind,
 };
 use crate::engine::Name;
 use crate::mysql::catalog::Catalog;
@@ -55,7 +55,14 @@ impl Parsers {
         let mut connection =
             Connection::new(Box::new(tokio::io::join(received, tokio::io::sink())));
         connection.is_mariadb = is_mariadb;
-        let mut log = Log::open(connection, &Place::default(), None, Reading::default()).await?;
+        let mut log = Log::open(
+            connection,
+            &FilePosition::default(),
+            None,
+            Reading::default(),
+        )
+        .await?;
+
         let mut tables = Tables::new(is_mariadb);
         let mut images = 0;
         while let Some(event) = log.next().await? {
@@ -72,11 +79,12 @@ impl Parsers {
             ..Session::default()
         };
         let mut tables = Tables::new(is_mariadb);
-        statements
-            .lines()
-            .filter(|text| tables.apply(text, &session))
-            .count()
-            > 0
+
+        let mut has_table = false;
+        for text in statements.lines() {
+            has_table |= tables.apply(text, &session);
+        }
+        has_table
     }
 }
 
@@ -117,6 +125,7 @@ impl Tables {
         if let Some(gtid) = Begin::parse(event)?.and_then(|begin| begin.gtid) {
             GtidSet::default().add(&gtid);
         }
+
         match event.kind {
             kind::PREVIOUS_GTIDS => drop(GtidSet::decode(Cursor(&event.body))?.to_string()),
             kind::QUERY | kind::LOAD_QUERY => {
@@ -162,6 +171,7 @@ impl Tables {
             .definition(name)
             .filter(|known| known.fits(map, self.is_mariadb, &charsets));
         let table = Table::new(&CAPTURE, name, definition.ok_or(Malformed)?, &charsets)?;
+
         let storages: Vec<_> = map.columns.iter().map(|column| column.storage).collect();
         let mut images = 0;
         while !event.rows.is_empty() && !storages.is_empty() {
@@ -181,6 +191,7 @@ impl Tables {
         let Some(definition) = self.catalog.definition(name).filter(|_| is_applied) else {
             return false;
         };
+
         // Definitions are stored with the offsets, and must be the same after a restart.
         let stored = serde_json::to_string(definition).expect("a definition can be stored");
         assert_eq!(

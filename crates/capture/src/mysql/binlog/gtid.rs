@@ -74,11 +74,16 @@ impl GtidSet {
         {
             let Some((id, parts)) = item.split_once(':') else {
                 let (domain, (server, number)) = parse_mariadb(item)?;
-                if set.domains.get(&domain).is_none_or(|last| last.1 < number) {
+                if set
+                    .domains
+                    .get(&domain)
+                    .is_none_or(|(_, last)| *last < number)
+                {
                     set.domains.insert(domain, (server, number));
                 }
                 continue;
             };
+
             let mut origin = (
                 u128::from_str_radix(&id.replace('-', ""), 16)
                     .ok()?
@@ -87,6 +92,7 @@ impl GtidSet {
             );
             for part in parts.split(':') {
                 if !part.starts_with(|c: char| c.is_ascii_digit()) {
+                    // A tag applies to the ranges that follow it.
                     origin.1 = part.to_lowercase();
                     continue;
                 }
@@ -110,17 +116,19 @@ impl GtidSet {
         }
     }
 
+    /// Adds a range, and merges it with those that it overlaps or touches.
     fn add_range(&mut self, origin: &Origin, mut first: u64, mut last: u64) {
         let ranges = self.ranges.entry(origin.clone()).or_default();
         ranges.retain(|&(from, to)| {
             let is_apart = to.saturating_add(1) < first || last.saturating_add(1) < from;
             if !is_apart {
-                (first, last) = (first.min(from), last.max(to));
+                first = first.min(from);
+                last = last.max(to);
             }
             is_apart
         });
         ranges.insert(
-            ranges.partition_point(|range| range.0 < first),
+            ranges.partition_point(|(from, _)| *from < first),
             (first, last),
         );
     }
@@ -130,11 +138,14 @@ impl GtidSet {
         let has = |origin, &(first, last): &(u64, u64)| {
             self.ranges
                 .get(origin)
-                .is_some_and(|own| own.iter().any(|it| it.0 <= first && last <= it.1))
+                .is_some_and(|own| own.iter().any(|(from, to)| *from <= first && last <= *to))
         };
-        let has_domain = |(domain, last): (&u32, &(u32, u64))| {
-            self.domains.get(domain).is_some_and(|own| own.1 >= last.1)
+        let has_domain = |(domain, (_, number)): (&u32, &(u32, u64))| {
+            self.domains
+                .get(domain)
+                .is_some_and(|(_, own)| own >= number)
         };
+
         other
             .ranges
             .iter()
@@ -150,9 +161,9 @@ impl GtidSet {
                 .filter_map(|item| parse_mariadb(item.trim())),
         );
         self.domains.iter().all(|(domain, (server, number))| {
-            logged
-                .iter()
-                .any(|(it, last)| it == domain && last.0 == *server && last.1 >= *number)
+            logged.iter().any(|(logged_domain, (logged_server, last))| {
+                logged_domain == domain && logged_server == server && last >= number
+            })
         })
     }
 
@@ -160,14 +171,14 @@ impl GtidSet {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let has_tags = self.ranges.keys().any(|(_, tag)| !tag.is_empty());
         let count = self.ranges.len() as u64;
-        let mut bytes = Vec::from(
-            if has_tags {
-                1 << 56 | count << 8 | 1
-            } else {
-                count
-            }
-            .to_le_bytes(),
-        );
+        // With tags, the first and the last byte of the head mark the format.
+        let head = if has_tags {
+            1 << 56 | count << 8 | 1
+        } else {
+            count
+        };
+        let mut bytes = Vec::from(head.to_le_bytes());
+
         for ((id, tag), ranges) in &self.ranges {
             bytes.extend(id);
             if has_tags {
@@ -191,7 +202,9 @@ impl GtidSet {
         let mut set = Self::default();
         let head = bytes.little(8)?;
         let has_tags = head >> 56 == 1;
-        for _ in 0..if has_tags { head << 8 >> 16 } else { head } {
+        let count = if has_tags { head << 8 >> 16 } else { head };
+
+        for _ in 0..count {
             let id = bytes.array()?;
             let tag_length = if has_tags { bytes.varying()? } else { 0 };
             let origin = (id, text(bytes.take(tag_length as usize)?));
@@ -207,6 +220,7 @@ impl GtidSet {
     }
 }
 
+/// Parses `DOMAIN-SERVER-NUMBER`.
 fn parse_mariadb(item: &str) -> Option<(u32, (u32, u64))> {
     let (domain, rest) = item.split_once('-')?;
     let (server, number) = rest.split_once('-')?;
@@ -227,18 +241,15 @@ impl fmt::Display for GtidSet {
             if !tag.is_empty() {
                 write!(f, ":{tag}")?;
             }
-            ranges
-                .iter()
-                .try_for_each(|(first, last)| write!(f, ":{first}-{last}"))?;
+            for (first, last) in ranges {
+                write!(f, ":{first}-{last}")?;
+            }
         }
-        self.domains
-            .iter()
-            .try_for_each(|(domain, (server, number))| {
-                write!(
-                    f,
-                    "{}{domain}-{server}-{number}",
-                    std::mem::replace(&mut separator, ",")
-                )
-            })
+
+        for (domain, (server, number)) in &self.domains {
+            write!(f, "{separator}{domain}-{server}-{number}")?;
+            separator = ",";
+        }
+        Ok(())
     }
 }

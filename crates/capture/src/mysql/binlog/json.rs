@@ -8,7 +8,22 @@ use crate::mysql::wire::{Cursor, Malformed};
 
 /// MySQL allows 100 levels.
 const DEPTH_MAX: usize = 150;
+
+// The types of values.
+const SMALL_OBJECT: u8 = 0;
+const LARGE_OBJECT: u8 = 1;
+const SMALL_ARRAY: u8 = 2;
+const LARGE_ARRAY: u8 = 3;
 const LITERAL: u8 = 4;
+const INT16: u8 = 5;
+const UINT16: u8 = 6;
+const INT32: u8 = 7;
+const UINT32: u8 = 8;
+const INT64: u8 = 9;
+const UINT64: u8 = 10;
+const DOUBLE: u8 = 11;
+const STRING: u8 = 12;
+const OPAQUE: u8 = 15;
 
 pub(crate) fn json_text(stored: &[u8]) -> Result<String, Malformed> {
     // A NOT NULL column that was added later, or filled under INSERT IGNORE, is empty and reads as null.
@@ -34,18 +49,26 @@ impl Writer {
         if depth > DEPTH_MAX || self.text.len() > self.text_bytes_max {
             return Err(Malformed);
         }
+
         match kind {
-            0..=3 => self.container(kind < 2, if kind & 1 == 0 { 2 } else { 4 }, value.0, depth),
+            SMALL_OBJECT => self.container(true, 2, value.0, depth),
+            LARGE_OBJECT => self.container(true, 4, value.0, depth),
+            SMALL_ARRAY => self.container(false, 2, value.0, depth),
+            LARGE_ARRAY => self.container(false, 4, value.0, depth),
             LITERAL => self.put(
                 ["null", "true", "false"]
                     .get(usize::from(value.byte()?))
                     .ok_or(Malformed)?,
             ),
-            5 | 7 | 9 => self.put(value.signed(1 << ((kind - 3) / 2))?),
-            6 | 8 | 10 => self.put(value.little(1 << ((kind - 4) / 2))?),
-            11 => self.double(f64::from_le_bytes(value.array()?)),
-            12 => self.string(sized(&mut value)?),
-            15 => self.opaque(value.byte()?, Cursor(sized(&mut value)?)),
+            INT16 => self.put(value.signed(2)?),
+            UINT16 => self.put(value.little(2)?),
+            INT32 => self.put(value.signed(4)?),
+            UINT32 => self.put(value.little(4)?),
+            INT64 => self.put(value.signed(8)?),
+            UINT64 => self.put(value.little(8)?),
+            DOUBLE => self.double(f64::from_le_bytes(value.array()?)),
+            STRING => self.string(sized(&mut value)?),
+            OPAQUE => self.opaque(value.byte()?, Cursor(sized(&mut value)?)),
             _ => Err(Malformed),
         }
     }
@@ -60,8 +83,10 @@ impl Writer {
     ) -> Result<(), Malformed> {
         let at = |offset: u64| bytes.get(offset as usize..).map(Cursor).ok_or(Malformed);
         let mut values = Cursor(bytes);
-        let (count, _) = (values.little(width)? as usize, values.take(width)?);
+        let count = values.little(width)? as usize;
+        let _size = values.take(width)?;
         let mut keys = Cursor(values.take(if is_object { count * (width + 2) } else { 0 })?);
+
         self.text.push(if is_object { '{' } else { '[' });
         for index in 0..count {
             if index > 0 {
@@ -71,9 +96,12 @@ impl Writer {
                 self.string(at(keys.little(width)?)?.take(keys.little(2)? as usize)?)?;
                 self.text.push(':');
             }
+
             let kind = values.byte()?;
             let mut entry = Cursor(values.take(width)?);
-            let is_inline = matches!(kind, LITERAL..=6) || (width == 4 && matches!(kind, 7 | 8));
+            // A value that fits takes the place of its offset.
+            let is_inline = matches!(kind, LITERAL | INT16 | UINT16)
+                || (width == 4 && matches!(kind, INT32 | UINT32));
             self.value(
                 kind,
                 if is_inline {
@@ -122,6 +150,7 @@ impl Writer {
             let encoded = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, value.0);
             return self.put(format_args!("\"base64:type{kind}:{encoded}\""));
         }
+
         let packed = value.signed(8)?;
         let bits = (packed.unsigned_abs() >> 24) as i64;
         let us = (packed.unsigned_abs() & 0xff_ffff) as i64;

@@ -25,6 +25,11 @@ const NON_BLOCKING: u16 = 1;
 const SEND_ANNOTATIONS: u16 = 2;
 const THROUGH_GTID: u16 = 4;
 const HEADER_BYTES: usize = 19;
+/// The offsets of the event's kind, its size and its end position in the header.
+const KIND_OFFSET: usize = 4;
+const SIZE_OFFSET: usize = 9;
+const END_OFFSET: usize = 13;
+const CHECKSUM_BYTES: usize = 4;
 /// The flag of events that the server makes up for a replica.
 const ARTIFICIAL: u64 = 0x20;
 /// The position of a file's first event.
@@ -32,21 +37,22 @@ pub(super) const FIRST: u64 = 4;
 /// The server's code for a position that it cannot serve.
 pub(super) const CANNOT_READ: u16 = 1236;
 
-/// A place in the binlog of one server.
+/// A position in the binlog of one server.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Place {
+pub(super) struct FilePosition {
     pub(super) file: String,
     pub(super) pos: u64,
 }
 
-impl Place {
-    /// Orders places. A file's number may outgrow its six digits.
+impl FilePosition {
+    /// Returns the file's number and the position, by which positions are ordered. Names would not
+    /// do, since a file's number may outgrow its six digits.
     pub(super) fn rank(&self) -> (u64, u64) {
         (file_number(&self.file), self.pos)
     }
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for FilePosition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}", self.file, self.pos)
     }
@@ -71,7 +77,7 @@ pub(super) struct Reading {
 pub(super) struct Log {
     pub(super) connection: Connection,
     /// The end of the last event.
-    pub(super) place: Place,
+    pub(super) place: FilePosition,
     /// The position and fingerprint of the last event of the file.
     pub(super) last: (u64, i64),
     has_checksums: bool,
@@ -83,7 +89,7 @@ impl Log {
     /// Starts after `gtids` if there are any, and else at `place`.
     pub(super) async fn open(
         mut connection: Connection,
-        place: &Place,
+        place: &FilePosition,
         gtids: Option<&GtidSet>,
         reading: Reading,
     ) -> Result<Self, Error> {
@@ -96,11 +102,12 @@ impl Log {
             session += &format!(", @slave_connect_state = '{gtids}', @slave_gtid_strict_mode = 1");
         }
         connection.query(&session).await?;
+
         let (command, arguments) = request(connection.is_mariadb, place, gtids, reading)?;
         connection.command(command, &arguments).await?;
         // After GTIDs, the server's first event says where that is.
         let place = if gtids.is_some() {
-            Place::default()
+            FilePosition::default()
         } else {
             place.clone()
         };
@@ -127,6 +134,7 @@ impl Log {
             {
                 return Ok(Some(event));
             }
+
             let Some(mut packet) = self.connection.item().await? else {
                 return Ok(None);
             };
@@ -135,6 +143,9 @@ impl Log {
             if event.kind != kind::PAYLOAD {
                 return Ok(Some(event.inflated()?));
             }
+
+            // Fields of a type and a counted value precede the compressed events. The type 0 ends
+            // them.
             let mut fields = Cursor(&event.body);
             while fields.packed()? != 0 {
                 fields.counted()?;
@@ -144,13 +155,14 @@ impl Log {
         }
     }
 
+    /// Verifies an event's checksum, parses its header, and moves the position past it.
     fn accept(&mut self, mut bytes: Bytes) -> Result<Event, Error> {
-        let kind = *bytes.get(4).ok_or(Malformed)?;
+        let kind = *bytes.get(KIND_OFFSET).ok_or(Malformed)?;
         let length = bytes.len() as u64;
         let covered = bytes
             .len()
-            .checked_sub(4)
-            .filter(|it| *it > 4)
+            .checked_sub(CHECKSUM_BYTES)
+            .filter(|covered| *covered > KIND_OFFSET)
             .ok_or(Malformed)?;
         if kind == kind::FORMAT {
             // The server changes this event's flags after it has computed the checksum.
@@ -166,14 +178,16 @@ impl Log {
             }
             bytes.truncate(covered);
         }
-        let mut header = Cursor(bytes.get(13..HEADER_BYTES).ok_or(Malformed)?);
+
+        let mut header = Cursor(bytes.get(END_OFFSET..HEADER_BYTES).ok_or(Malformed)?);
         let end = header.little(4)?;
         let flags = header.little(2)?;
         let mut event = Event::new(bytes)?;
         event.start = self.place.pos;
+
         if kind == kind::ROTATE {
             let mut body = Cursor(&event.body);
-            self.place = Place {
+            self.place = FilePosition {
                 pos: body.little(8)?,
                 file: text(body.0),
             };
@@ -207,13 +221,15 @@ impl Log {
             self.unpacking = None;
             return Ok(None);
         }
-        let length = Cursor(bytes.get(9..).ok_or(Malformed)?).little(4)? as usize;
+
+        let length = Cursor(bytes.get(SIZE_OFFSET..).ok_or(Malformed)?).little(4)? as usize;
         decoder
             .take(length.clamp(HEADER_BYTES, PACKET_BYTES_MAX) as u64 - HEADER_BYTES as u64)
             .read_to_end(&mut bytes)?;
         if bytes.len() != length {
             return Err(Malformed.into());
         }
+
         Ok(Some(Event {
             start: *start,
             ..Event::new(bytes.into())?
@@ -221,9 +237,10 @@ impl Log {
     }
 }
 
+/// Returns the command that asks for the binlog, and its arguments.
 fn request(
     is_mariadb: bool,
-    place: &Place,
+    place: &FilePosition,
     gtids: Option<&GtidSet>,
     reading: Reading,
 ) -> Result<(u8, Vec<u8>), Error> {
@@ -236,6 +253,7 @@ fn request(
     if is_mariadb && reading.wants_statements {
         flags |= SEND_ANNOTATIONS;
     }
+
     let (file, pos) = match gtids {
         Some(gtids) if !is_mariadb => {
             let set = gtids.encode();
@@ -249,6 +267,7 @@ fn request(
         Some(_) => ("", FIRST),
         None => (place.file.as_str(), place.pos.max(FIRST)),
     };
+
     let pos =
         u32::try_from(pos).context(format!("without GTIDs, the server cannot start at {place}"))?;
     Ok((

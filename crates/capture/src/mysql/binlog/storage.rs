@@ -52,10 +52,15 @@ impl Storage {
     /// Reads a column's part of a table map's metadata. `None` for a type that is not known here.
     pub(crate) fn parse(kind: u8, metadata: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
         let mut up_to = |max: u8| {
-            metadata
-                .byte()
-                .and_then(|it| if it <= max { Ok(it) } else { Err(Malformed) })
+            metadata.byte().and_then(|byte| {
+                if byte <= max {
+                    Ok(byte)
+                } else {
+                    Err(Malformed)
+                }
+            })
         };
+
         Ok(Some(match kind {
             code::TINY => Self::Integer { width: 1 },
             code::SHORT => Self::Integer { width: 2 },
@@ -116,7 +121,7 @@ impl Storage {
             Self::Enum { width } | Self::Set { width } => Cell::Unsigned(row.little(width.into())?),
             Self::Year => Cell::Signed(
                 row.byte()
-                    .map(|it| if it == 0 { 0 } else { 1900 + i64::from(it) })?,
+                    .map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?,
             ),
             Self::Date => {
                 let bits = row.little(3)? as i64;
@@ -159,7 +164,9 @@ impl Storage {
             Self::OldDateTime => {
                 let number = (row.little(8)? % 10u64.pow(14)) as i64;
                 let mut parts = [10, 8, 6, 4, 2, 0].map(|power| number / 10i64.pow(power));
-                parts[1..].iter_mut().for_each(|part| *part %= 100);
+                for part in &mut parts[1..] {
+                    *part %= 100;
+                }
                 Cell::Civil(Civil::new(parts, 0))
             }
         })
@@ -189,6 +196,8 @@ pub(super) fn decimal(
         .into_iter()
         .chain(std::iter::repeat_n(9, whole / 9 + fraction / 9))
         .chain([fraction % 9]);
+
+    // Up to 38 digits fit into an `i128`. Longer numbers are collected as text.
     let mut small = 0i128;
     let mut large = String::new();
     let mut sign_bit = 0x80;
@@ -204,6 +213,7 @@ pub(super) fn decimal(
             _ => large += &format!("{group:0digits$}"),
         }
     }
+
     if large.is_empty() {
         return Ok(Decimal::new(
             if is_negative { -small } else { small },

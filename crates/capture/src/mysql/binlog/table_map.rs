@@ -8,6 +8,19 @@ use crate::engine::Name;
 use crate::mysql::cell::code;
 use crate::mysql::wire::{Cursor, Malformed, is_set, text};
 
+// The types of the optional fields.
+const SIGNEDNESS: u8 = 1;
+const DEFAULT_CHARSET: u8 = 2;
+const COLUMN_CHARSET: u8 = 3;
+const COLUMN_NAME: u8 = 4;
+const SET_OPTIONS: u8 = 5;
+const ENUM_OPTIONS: u8 = 6;
+const GEOMETRY_TYPE: u8 = 7;
+const SIMPLE_KEY: u8 = 8;
+const KEY_WITH_PREFIX: u8 = 9;
+const OPTIONS_DEFAULT_CHARSET: u8 = 10;
+const OPTIONS_COLUMN_CHARSET: u8 = 11;
+
 #[derive(Debug, Clone)]
 pub(crate) struct MappedColumn {
     pub(crate) storage: Storage,
@@ -34,7 +47,11 @@ impl TableMap {
     }
 
     pub(crate) fn name(description: &mut Cursor<'_>) -> Result<Name, Malformed> {
-        let mut part = || Ok((text(description.prefixed(1)?), description.byte()?).0);
+        let mut part = || -> Result<String, Malformed> {
+            let name = text(description.prefixed(1)?);
+            let _terminator = description.byte()?;
+            Ok(name)
+        };
         Ok((part()?, part()?))
     }
 
@@ -44,23 +61,22 @@ impl TableMap {
         let mut metadata = Cursor(body.counted()?);
         let mut map = Self::default();
         let nullable = body.take(kinds.len().div_ceil(8))?;
+
         for (index, kind) in kinds.iter().enumerate() {
             let Some(storage) = Storage::parse(*kind, &mut metadata)? else {
                 return Ok(None);
             };
-            let is_nullable = is_set(nullable, index);
-            let options = Vec::new();
-            let (is_unsigned, collation, name, is_point) = Default::default();
             map.columns.push(MappedColumn {
                 storage,
-                is_nullable,
-                is_unsigned,
-                collation,
-                name,
-                options,
-                is_point,
+                is_nullable: is_set(nullable, index),
+                is_unsigned: None,
+                collation: None,
+                name: None,
+                options: Vec::new(),
+                is_point: false,
             });
         }
+
         while !body.is_empty() {
             map.add(body.byte()?, Cursor(body.counted()?), is_mariadb)?;
         }
@@ -77,59 +93,71 @@ impl TableMap {
             && self.columns.iter().all(|column| !column.is_nullable)
     }
 
-    /// Each optional field has an item for each column of some types.
+    /// Reads an optional field. It has an item for each column of certain types.
     fn add(&mut self, field: u8, mut items: Cursor<'_>, is_mariadb: bool) -> Result<(), Malformed> {
         let is_meant = |storage: Storage| match (field, storage) {
             (
-                1,
+                SIGNEDNESS,
                 Storage::Integer { .. }
                 | Storage::Float
                 | Storage::Double
                 | Storage::Decimal { .. },
             ) => true,
-            (1, Storage::Year)
-            | (4, _)
+            (SIGNEDNESS, Storage::Year)
+            | (COLUMN_NAME, _)
             | (
-                7,
+                GEOMETRY_TYPE,
                 Storage::Large {
                     code: code::GEOMETRY,
                     ..
                 },
             ) => true,
             (
-                2 | 3,
+                DEFAULT_CHARSET | COLUMN_CHARSET,
                 Storage::Large {
                     code: code::GEOMETRY,
                     ..
                 },
             ) => is_mariadb,
-            (2 | 3, Storage::Large { code, .. }) => code != code::JSON,
-            (2 | 3, Storage::Char { .. } | Storage::VarChar { .. }) => true,
-            (5 | 10 | 11, Storage::Set { .. }) | (6 | 10 | 11, Storage::Enum { .. }) => true,
+            (DEFAULT_CHARSET | COLUMN_CHARSET, Storage::Large { code, .. }) => code != code::JSON,
+            (DEFAULT_CHARSET | COLUMN_CHARSET, Storage::Char { .. } | Storage::VarChar { .. }) => {
+                true
+            }
+            (
+                SET_OPTIONS | OPTIONS_DEFAULT_CHARSET | OPTIONS_COLUMN_CHARSET,
+                Storage::Set { .. },
+            )
+            | (
+                ENUM_OPTIONS | OPTIONS_DEFAULT_CHARSET | OPTIONS_COLUMN_CHARSET,
+                Storage::Enum { .. },
+            ) => true,
             _ => false,
         };
+
         let mut columns = Vec::from_iter(
             self.columns
                 .iter_mut()
                 .filter(|column| is_meant(column.storage)),
         );
-        let default = if matches!(field, 2 | 10) {
-            items.packed()?
-        } else {
-            0
-        };
+        let has_default = matches!(field, DEFAULT_CHARSET | OPTIONS_DEFAULT_CHARSET);
+        let default = if has_default { items.packed()? } else { 0 };
+
         for (index, column) in columns.iter_mut().enumerate() {
             match field {
-                1 => {
+                SIGNEDNESS => {
                     column.is_unsigned = items
                         .0
                         .get(index / 8)
                         .map(|byte| byte << (index % 8) & 0x80 != 0)
                 }
-                2 | 10 => column.collation = Some(default as u16),
-                3 | 11 => column.collation = Some(items.packed()? as u16),
-                4 => column.name = Some(text(items.counted()?)),
-                7 => column.is_point = items.packed()? == 1,
+                DEFAULT_CHARSET | OPTIONS_DEFAULT_CHARSET => {
+                    column.collation = Some(default as u16)
+                }
+                COLUMN_CHARSET | OPTIONS_COLUMN_CHARSET => {
+                    column.collation = Some(items.packed()? as u16)
+                }
+                COLUMN_NAME => column.name = Some(text(items.counted()?)),
+                GEOMETRY_TYPE => column.is_point = items.packed()? == 1,
                 _ => {
                     column.options = (0..items.packed()?)
                         .map(|_| items.counted().map(Vec::from))
@@ -137,12 +165,21 @@ impl TableMap {
                 }
             }
         }
-        while matches!(field, 2 | 8 | 9 | 10) && !items.is_empty() {
+
+        // These fields list single columns: those of the key, or those whose collation is not the
+        // default.
+        let is_key = matches!(field, SIMPLE_KEY | KEY_WITH_PREFIX);
+        while (is_key || has_default) && !items.is_empty() {
             let index = items.packed()?;
-            let second = if field == 8 { 0 } else { items.packed()? };
-            match field {
-                8 | 9 => self.primary_key.push(index),
-                _ => columns.get_mut(index).ok_or(Malformed)?.collation = Some(second as u16),
+            let second = if field == SIMPLE_KEY {
+                0
+            } else {
+                items.packed()?
+            };
+            if is_key {
+                self.primary_key.push(index);
+            } else {
+                columns.get_mut(index).ok_or(Malformed)?.collation = Some(second as u16);
             }
         }
         Ok(())

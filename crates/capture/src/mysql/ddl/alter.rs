@@ -69,6 +69,8 @@ pub(super) fn clause(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Optio
         let old = if renames {
             tokens.column()?
         } else {
+            // MODIFY has the name only once. A copy of the tokens reads it, so that the definition
+            // can read it again.
             { tokens }.column()?
         };
         changes.push(Change::Replace {
@@ -98,6 +100,7 @@ pub(super) fn add(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Option<(
         changes.extend(column::key(tokens).map(Change::AddKey));
         return Some(());
     }
+
     tokens.eat("COLUMN");
     let if_missing = tokens.eat("IF NOT EXISTS");
     for item in tokens.group().map_or_else(|| vec![tokens], Tokens::list) {
@@ -113,6 +116,7 @@ pub(super) fn add(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Option<(
     Some(())
 }
 
+/// Reads what follows DROP. The inner `None` is a clause that changes neither columns nor the key.
 fn drop(mut tokens: Tokens<'_>) -> Option<Option<Change>> {
     if tokens.eat("PRIMARY KEY") {
         return Some(Some(Change::DropIndex("PRIMARY".to_owned())));
@@ -121,6 +125,7 @@ fn drop(mut tokens: Tokens<'_>) -> Option<Option<Change>> {
     if !is_index && tokens.is_at(NO_COLUMN) {
         return Some(None);
     }
+
     tokens.eat("COLUMN");
     let if_exists = tokens.eat("IF EXISTS");
     let old = tokens.column()?;
@@ -137,8 +142,12 @@ fn rename(mut tokens: Tokens<'_>) -> Option<Change> {
         tokens.eat_any(&["TO", "AS"]);
         return tokens.table().map(Change::RenameTable);
     }
+
     let old = tokens.identifier()?;
-    let new = tokens.eat("TO").then(|| tokens.identifier())??;
+    if !tokens.eat("TO") {
+        return None;
+    }
+    let new = tokens.identifier()?;
     Some(if is_column {
         Change::RenameColumn { old, new }
     } else {
@@ -151,15 +160,16 @@ pub(super) fn options(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Opti
     let converts = tokens.eat("CONVERT TO");
     while !tokens.is_empty() && !tokens.is_at(&["PARTITION BY"]) {
         if let Some(name) = tokens.charset() {
-            changes.extend((!name.is_empty()).then_some(Change::Charset { name, converts }));
+            if !name.is_empty() {
+                changes.push(Change::Charset { name, converts });
+            }
         } else if tokens.eat("ENGINE") {
             tokens.sign('=');
             let engine = tokens.identifier().or_else(|| tokens.text());
-            changes.extend(
-                engine
-                    .filter(|it| it.eq_ignore_ascii_case("BLACKHOLE"))
-                    .map(|_| Change::MovesRows),
-            );
+            // This engine discards the table's rows.
+            if engine.is_some_and(|engine| engine.eq_ignore_ascii_case("BLACKHOLE")) {
+                changes.push(Change::MovesRows);
+            }
         } else if tokens.is_at(&["SELECT"]) {
             return None;
         } else {
@@ -204,6 +214,7 @@ impl Definition {
                 _ => {}
             }
         }
+
         let placed = table.change_columns(changes)?;
         for declared in placed {
             let at = match &declared.position {
@@ -213,6 +224,7 @@ impl Definition {
             };
             table.columns.insert(at, table.completed(declared));
         }
+
         for change in changes {
             match change {
                 Change::AddKey(key)
@@ -234,12 +246,15 @@ impl Definition {
                     } else {
                         Some(name)
                     };
-                    let columns = table.columns.iter_mut().filter(|column| column.has_text());
-                    columns.for_each(|column| column.charset = charset.cloned());
+                    for column in table.columns.iter_mut().filter(|column| column.has_text()) {
+                        column.charset = charset.cloned();
+                    }
                 }
                 _ => {}
             }
         }
+
+        // The server makes the columns of a primary key NOT NULL.
         for index in table
             .key
             .iter()
@@ -253,9 +268,12 @@ impl Definition {
 
     /// Drops and changes the old columns, and returns the columns that are still to be placed.
     fn change_columns<'c>(&mut self, changes: &'c [Change]) -> Option<Vec<&'c Declared>> {
+        // Both lists keep the old indexes. A moved column is `None` in `columns`, but keeps its
+        // name for the key.
         let mut columns = Vec::from_iter(self.columns.iter().cloned().map(Some));
         let mut names = Vec::from_iter(self.columns.iter().map(|column| Some(column.name.clone())));
         let mut placed = Vec::new();
+
         for change in changes {
             match change {
                 Change::Add {
@@ -263,7 +281,9 @@ impl Definition {
                     if_missing,
                 } => {
                     let exists = *if_missing && self.index_of(&declared.column.name).is_some();
-                    placed.extend((!exists).then_some(declared));
+                    if !exists {
+                        placed.push(declared);
+                    }
                 }
                 Change::Drop {
                     old,
@@ -275,16 +295,19 @@ impl Definition {
                     ..
                 } if self.index_of(old).is_none() => {}
                 Change::Drop { old, .. } => {
-                    (columns[self.index_of(old)?], names[self.index_of(old)?]) = (None, None)
+                    let index = self.index_of(old)?;
+                    columns[index] = None;
+                    names[index] = None;
                 }
                 Change::Replace { old, declared, .. } => {
                     let index = self.index_of(old)?;
                     names[index] = Some(declared.column.name.clone());
-                    columns[index] = declared
-                        .position
-                        .is_none()
-                        .then(|| self.completed(declared));
-                    placed.extend(declared.position.is_some().then_some(declared));
+                    if declared.position.is_none() {
+                        columns[index] = Some(self.completed(declared));
+                    } else {
+                        columns[index] = None;
+                        placed.push(declared);
+                    }
                 }
                 Change::RenameColumn { old, new } => {
                     names[self.index_of(old)?] = Some(new.clone());
@@ -297,6 +320,7 @@ impl Definition {
                 _ => {}
             }
         }
+
         self.key = self
             .key
             .iter()
@@ -306,6 +330,7 @@ impl Definition {
         Some(placed)
     }
 
+    /// Returns the declared column, with the table's character set if it names none.
     fn completed(&self, declared: &Declared) -> Column {
         let mut column = declared.column.clone();
         if column.has_text() && column.charset.is_none() {
@@ -314,12 +339,15 @@ impl Definition {
         column
     }
 
+    /// Adopts a primary key, or a unique key without NULLs if the table has no key yet. `None` if a
+    /// column is unknown.
     fn add_key(&mut self, key: &Key) -> Option<()> {
         let columns = key
             .columns
             .iter()
             .map(|name| Some(&self.columns[self.index_of(name)?]));
         let columns = columns.collect::<Option<Vec<_>>>()?;
+
         if key.index == "PRIMARY"
             || (self.key.is_empty() && columns.iter().all(|column| !column.is_nullable))
         {

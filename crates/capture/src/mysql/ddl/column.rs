@@ -63,6 +63,7 @@ pub(super) fn key(mut tokens: Tokens<'_>) -> Option<Key> {
     } else {
         return None;
     }
+
     let columns = key_columns(tokens)?;
     Some(Key {
         index: index.or_else(|| columns.first().cloned())?,
@@ -93,6 +94,7 @@ pub(super) fn column(mut tokens: Tokens<'_>) -> Option<Declared> {
         has_computed_default: false,
         is_generated: false,
     };
+
     if is_serial {
         make_serial(&mut declared);
     }
@@ -111,6 +113,7 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     };
     let is_national = tokens.eat("NATIONAL") || tokens.is_at(&["NCHAR", "NVARCHAR"]);
     column.charset = is_national.then(|| "utf8".to_owned());
+
     let written = tokens
         .identifier()
         .filter(|_| !tokens.session.is_oracle())?
@@ -132,6 +135,7 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     column.type_name = type_name.to_owned();
     column.is_unsigned = written == "SERIAL";
     tokens.eat_any(&["PRECISION", "VARCHAR", "CHAR VARYING"]);
+
     let mut arguments = tokens
         .group()
         .map(Tokens::list)
@@ -140,21 +144,24 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     let mut number = || {
         arguments
             .next()
-            .and_then(|mut it| it.identifier()?.parse::<u32>().ok())
+            .and_then(|mut argument| argument.identifier()?.parse::<u32>().ok())
     };
+
     match column.family() {
         Some(Family::Enum | Family::Set) => {
-            let option = |mut it: Tokens<'_>| Some(it.text()?.trim_end_matches(' ').to_owned());
+            let option =
+                |mut argument: Tokens<'_>| Some(argument.text()?.trim_end_matches(' ').to_owned());
             column.options = arguments.map(option).collect::<Option<_>>()?;
         }
         Some(Family::Decimal) => {
-            (column.length, column.scale) = (
-                number().filter(|it| *it > 0).or(Some(10)),
-                number().or(Some(0)),
-            );
+            column.length = number().filter(|precision| *precision > 0).or(Some(10));
+            column.scale = number().or(Some(0));
         }
         Some(Family::Bits) => column.length = number().or(Some(1)),
-        _ => (column.length, column.scale) = (number(), number()),
+        _ => {
+            column.length = number();
+            column.scale = number();
+        }
     }
     Some(column)
 }
@@ -168,11 +175,12 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
             columns: vec![column.name.clone()],
         })
     };
+
     if let Some(charset) = tokens.charset() {
         column.charset = column
             .charset
             .take()
-            .or(Some(charset).filter(|it| !it.is_empty()));
+            .or(Some(charset).filter(|name| !name.is_empty()));
     } else if tokens.eat_any(&["PRIMARY KEY", "KEY"]) {
         declared.key = own_key("PRIMARY");
     } else if tokens.eat_any(&["UNIQUE KEY", "UNIQUE"]) {
@@ -190,7 +198,8 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
     } else if tokens.eat("UNSIGNED") {
         column.is_unsigned = true;
     } else if tokens.eat("ZEROFILL") {
-        (column.is_unsigned, column.is_zerofill) = (true, true);
+        column.is_unsigned = true;
+        column.is_zerofill = true;
     } else if tokens.eat("REFERENCES") {
         tokens.table()?;
     } else if tokens.eat_any(&[
@@ -211,12 +220,12 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
         declared.position = Some(Position::First);
     } else if tokens.eat("AFTER") {
         declared.position = Some(Position::After(tokens.identifier()?));
-    } else if let Some((_, charset)) =
-        [("ASCII", "latin1"), ("UNICODE", "ucs2"), ("BYTE", "binary")]
-            .iter()
-            .find(|(word, _)| tokens.eat(word))
-    {
-        column.charset = Some((*charset).to_owned());
+    } else if tokens.eat("ASCII") {
+        column.charset = Some("latin1".to_owned());
+    } else if tokens.eat("UNICODE") {
+        column.charset = Some("ucs2".to_owned());
+    } else if tokens.eat("BYTE") {
+        column.charset = Some("binary".to_owned());
     } else {
         tokens.skip();
     }
@@ -225,7 +234,8 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
 
 fn make_serial(declared: &mut Declared) {
     let column = &mut declared.column;
-    (column.is_nullable, column.is_automatic) = (false, true);
+    column.is_nullable = false;
+    column.is_automatic = true;
     declared.key.get_or_insert(Key {
         index: column.name.clone(),
         columns: vec![column.name.clone()],
@@ -237,6 +247,7 @@ pub(super) fn default(tokens: &mut Tokens<'_>) -> Option<String> {
     if tokens.eat_any(&["CURRENT_TIMESTAMP", "NOW", "LOCALTIME", "LOCALTIMESTAMP"]) {
         return Some(NOW.to_owned());
     }
+
     let mut constant = String::new();
     match tokens.rest {
         [Token::Word(mark), Token::Text(digits), ..]
@@ -257,16 +268,19 @@ pub(super) fn default(tokens: &mut Tokens<'_>) -> Option<String> {
         }
         _ => {}
     }
+
     if let Some(first) = tokens.text() {
+        // Adjacent strings are one string.
         return Some(first + &String::from_iter(std::iter::from_fn(|| tokens.text())));
     }
+
     loop {
         match tokens.rest.first() {
             Some(Token::Sign(sign @ ('-' | '+' | '.'))) => constant.push(*sign),
             Some(Token::Word(word)) if word.starts_with(|c: char| c.is_ascii_digit()) => {
                 constant += word
             }
-            _ => return Some(constant).filter(|it| !it.is_empty()),
+            _ => return Some(constant).filter(|constant| !constant.is_empty()),
         }
         tokens.next();
     }

@@ -53,7 +53,7 @@ pub(super) enum Statement {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Body {
-    /// The changes that make the table of an empty one.
+    /// The changes that turn an empty table into this one.
     Items(Vec<Change>),
     Like(Name),
     /// A query gives it columns and rows. The binlog has that only in place of the rows.
@@ -113,10 +113,13 @@ fn statement(mut tokens: Tokens<'_>) -> Option<Statement> {
         alter(tokens)?
     } else if tokens.eat_any(&["RENAME TABLE", "RENAME TABLES"]) {
         tokens.eat("IF EXISTS");
-        let pair = |mut it: Tokens<'_>| {
-            let old = it.table()?;
-            skip_wait(&mut it);
-            Some((old, it.eat("TO").then(|| it.table())??))
+        let pair = |mut clause: Tokens<'_>| {
+            let old = clause.table()?;
+            skip_wait(&mut clause);
+            if !clause.eat("TO") {
+                return None;
+            }
+            Some((old, clause.table()?))
         };
         Statement::Rename(tokens.list().into_iter().map(pair).collect::<Option<_>>()?)
     } else if tokens.eat("DROP") {
@@ -145,6 +148,7 @@ fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
             charset,
         });
     }
+
     let is_unique = tokens.eat("UNIQUE");
     tokens.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
     if tokens.eat_any(&["INDEX IF NOT EXISTS", "INDEX"]) {
@@ -161,6 +165,7 @@ fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
             changes: Some(key.map(Change::AddKey).into_iter().collect()),
         });
     }
+
     if !tokens.eat("TABLE") {
         return Some(Statement::Other);
     }
@@ -181,12 +186,12 @@ fn body(mut tokens: Tokens<'_>) -> Option<Body> {
     if items.eat("LIKE") {
         return items.table().map(Body::Like);
     }
+
     let mut changes = Vec::new();
     alter::options(tokens, &mut changes).filter(|()| !items.is_at(&["SELECT", "AS", "WITH"]))?;
-    items
-        .list()
-        .into_iter()
-        .try_for_each(|item| alter::add(item, &mut changes))?;
+    for clause in items.list() {
+        alter::add(clause, &mut changes)?;
+    }
     Some(Body::Items(changes))
 }
 
@@ -217,12 +222,14 @@ fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
             charset: database_charset(tokens),
         });
     }
+
     // With IGNORE, the rows that do not fit a new key are deleted.
     let deletes_rows = tokens.is_at(&["IGNORE", "ONLINE IGNORE"]);
     while tokens.eat_any(&["ONLINE", "IGNORE"]) {}
     if !tokens.eat_any(&["TABLE IF EXISTS", "TABLE"]) {
         return Some(Statement::Other);
     }
+
     let name = tokens.table()?;
     let mut changes = Vec::from_iter(deletes_rows.then_some(Change::MovesRows));
     skip_wait(&mut tokens);
@@ -230,6 +237,9 @@ fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
     for clause in tokens.list() {
         is_understood &= alter::clause(clause, &mut changes).is_some();
     }
+
+    // If a statement that renames the table is not understood, no single name can be marked as
+    // unknown.
     let renames = changes
         .iter()
         .any(|change| matches!(change, Change::RenameTable(_)));
@@ -254,8 +264,11 @@ fn drop(mut tokens: Tokens<'_>) -> Option<Statement> {
         )
     } else if tokens.eat_any(&["INDEX IF EXISTS", "INDEX"]) {
         let changes = Some(vec![Change::DropIndex(tokens.identifier()?)]);
+        if !tokens.eat("ON") {
+            return None;
+        }
         Statement::Alter {
-            name: tokens.eat("ON").then(|| tokens.table())??,
+            name: tokens.table()?,
             changes,
         }
     } else {

@@ -50,6 +50,7 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || "_$".contains(c) || !c.is_ascii();
     let mut tokens = Vec::new();
     let mut is_in_version = false;
+
     while let Some(first) = text.chars().next() {
         let after = |end: &str| text.split_once(end).map_or("", |(_, rest)| rest);
         let is_dashes = text
@@ -59,12 +60,15 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
         let versioned = text
             .strip_prefix("/*!")
             .or(text.strip_prefix("/*M!").filter(|_| session.is_mariadb));
+
         if let Some(rest) = versioned {
-            (text, is_in_version) = (rest.trim_start_matches(|c: char| c.is_ascii_digit()), true);
+            text = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+            is_in_version = true;
         } else if let Some(rest) = text.strip_prefix("/*") {
             text = rest.split_once("*/").map_or("", |(_, rest)| rest);
         } else if is_in_version && text.starts_with("*/") {
-            (text, is_in_version) = (&text[2..], false);
+            text = &text[2..];
+            is_in_version = false;
         } else if first == '#' || is_dashes {
             text = after("\n");
         } else if "'\"`".contains(first) {
@@ -84,7 +88,9 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
             tokens.push(Token::Word(word.to_owned()));
             text = rest;
         } else {
-            tokens.extend((first > ' ' && first != ';').then_some(Token::Sign(first)));
+            if first > ' ' && first != ';' {
+                tokens.push(Token::Sign(first));
+            }
             text = &text[1..];
         }
     }
@@ -101,7 +107,9 @@ fn unquote(text: &mut &str, quote: char, has_escapes: bool) -> String {
             content.extend(characters.next());
         } else if character == '\\' && has_escapes {
             let escaped = characters.next().unwrap_or('\\');
-            content.extend("%_".contains(escaped).then_some('\\'));
+            if "%_".contains(escaped) {
+                content.push('\\');
+            }
             content.push(
                 "0bnrtZ"
                     .find(escaped)
@@ -197,6 +205,7 @@ impl<'a> Tokens<'a> {
             depth += i32::from(*token == Token::Sign('(')) - i32::from(*token == Token::Sign(')'));
             depth <= 0
         });
+        // Any other first token gives the end 0, and so `None` here.
         let inside = self.rest.get(1..end?)?;
         self.rest = &self.rest[inside.len() + 2..];
         Some(Self {
@@ -240,6 +249,7 @@ impl<'a> Tokens<'a> {
         if !is_collation && !self.eat_any(&["CHARACTER SET", "CHAR SET", "CHARSET"]) {
             return None;
         }
+
         self.sign('=');
         let name = self.identifier().or_else(|| self.text())?.to_lowercase();
         let name = name.split('_').next().unwrap_or_default();

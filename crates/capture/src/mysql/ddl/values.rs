@@ -19,6 +19,7 @@ pub(crate) fn changed_columns(
     let Some((old, new)) = definitions else {
         return changes.iter().filter_map(suspect).collect();
     };
+
     let is_changed = |column: &&Column| {
         let namesake = old.index_of(&column.name);
         let mut origin = namesake;
@@ -48,6 +49,7 @@ pub(crate) fn changed_columns(
                 _ => {}
             }
         }
+
         // Earlier records have another column's values under this name.
         let has_taken_name = namesake.is_some() && namesake != origin;
         has_taken_name
@@ -55,6 +57,7 @@ pub(crate) fn changed_columns(
                 !keeps_values(&old.columns[index], column, sql_mode & STRICT_MODES != 0)
             })
     };
+
     new.columns
         .iter()
         .filter(is_changed)
@@ -72,7 +75,7 @@ fn suspect(change: &Change) -> Option<String> {
     }
 }
 
-/// Whether a new column has something else than NULL in the existing rows.
+/// Whether a new column has other values than NULL in the existing rows.
 fn fills_rows(
     Declared {
         column,
@@ -107,14 +110,15 @@ fn holds(new: &Column, old: &Column, is_strict: bool) -> bool {
     let [old_scale, new_scale] = [old, new].map(|column| u64::from(column.scale.unwrap_or(0)));
     let keeps_sign = old.is_unsigned || !new.is_unsigned;
     let family = |column: &Column| {
-        column.family().map(|it| {
-            if it == Boolean {
+        column.family().map(|family| {
+            if family == Boolean {
                 Integer { width: 1 }
             } else {
-                it
+                family
             }
         })
     };
+
     match (family(old), family(new)) {
         (Some(Integer { width: from }), Some(Integer { width: to })) => {
             is_strict
@@ -135,6 +139,7 @@ fn holds(new: &Column, old: &Column, is_strict: bool) -> bool {
         | (Some(DateTime), Some(DateTime))
         | (Some(Timestamp), Some(Timestamp)) => new_length >= old_length,
         (Some(Enum), Some(Enum)) | (Some(Set), Some(Set)) => {
+            // The old options must all remain, in their order.
             let mut options = new.options.iter();
             old.options
                 .iter()

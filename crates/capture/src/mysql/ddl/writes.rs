@@ -24,11 +24,13 @@ pub(super) fn targets(mut tokens: Tokens<'_>) -> Vec<Target> {
     let deleted = deleted_names(tokens);
     let mut references = Vec::new();
     read_references(&mut tokens, is_insert, &mut references);
+
     let (qualifiers, columns) = match deleted {
         Some(names) => (names, Vec::new()),
         None if is_update && tokens.eat("SET") => assignments(tokens),
         None => Default::default(),
     };
+
     let is_narrowed = !qualifiers.is_empty() || !columns.is_empty();
     let target = |Reference { table, alias }: Reference| {
         let is_qualifier = |name: &String| qualifiers.contains(&name.to_lowercase());
@@ -43,6 +45,7 @@ pub(super) fn targets(mut tokens: Tokens<'_>) -> Vec<Target> {
             columns: columns.clone(),
         })
     };
+
     references.into_iter().filter_map(target).collect()
 }
 
@@ -54,10 +57,12 @@ fn read_references(tokens: &mut Tokens<'_>, is_insert: bool, references: &mut Ve
         match tokens.rest.first() {
             Some(Token::Word(_) | Token::Quoted(_)) => {
                 let table = tokens.table();
-                references.extend(table.map(|table| Reference {
-                    table,
-                    alias: alias(*tokens),
-                }));
+                if let Some(table) = table {
+                    references.push(Reference {
+                        table,
+                        alias: alias(*tokens),
+                    });
+                }
             }
             Some(Token::Sign('(')) if is_insert => break,
             // Parentheses hold a query, which is only read, or further tables.
@@ -85,8 +90,11 @@ fn alias(mut tokens: Tokens<'_>) -> Option<String> {
 
 /// Returns the `a` and `b` of `DELETE a, d.b.* FROM`, in lower case. `None` for any other form.
 fn deleted_names(mut tokens: Tokens<'_>) -> Option<Vec<String>> {
-    tokens.eat("DELETE").then_some(())?;
+    if !tokens.eat("DELETE") {
+        return None;
+    }
     while tokens.eat_any(MODIFIERS) {}
+
     // MariaDB's DELETE HISTORY names no table before FROM.
     let mut names = Vec::new();
     while !tokens.is_at(&["FROM", "HISTORY FROM"]) {

@@ -12,7 +12,7 @@ use crate::engine::{
     Backlog, Change, Job, Name, Op, Phase, Signal, TopicSignal, TopicSignals, Window,
 };
 use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
-use crate::mysql::binlog::{Gtid, Place};
+use crate::mysql::binlog::{FilePosition, Gtid};
 use crate::mysql::settings::{Capture, Origin, stop_subject};
 use crate::mysql::table::{KeyText, Table, dotted};
 use crate::mysql::wire::Rows;
@@ -25,10 +25,10 @@ pub(super) struct Chunks {
     signals: TopicSignals,
     open: Option<Chunk>,
     /// The end and the GTID of the last transaction that was streamed.
-    pub(super) committed: (Place, Option<Gtid>),
+    pub(super) committed: (FilePosition, Option<Gtid>),
     /// The earliest time for the next chunk, after one has failed.
     retry_at: Option<Instant>,
-    /// A stopped table goes on, so its id means something else after this transaction.
+    /// A stopped table was resumed, so the mapping of its id is stale after this transaction.
     has_resumed: bool,
 }
 
@@ -38,7 +38,7 @@ struct Chunk {
     /// The key of its last row in SQL; `None` if the table has no further rows.
     after: Option<KeyText>,
     /// The end of the binlog after it was read.
-    end: Place,
+    end: FilePosition,
 }
 
 impl Chunks {
@@ -60,9 +60,11 @@ impl Chunks {
             && self.retry_at.is_none_or(|at| at <= Instant::now())
     }
 
-    pub(super) fn note_commit(&mut self, end: &Place, gtid: Option<Gtid>) {
-        self.committed.0.file.clone_from(&end.file);
-        (self.committed.0.pos, self.committed.1) = (end.pos, gtid);
+    pub(super) fn note_commit(&mut self, end: &FilePosition, gtid: Option<Gtid>) {
+        let (place, last_gtid) = &mut self.committed;
+        place.file.clone_from(&end.file);
+        place.pos = end.pos;
+        *last_gtid = gtid;
     }
 
     /// Returns the keys of a change's images, if a chunk of its table is open.
@@ -82,7 +84,9 @@ impl Chunks {
     /// Takes these rows out of the open chunk.
     pub(super) fn touch(&mut self, keys: &[String]) {
         if let Some(chunk) = &mut self.open {
-            keys.iter().for_each(|key| drop(chunk.window.touch(key)));
+            for key in keys {
+                chunk.window.touch(key);
+            }
         }
     }
 
@@ -106,13 +110,16 @@ impl Stream<'_> {
                 &format!("snapshot.request.tables is ignored: {error}"),
             );
         }
-        self.position.stopped.retain(|table, _| {
-            let is_captured = captured.iter().any(|name| dotted(name) == *table);
-            is_captured || {
-                self.capture.warnings.clear(&stop_subject(table));
-                false
-            }
-        });
+
+        let is_uncaptured = |table: &String| !captured.iter().any(|name| dotted(name) == *table);
+        for (table, _) in self
+            .position
+            .stopped
+            .extract_if(.., |table, _| is_uncaptured(table))
+        {
+            self.capture.warnings.clear(&stop_subject(&table));
+        }
+
         self.note_jobs(&before);
         self.capture
             .common
@@ -159,16 +166,19 @@ impl Stream<'_> {
     fn captured(&self) -> Result<Vec<Name>, Error> {
         let mut names = Vec::new();
         for name in self.catalog.tables.keys() {
-            names.extend(self.capture.includes(name)?.then(|| name.clone()));
+            if self.capture.includes(name)? {
+                names.push(name.clone());
+            }
         }
         Ok(names)
     }
 
-    /// A stopped table goes on if a new job reads all of it.
+    /// Handles a change of the backlog. A stopped table is resumed if a new job reads all of it.
     fn note_jobs(&mut self, before: &Backlog) {
         if self.chunks.backlog == *before {
             return;
         }
+
         for job in self
             .chunks
             .backlog
@@ -187,6 +197,7 @@ impl Stream<'_> {
                 coverage.set_stopped_tables(self.position.stopped.len());
             }
         }
+
         self.chunks.read_again();
         self.batch.has_new_backlog = true;
     }
@@ -196,6 +207,7 @@ impl Stream<'_> {
         self.obey_topic()?;
         let has_resumed = std::mem::take(&mut self.chunks.has_resumed);
         self.forget_mappings(has_resumed);
+
         if let Some(job) = self
             .chunks
             .backlog
@@ -205,6 +217,7 @@ impl Stream<'_> {
         {
             Box::pin(self.open_chunk(&job)).await?;
         }
+
         let Some(chunk) = self
             .chunks
             .open
@@ -212,6 +225,7 @@ impl Stream<'_> {
         else {
             return Ok(());
         };
+
         let time_us = jiff::Timestamp::now().as_microsecond();
         let place = &self.log.place;
         let origin = Origin {
@@ -220,6 +234,7 @@ impl Stream<'_> {
             pos: place.pos,
             ..Origin::default()
         };
+
         let is_stopped = self.position.stopped.contains_key(&chunk.table.dotted);
         if let Some(job) = self.chunks.backlog.current().filter(|_| !is_stopped) {
             let common = &self.capture.common;
@@ -234,6 +249,7 @@ impl Stream<'_> {
                 common.coverage.end_closing(job, &common.output(&job.table));
             }
         }
+
         for row in chunk.window.close().filter(|_| !is_stopped) {
             let source = self
                 .capture
@@ -251,6 +267,7 @@ impl Stream<'_> {
                 &mut self.batch.records,
             );
         }
+
         if chunk.after.is_none() {
             tracing::info!(target: "klamm_connectors::mysql::stream::chunks", "the snapshot of {} is complete", chunk.table.dotted);
         }
@@ -259,6 +276,7 @@ impl Stream<'_> {
         self.flush().await
     }
 
+    /// Reads the job's next chunk. After a failure, the job is given up or postponed.
     async fn open_chunk(&mut self, job: &Job) -> Result<(), Error> {
         let name = dotted(&job.table);
         let warnings = &self.capture.warnings;
@@ -266,6 +284,7 @@ impl Stream<'_> {
         if self.catalog.tables.contains_key(&job.table) {
             self.claim_topic(&job.table)?;
         }
+
         let timeout_s = CHUNK_LOCK_TIMEOUT.as_secs();
         self.database
             .connection
@@ -278,16 +297,19 @@ impl Stream<'_> {
         } else {
             Err(Error::data("it is stopped or no longer captured"))
         };
+        // The next statement resets the error code.
         let was_refused = self.database.connection.error_code != 0;
         self.database.connection.query("ROLLBACK").await?;
         self.database
             .connection
             .query("SET SESSION lock_wait_timeout = DEFAULT")
             .await?;
+
         match read {
             Ok(chunk) => {
                 warnings.clear(&subject);
-                (self.chunks.open, self.chunks.retry_at) = (Some(chunk), None);
+                self.chunks.open = Some(chunk);
+                self.chunks.retry_at = None;
             }
             Err(error) if error.is_data() => {
                 let message = format!("the snapshot of {name} is given up: {error}");
@@ -303,14 +325,12 @@ impl Stream<'_> {
             Err(error) if was_refused || error.is_retriable() => {
                 warnings.set(&subject, &format!("the snapshot of {name} waits: {error}"));
                 self.chunks.backlog.postpone();
-                self.chunks.retry_at = Some(
-                    Instant::now()
-                        + if was_refused {
-                            CHUNK_RETRY_PAUSE
-                        } else {
-                            RETRY
-                        },
-                );
+                let pause = if was_refused {
+                    CHUNK_RETRY_PAUSE
+                } else {
+                    RETRY
+                };
+                self.chunks.retry_at = Some(Instant::now() + pause);
             }
             Err(error) => return Err(error),
         }
@@ -331,6 +351,7 @@ impl Stream<'_> {
                 "chunks need a primary key, or a unique key without NULLs",
             ));
         }
+
         let Range { query, last_key } = self.see_stream(&table, job).await?;
         let limit = self.capture.common.requests.chunk_rows;
         let connection = &mut self.database.connection;
@@ -340,18 +361,20 @@ impl Stream<'_> {
         let mut bytes = 0;
         let mut last = None;
         while let Some(packet) = rows.next(connection).await? {
-            match places
-                .as_ref()
-                .ok()
-                .filter(|_| bytes < EVENT_BATCH_BYTES)
-                .map(|it| table.row(self.capture, &rows, it, &packet))
-            {
-                Some(Ok(row)) => found.push((window_key(&table, &row), row)),
-                Some(Err(error)) => places = Err(error),
-                None => continue,
+            // After an error or beyond the size limit, the remaining rows are only received.
+            let Ok(known) = &places else { continue };
+            if bytes >= EVENT_BATCH_BYTES {
+                continue;
             }
-            (bytes, last) = (bytes + packet.len(), Some(packet));
+
+            match table.row(self.capture, &rows, known, &packet) {
+                Ok(row) => found.push((window_key(&table, &row), row)),
+                Err(error) => places = Err(error),
+            }
+            bytes += packet.len();
+            last = Some(packet);
         }
+
         // The server's table may be newer than the stream's, or the user may yet fix the value.
         let places = places.map_err(|error| Error::retriable(error.to_string()))?;
         let mut after = last_key;
@@ -361,6 +384,7 @@ impl Stream<'_> {
                 Error::retriable("a value of its key does not fit its definition")
             })?);
         }
+
         Ok(Chunk {
             table,
             window: Window::new(found),

@@ -49,17 +49,21 @@ impl Stream<'_> {
         {
             return Ok(Some(known.clone()));
         }
+
         let is_sequence =
             is_mariadb && !self.catalog.tables.contains_key(name) && map.is_like_a_sequence();
         let proven = self.prove(name).await;
         if proven.is_err() && DENIED.contains(&self.database.connection.error_code) {
             let reason = "the user lacks the right SELECT on the whole table";
             self.capture.common.refuse(&dotted(name), reason)?;
-            // The snapshot could not see it either. A request for a new one finds only the tables of the catalog.
+            // The snapshot could not see the table either. It is added, since a request for a new
+            // snapshot finds only the tables of the catalog.
             self.catalog.tables.insert(name.clone(), None);
             self.batch.has_new_definitions = true;
             return Err(Error::data(reason));
         }
+
+        // Without a proof, only the binlog's full metadata can name the columns.
         let Some(proven) = proven? else {
             let logged = self.logged(map)?;
             return if logged.is_some() || is_sequence {
@@ -76,6 +80,7 @@ impl Stream<'_> {
                 .ok_or_else(|| Error::data(reason))
                 .map(Some);
         }
+
         let is_new = self
             .catalog
             .tables
@@ -132,6 +137,7 @@ impl Stream<'_> {
         let Some(known) = self.catalog.definition(name).cloned() else {
             return Ok(false);
         };
+
         let shown = match self.database.show(name).await {
             Err(_) if DENIED.contains(&self.database.connection.error_code) => None,
             shown => shown?.and_then(|shown| shown.definition),
@@ -153,10 +159,12 @@ impl Stream<'_> {
             }
             correction = proven.filter(|proven| !known.agrees_with(proven));
         }
+
         self.checks.done.insert(name.clone());
         let Some(proven) = correction else {
             return Ok(false);
         };
+
         tracing::warn!(
             target: "klamm_connectors::mysql::stream::definitions",
             "the server's definition of {} replaces the one that its statements gave",
@@ -167,6 +175,7 @@ impl Stream<'_> {
                           snapshot of it";
             self.open_gap(&dotted(name), reason);
         }
+
         self.catalog
             .put(self.capture, name.clone(), Some(known.corrected_by(proven)))?;
         self.batch.has_new_definitions = true;

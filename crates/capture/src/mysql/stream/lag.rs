@@ -5,7 +5,7 @@ use std::time::Duration;
 use klamm_connect_api::Error;
 use tokio::time::Instant;
 
-use crate::mysql::binlog::Place;
+use crate::mysql::binlog::FilePosition;
 use crate::mysql::database::Database;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -20,13 +20,14 @@ impl Lag {
     pub(super) async fn measure(
         &mut self,
         database: &mut Database<'_>,
-        place: &Place,
+        place: &FilePosition,
     ) -> Result<(), Error> {
         // After a start by GTIDs, only the server's first event names the file.
         if place.file.is_empty() || self.measured_at.is_some_and(|at| at.elapsed() < INTERVAL) {
             return Ok(());
         }
         self.measured_at = Some(Instant::now());
+
         let end = database.end().await?;
         // The server opens every file to list them, so a stream in the last one does not ask.
         let ends = if end.file == place.file {
@@ -34,6 +35,7 @@ impl Lag {
         } else {
             database.files().await?
         };
+
         let bytes: u64 = ends
             .iter()
             .filter(|end| end.rank().0 >= place.rank().0)

@@ -1,4 +1,5 @@
-//! Finds the statements that bring, take or change rows without events, and those that give two tables one topic.
+//! Finds the statements that add, remove or change rows without events, and those that give two
+//! tables one topic.
 
 use klamm_connect_api::Error;
 
@@ -21,7 +22,10 @@ impl Stream<'_> {
         let mut names = Vec::from_iter(self.catalog.tables.keys().cloned());
         let waiting = self.chunks.backlog.whole_tables();
         names.sort_by_cached_key(|name| waiting.contains(name));
-        names.iter().try_for_each(|name| self.claim_topic(name))
+        for name in &names {
+            self.claim_topic(name)?;
+        }
+        Ok(())
     }
 
     pub(super) fn claim_topic(&mut self, name: &Name) -> Result<(), Error> {
@@ -34,14 +38,18 @@ impl Stream<'_> {
         }
     }
 
-    /// Must be called before the definitions follow the statement.
+    /// Opens the gaps of a statement that drops, replaces or renames tables, or moves rows. Must be
+    /// called before the definitions follow the statement.
     pub(super) fn find_losses(&mut self, text: &str, statement: &Statement) -> Result<(), Error> {
         let Names { gone, new } = self.names(statement);
         for name in &gone {
             self.topics
                 .release(&self.capture.common.topic(&name.0, &name.1), &dotted(name));
         }
-        new.iter().try_for_each(|name| self.claim_topic(name))?;
+        for name in &new {
+            self.claim_topic(name)?;
+        }
+
         match statement {
             Statement::Create { name, .. }
                 if self.catalog.tables.contains_key(name) && ddl::replaces_table(text) =>
@@ -52,7 +60,9 @@ impl Stream<'_> {
                 )?;
             }
             Statement::Rename(_) | Statement::Alter { .. } => {
-                new.iter().try_for_each(|name| self.on_renamed_to(name))?;
+                for name in &new {
+                    self.on_renamed_to(name)?;
+                }
             }
             _ => {}
         }
@@ -65,15 +75,17 @@ impl Stream<'_> {
                 "it was dropped or renamed, and its rows have no delete events",
             )?;
         }
+
         if let Statement::Alter {
             name,
             changes: Some(changes),
         } = statement
         {
-            changes
-                .iter()
-                .try_for_each(|change| self.find_moves(name, change))?;
+            for change in changes {
+                self.find_moves(name, change)?;
+            }
         }
+
         if let Statement::Create { name, .. } | Statement::Alter { name, .. } = statement
             && !self.database.logs_cascades()
             && ddl::has_cascade(text)
@@ -89,7 +101,8 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Must be called before the definitions follow the statement.
+    /// Opens a gap if an ALTER TABLE may change the values of existing rows. Must be called before
+    /// the definitions follow the statement.
     pub(super) fn find_changed_values(
         &self,
         statement: &Statement,
@@ -107,6 +120,7 @@ impl Stream<'_> {
         if !self.capture.includes(name)? {
             return Ok(());
         }
+
         let common = &self.capture.common;
         let old = self.catalog.definition(name);
         let new = old.and_then(|old| old.altered(changes, self.catalog.databases.get(&name.0)));
@@ -130,6 +144,7 @@ impl Stream<'_> {
                 new: Vec::new(),
             };
         }
+
         let mut names = Names::default();
         let mut rename = |old: &Name, new: &Name| {
             // A swap passes through a name that no table has before or after it.
@@ -137,8 +152,13 @@ impl Stream<'_> {
             names.gone.push(old.clone());
             names.new.push(new.clone());
         };
+
         match statement {
-            Statement::Rename(pairs) => pairs.iter().for_each(|(old, new)| rename(old, new)),
+            Statement::Rename(pairs) => {
+                for (old, new) in pairs {
+                    rename(old, new);
+                }
+            }
             Statement::Alter { name, changes } if renamed(name, changes.as_deref()) != name => {
                 rename(name, renamed(name, changes.as_deref()));
             }
@@ -173,12 +193,11 @@ impl Stream<'_> {
                 name,
                 "an ALTER TABLE may have brought or taken rows without events",
             ),
-            Change::Exchanges(other) => [name, other].into_iter().try_for_each(|name| {
-                self.note_loss(
-                    name,
-                    "rows have passed between a partition and a table without events",
-                )
-            }),
+            Change::Exchanges(other) => {
+                let reason = "rows have passed between a partition and a table without events";
+                self.note_loss(name, reason)?;
+                self.note_loss(other, reason)
+            }
             _ => Ok(()),
         }
     }

@@ -1,4 +1,5 @@
-//! Follows the binlog: it frames events into transactions, moves the position on, and sends batches.
+//! Follows the binlog: it groups events into transactions, advances the position, and sends
+//! batches.
 //!
 //! `rows.rs` handles the rows of a transaction, `statements.rs` its statements, `rollback.rs` the rows that it undoes,
 //! and `xa.rs` transactions that are decided later. `definitions.rs` finds the columns of rows, and `losses.rs` the
@@ -26,7 +27,7 @@ use self::lag::Lag;
 use self::rollback::Mark;
 use self::rows::Mapping;
 use self::xa::{Held, Prepared};
-use super::binlog::{Begin, Event, Gtid, GtidSet, Log, Place, kind};
+use super::binlog::{Begin, Event, FilePosition, Gtid, GtidSet, Log, kind};
 use super::catalog::Catalog;
 use super::database::{Database, PING_INTERVAL};
 use super::identity;
@@ -59,7 +60,8 @@ pub(super) struct Stream<'c> {
     batch: Batch,
     heartbeat_due: Instant,
     lag: Lag,
-    /// For a position without GTIDs, the number of a file from which on all transactions have one.
+    /// For a position without GTIDs, the number of the first file in which all transactions have
+    /// one.
     gtids_from: Option<u64>,
 }
 
@@ -77,7 +79,7 @@ struct Batch {
 
 #[derive(Default)]
 struct Transaction {
-    /// Its GTID, or else its place.
+    /// Its GTID, or else its position.
     id: String,
     gtid: Option<Gtid>,
     /// The time of its commit, if the binlog has it.
@@ -131,6 +133,7 @@ impl<'c> Stream<'c> {
     ) -> Result<Self, Error> {
         let capture = database.capture;
         let now = Instant::now();
+
         // A change of gtid_mode begins a new file. A start by GTIDs would skip earlier files whose transactions have none.
         let lacks_gtids = position.gtids.is_none() && database.has_gtids();
         let gtids_from = if lacks_gtids {
@@ -141,19 +144,17 @@ impl<'c> Stream<'c> {
         let log = database
             .log(&position.place, position.gtids.as_ref(), capture.reading)
             .await?;
-        let (records, bytes, has_moved, has_new_definitions, has_new_backlog) = Default::default();
+
         let batch = Batch {
             number: 0,
-            records,
-            bytes,
-            has_moved,
-            has_new_definitions,
-            has_new_backlog,
+            records: Vec::new(),
+            bytes: 0,
+            has_moved: false,
+            has_new_definitions: false,
+            has_new_backlog: false,
             sent_at: now,
         };
-        let (checks, topics, transaction, mappings, prepared) = Default::default();
         let chunks = Chunks::new(capture, backlog);
-        let heartbeat_due = now;
         Ok(Self {
             capture,
             database,
@@ -161,14 +162,14 @@ impl<'c> Stream<'c> {
             outbox,
             position,
             catalog,
-            checks,
-            topics,
-            transaction,
-            mappings,
-            prepared,
+            checks: Checks::default(),
+            topics: Topics::default(),
+            transaction: None,
+            mappings: HashMap::new(),
+            prepared: Prepared::default(),
             chunks,
             batch,
-            heartbeat_due,
+            heartbeat_due: now,
             lag: Lag::default(),
             gtids_from,
         })
@@ -177,10 +178,12 @@ impl<'c> Stream<'c> {
     pub(super) async fn run(mut self) -> Result<(), Error> {
         self.obey_settings()?;
         self.claim_topics()?;
+
         loop {
             if self.transaction.is_none() {
                 self.advance_chunks().await?;
             }
+
             let event = if self.log.has_event() {
                 self.log.next().await
             } else {
@@ -196,6 +199,7 @@ impl<'c> Stream<'c> {
                     .await
                     .context("the database has fallen silent")?
             };
+
             if event.as_ref().is_err_and(identity::is_about_anonymous) {
                 return Err(halt(identity::ANONYMOUS));
             }
@@ -211,6 +215,7 @@ impl<'c> Stream<'c> {
                 }
                 handled => handled?,
             }
+
             self.flush_if_full().await?;
             // A compressed transaction has many events that need no waiting.
             tokio::task::coop::consume_budget().await;
@@ -232,7 +237,11 @@ impl<'c> Stream<'c> {
                 self.log.place
             )));
         } else if rows::is_about_rows(event.kind) {
-            match self.transaction.as_mut().and_then(|it| it.held.as_mut()) {
+            match self
+                .transaction
+                .as_mut()
+                .and_then(|open| open.held.as_mut())
+            {
                 Some(held) => held.push(&event),
                 None => self.on_row_event(&event).await?,
             }
@@ -252,7 +261,8 @@ impl<'c> Stream<'c> {
                 Box::pin(self.check_deferred()).await?;
             }
         }
-        if let Some(transaction) = self.transaction.as_mut().filter(|it| it.is_open) {
+
+        if let Some(transaction) = self.transaction.as_mut().filter(|open| open.is_open) {
             transaction.events +=
                 u64::from(![kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&event.kind));
         }
@@ -279,7 +289,8 @@ impl<'c> Stream<'c> {
         }
     }
 
-    /// Returns the open transaction. A position of Debezium's may lie behind a transaction's first event.
+    /// Returns the open transaction, and begins one if there is none. A position of Debezium's may
+    /// lie after a transaction's first event.
     fn transaction(&mut self, event: &Event) -> &mut Transaction {
         if self.transaction.is_none() {
             self.begin(event, Begin::default());
@@ -287,6 +298,7 @@ impl<'c> Stream<'c> {
         self.transaction.get_or_insert_default()
     }
 
+    /// Handles a transaction's BEGIN. An XA transaction holds its rows until it is decided.
     fn open_transaction(&mut self, event: &Event, is_xa: bool) {
         let common = &self.capture.common;
         let place = &self.log.place;
@@ -294,21 +306,26 @@ impl<'c> Stream<'c> {
             self.position.place.file == place.file && self.position.place.pos == event.start;
         let inherited = self.position.inherited.filter(|_| is_inherited);
         let held = is_xa.then(|| {
-            Held::new(Place {
+            Held::new(FilePosition {
                 pos: event.start,
                 ..place.clone()
             })
         });
+
         let start = self.mark(event);
         let transaction = self.transaction(event);
         transaction.start = Some(start);
-        (transaction.is_open, transaction.held, transaction.inherited) =
-            (true, held, inherited.unwrap_or_default());
+        transaction.is_open = true;
+        transaction.held = held;
+        transaction.inherited = inherited.unwrap_or_default();
+
         if common.has_transaction_metadata && !is_xa {
             let time_ms = transaction.time_us(event) / 1000;
             let record = transaction.counts.begin(common, &transaction.id, time_ms);
             let is_new = transaction.delivered.is_none() && inherited.is_none();
-            self.batch.records.extend(is_new.then_some(record));
+            if is_new {
+                self.batch.records.push(record);
+            }
         }
     }
 
@@ -324,6 +341,7 @@ impl<'c> Stream<'c> {
                 .records
                 .push(transaction.counts.end(common, &transaction.id, time_ms));
         }
+
         if let Some((gtids, gtid)) = position.gtids.as_mut().zip(transaction.gtid.as_ref()) {
             gtids.add(gtid);
         }
@@ -331,7 +349,8 @@ impl<'c> Stream<'c> {
             .coverage
             .set_read_until(transaction.time_us(event) / 1000);
         position.partial.remove(&transaction.id);
-        (position.inherited, position.time_s) = (None, event.time_s.into());
+        position.inherited = None;
+        position.time_s = event.time_s.into();
         self.chunks.note_commit(&self.log.place, transaction.gtid);
         self.advance();
     }
@@ -357,15 +376,17 @@ impl<'c> Stream<'c> {
         Ok(())
     }
 
+    /// Moves the position to the end of what was read.
     fn advance(&mut self) {
         let position = &mut self.position;
         let place = &self.log.place;
         position.place.file.clone_from(&place.file);
         position.place.pos = place.pos;
         position.snapshot_end.take_if(|end| place.rank() >= *end);
-        let anchor = position.anchor.get_or_insert_default();
-        anchor.0.file.clone_from(&place.file);
-        (anchor.0.pos, anchor.1) = self.log.last;
+
+        let (anchor, fingerprint) = position.anchor.get_or_insert_default();
+        anchor.file.clone_from(&place.file);
+        (anchor.pos, *fingerprint) = self.log.last;
         self.batch.has_moved = true;
     }
 
@@ -378,6 +399,7 @@ impl<'c> Stream<'c> {
         else {
             return Ok(());
         };
+
         self.heartbeat_due = now + interval;
         self.batch.records.push(common.heartbeat());
         if let Some(statement) = &common.heartbeat_statement {
@@ -388,7 +410,8 @@ impl<'c> Stream<'c> {
                         &format!("heartbeat.action.query fails: {error}"),
                     );
                 }
-                done => done.map(|_| self.capture.warnings.clear("heartbeat"))?,
+                Err(error) => return Err(error),
+                Ok(_) => self.capture.warnings.clear("heartbeat"),
             }
         }
         Ok(())
@@ -403,12 +426,13 @@ impl<'c> Stream<'c> {
         }
     }
 
-    /// Sends the records, and behind them the offsets that hold once they are delivered.
+    /// Sends the records, followed by the offsets that hold once they are delivered.
     async fn flush(&mut self) -> Result<(), Error> {
         let common = &self.capture.common;
         let batch = &mut self.batch;
         let is_due = batch.has_moved && batch.sent_at.elapsed() >= IDLE_INTERVAL;
         batch.bytes = 0;
+
         self.lag
             .measure(&mut self.database, &self.log.place)
             .await?;
@@ -420,7 +444,9 @@ impl<'c> Stream<'c> {
         {
             return Ok(());
         }
-        if let Some(transaction) = self.transaction.as_ref().filter(|it| it.is_open) {
+
+        // A restart reads the open transaction again, and skips as many rows as are counted here.
+        if let Some(transaction) = self.transaction.as_ref().filter(|open| open.is_open) {
             let delivered = self
                 .position
                 .partial
@@ -431,6 +457,7 @@ impl<'c> Stream<'c> {
                 *count = (*count).max(*read);
             }
         }
+
         let mut records = std::mem::take(&mut batch.records);
         if std::mem::take(&mut batch.has_new_backlog) {
             records.push(self.chunks.backlog.record(common));
@@ -442,9 +469,14 @@ impl<'c> Stream<'c> {
             common.partition(),
             self.position.to_offset(),
         ));
+
         batch.records.reserve(records.len());
         batch.number += 1;
-        (batch.has_moved, batch.sent_at) = (false, Instant::now());
+        batch.has_moved = false;
+        batch.sent_at = Instant::now();
+
+        // The worker may not take the records for a long time. Meanwhile the lag is measured, and
+        // a shutdown of the server is noticed.
         let mut sending = std::pin::pin!(self.outbox.send(records));
         loop {
             match timeout(PING_INTERVAL, &mut sending).await {
@@ -459,8 +491,8 @@ impl<'c> Stream<'c> {
         }
     }
 
-    /// Halts the task before a change that cannot be carried. If the settings say to go on, the table's changes are
-    /// left out from now on, until a snapshot of it is asked for.
+    /// Halts the task before a change that cannot be carried. If the settings say to stop only the
+    /// table, its changes are left out from now on, until a snapshot of it is requested.
     fn stop(&mut self, table: &str, reason: &str) -> Result<(), Error> {
         if !self.position.stopped.contains_key(table) {
             let reason = format!("{reason:.300} (before {})", self.log.place);

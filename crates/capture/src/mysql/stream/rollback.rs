@@ -51,10 +51,12 @@ impl Stream<'_> {
             held.has_rollback = true;
             return;
         }
+
         let mark = match savepoint {
             Some(name) => transaction.savepoints.get(&name.to_lowercase()).cloned(),
             None => transaction.start.clone(),
         };
+
         let is_undone = |(table, count): &(&String, &u64)| {
             mark.as_ref().and_then(|mark| mark.rows.get(*table)) != Some(count)
         };
@@ -68,6 +70,7 @@ impl Stream<'_> {
         if undone.is_empty() {
             return;
         }
+
         // The open chunk has given up its copies of the changed rows.
         self.chunks.read_again();
         if let Some(mark) = mark.filter(|mark| self.is_unsent(mark)) {
@@ -78,6 +81,7 @@ impl Stream<'_> {
             transaction.is_open = savepoint.is_some();
             return;
         }
+
         for table in undone {
             let reason = "a transaction has rolled back changes that were already sent; a larger binlog.buffer.size keeps \
                           that from happening again";
@@ -102,13 +106,14 @@ impl Stream<'_> {
         }
     }
 
-    /// Returns the place in the batch where the open transaction begins, if nothing of it was sent.
+    /// Returns the index in the batch where the open transaction begins, if nothing of it was sent.
     fn unsent_start(&self) -> Option<usize> {
         let start = self.transaction.as_ref()?.start.as_ref()?;
         self.is_unsent(start).then_some(start.records)
     }
 
-    /// An earlier task may have sent any of the rows that it has read.
+    /// Whether no record after the mark was sent. An earlier task may have sent any of the rows
+    /// that it has read.
     fn is_unsent(&self, mark: &Mark) -> bool {
         let is_new = self
             .transaction

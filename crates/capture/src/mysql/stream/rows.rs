@@ -40,6 +40,7 @@ impl Stream<'_> {
             kind::TABLE_MAP => self.on_table_map(event).await,
             kind::ROWS_QUERY | kind::ANNOTATION => {
                 if self.capture.reading.wants_statements {
+                    // MySQL's event starts with one byte that is not part of the statement.
                     let statement = event
                         .body
                         .get(usize::from(event.kind == kind::ROWS_QUERY)..);
@@ -60,6 +61,7 @@ impl Stream<'_> {
         {
             return Ok(());
         }
+
         let mut rest = Cursor(description);
         let (database, table) = TableMap::name(&mut rest)?;
         let name = (self.database.folded(database), self.database.folded(table));
@@ -71,6 +73,7 @@ impl Stream<'_> {
                 made => reader = made?.map(Arc::new),
             }
         }
+
         self.mappings.insert(
             id,
             Mapping {
@@ -105,14 +108,17 @@ impl Stream<'_> {
                 .map(str::to_owned);
             self.database.learn_charset(charset.as_deref()).await?;
         }
+
         let Some(mut definition) = self.definition(name, &map).await? else {
             return Ok(None);
         };
         if let Some(logged) = Definition::of_map(&map, &self.database.charsets) {
             for (column, logged) in definition.columns.iter_mut().zip(logged.columns) {
-                (column.options, column.may_have_lost_options) = (logged.options, false);
+                column.options = logged.options;
+                column.may_have_lost_options = false;
             }
         }
+
         if self.capture.includes(name)? {
             self.check_hidden(name, &definition).await?;
         }
@@ -139,6 +145,7 @@ impl Stream<'_> {
         if self.position.stopped.contains_key(name) {
             return Ok(());
         }
+
         self.transaction(event);
         self.batch.bytes += event.body.len();
         let read = if rows.change == RowChange::PartialUpdate {
@@ -152,8 +159,14 @@ impl Stream<'_> {
         } else {
             self.read_rows(event, rows, &reader)
         };
+
         match read {
-            Ok(signals) => signals.iter().try_for_each(|row| self.on_signal(row)),
+            Ok(signals) => {
+                for row in &signals {
+                    self.on_signal(row)?;
+                }
+                Ok(())
+            }
             Err(error) => self.stop(name, &error.to_string()),
         }
     }
@@ -171,6 +184,7 @@ impl Stream<'_> {
         let Some(transaction) = &mut self.transaction else {
             return Ok(Vec::new());
         };
+
         let count = |counts: &super::RowCounts| counts.get(&table.dotted).copied().unwrap_or(0);
         let earlier = count(&transaction.rows);
         let delivered = transaction.delivered.as_ref().map_or(0, count);
@@ -179,10 +193,12 @@ impl Stream<'_> {
             RowChange::Delete => Op::Delete,
             RowChange::Update | RowChange::PartialUpdate => Op::Update,
         };
+
         let mut counts = std::mem::take(&mut transaction.counts);
         let origin = transaction.origin(event, &self.log.place.file);
         let mut signals = Vec::new();
         let mut row = 0;
+        // Returns whether more rows follow.
         let mut read_row = || {
             let mut image = |is_there: bool| {
                 is_there
@@ -191,6 +207,7 @@ impl Stream<'_> {
             };
             let before = image(op != Op::Create)?;
             let after = image(op != Op::Delete)?;
+
             let is_delivered =
                 earlier + row < delivered || (transaction.events, row) < transaction.inherited;
             let keys = self
@@ -199,6 +216,7 @@ impl Stream<'_> {
             if reader.is_signal && op == Op::Create && !is_delivered {
                 signals.extend(after.clone());
             }
+
             if reader.is_published {
                 let length = records.len();
                 let source = capture.source(&table.name, Phase::Stream, Origin { row, ..origin });
@@ -210,6 +228,7 @@ impl Stream<'_> {
                         Value::Null
                     }
                 };
+
                 table.events.records(
                     &capture.common,
                     Change {
@@ -221,22 +240,35 @@ impl Stream<'_> {
                     block,
                     records,
                 );
+
                 // If the settings skip a change, only the chunk still brings its row.
                 if records.len() > length || op == Op::Delete {
                     self.chunks.touch(&keys);
                 }
-                // A delivered row is made again only so that the counts of the transaction go on.
-                records.truncate(if is_delivered { length } else { usize::MAX });
+                // A delivered row is converted again only so that the transaction's counts stay
+                // right.
+                if is_delivered {
+                    records.truncate(length);
+                }
             }
+
             row += 1;
             Ok::<_, Error>(!rows.rows.is_empty() && !reader.storages.is_empty())
         };
-        let read = std::iter::repeat_with(&mut read_row).find(|more| !matches!(more, Ok(true)));
+        let read = loop {
+            match read_row() {
+                Ok(true) => {}
+                Ok(false) => break Ok(()),
+                Err(error) => break Err(error),
+            }
+        };
+
+        // The rows before an error are counted too, since their records are in the batch.
         transaction.counts = counts;
         match transaction.rows.get_mut(&table.dotted) {
             Some(count) => *count += row,
             None => drop(transaction.rows.insert(table.dotted.clone(), row)),
         }
-        read.transpose().map(|_| signals)
+        read.map(|()| signals)
     }
 }

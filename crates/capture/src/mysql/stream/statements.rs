@@ -30,10 +30,9 @@ impl Stream<'_> {
         } else if let Some(name) = after("ROLLBACK TO ") {
             self.on_rollback(event, Some(&name));
         } else if let Some(id) = after("XA END ") {
-            self.transaction(event)
-                .held
-                .iter_mut()
-                .for_each(|held| held.id.clone_from(&id));
+            if let Some(held) = &mut self.transaction(event).held {
+                held.id = id;
+            }
         } else if let Some(id) = after("XA COMMIT ") {
             Box::pin(self.on_decision(event, &id, true)).await?;
         } else if let Some(id) = after("XA ROLLBACK ") {
@@ -60,6 +59,7 @@ impl Stream<'_> {
             Statement::Truncate(name) => self.on_truncate(event, name).await?,
             _ => {}
         }
+
         self.find_losses(&text, &statement)?;
         self.find_changed_values(&statement, query.sql_mode)?;
         if self.catalog.apply(self.capture, &statement)? {
@@ -68,6 +68,7 @@ impl Stream<'_> {
             self.forget_mappings(true);
             self.chunks.read_again();
         }
+
         if self.capture.announces_schemas && self.transaction(event).delivered.is_none() {
             self.announce(event, &text, &statement)?;
         }
@@ -81,6 +82,7 @@ impl Stream<'_> {
         definition: &Definition,
     ) -> Result<(), Error> {
         let before = self.catalog.secrets.clone();
+        // The server is asked for today's definition only if the check fails without it.
         if self
             .catalog
             .check_hidden(self.capture, name, definition, None)
@@ -98,6 +100,8 @@ impl Stream<'_> {
         Ok(())
     }
 
+    /// Handles a write that was logged as a statement. Its rows are missing, so each table that it
+    /// may write is refused.
     fn on_write(&mut self, targets: &[Target]) -> Result<(), Error> {
         let is_written = |Target { table, columns }: &&Target| match self.catalog.tables.get(table)
         {
@@ -107,12 +111,14 @@ impl Stream<'_> {
             other => other.is_some(),
         };
         let written = Vec::from_iter(targets.iter().filter(is_written));
+
         for Target { table, .. } in &written {
             self.stop(
                 &dotted(table),
                 "a session logs statements in place of rows; it needs binlog_format=ROW",
             )?;
         }
+
         if written.is_empty() && !targets.iter().any(|target| target.table.0 == "mysql") {
             let message = "a session logs statements in place of rows; if they reach captured tables through triggers, views \
                            or functions, those changes are missing";
@@ -133,6 +139,7 @@ impl Stream<'_> {
                 .note_skipped_truncate(&dotted(name), &self.gap_place());
             return Ok(());
         }
+
         // The event has no row, so any definition will do for its schema.
         let definition = self.current_definition(name).await?.unwrap_or_default();
         match (
@@ -189,6 +196,7 @@ impl Stream<'_> {
             }
             _ => return Ok(()),
         };
+
         for name in names {
             if capture.announces(name)? {
                 let changes = vec![announce::change(kind, name, self.catalog.definition(name))];

@@ -40,6 +40,7 @@ impl Stream<'_> {
             .as_ref()
             .map(ToString::to_string)
             .or(last.as_ref().map(ToString::to_string));
+
         let has_seen = match gtids {
             _ if self.database.is_mariadb() => {
                 cut::begin_on_mariadb(&mut self.database).await?.rank() >= place.rank()
@@ -62,6 +63,7 @@ impl Stream<'_> {
                     .map(|()| range);
             }
         };
+
         if !has_seen {
             return Err(Error::retriable(
                 "the server has not yet committed what it has logged",
@@ -93,6 +95,7 @@ async fn next_range(
             last_key: None,
         });
     };
+
     let filter = format!(
         "({}) AND NOT {}",
         job.filter.as_deref().unwrap_or("TRUE"),
@@ -114,6 +117,7 @@ async fn wait_for_writers(
     let first = hashes(connection, table, query, "COMMITTED").await?;
     let differs = |key: &&KeyText| newest.get(*key) != first.get(*key);
     let mut unsettled = Vec::from_iter(newest.keys().chain(first.keys()).filter(differs).cloned());
+
     let deadline = Instant::now() + CHUNK_LOCK_TIMEOUT;
     while !unsettled.is_empty() {
         if Instant::now() >= deadline {
@@ -142,6 +146,7 @@ async fn hashes(
         .query(&format!("SET TRANSACTION ISOLATION LEVEL READ {level}"))
         .await?;
     connection.query("START TRANSACTION READ ONLY").await?;
+
     let rows = Rows::select(connection, query).await?;
     let places = table.places(&rows).unwrap_or_default();
     let mut found = Vec::new();
@@ -153,6 +158,7 @@ async fn hashes(
         );
     }
     connection.query("ROLLBACK").await?;
+
     let hashes: Option<Hashes> = found.into_iter().collect();
     hashes.ok_or_else(|| {
         Error::retriable(

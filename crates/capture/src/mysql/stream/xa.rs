@@ -11,7 +11,7 @@ use klamm_connect_api::Error;
 use super::Stream;
 use super::rows::is_about_rows;
 use crate::limits::{PREPARED_BYTES_MAX, PREPARED_MAX};
-use crate::mysql::binlog::{Begin, Event, FIRST, Place, Query, Reading, kind};
+use crate::mysql::binlog::{Begin, Event, FIRST, FilePosition, Query, Reading, kind};
 use crate::mysql::settings::halt;
 
 /// The undecided transactions by their ids.
@@ -22,14 +22,14 @@ pub(super) struct Held {
     pub(super) id: String,
     /// Some of its rows were rolled back to a savepoint.
     pub(super) has_rollback: bool,
-    start: Place,
-    /// `None` if they are too large.
+    start: FilePosition,
+    /// `None` if the events are too large.
     events: Option<Vec<Event>>,
     bytes: usize,
 }
 
 impl Held {
-    pub(super) fn new(start: Place) -> Self {
+    pub(super) fn new(start: FilePosition) -> Self {
         Self {
             id: String::new(),
             has_rollback: false,
@@ -57,19 +57,23 @@ impl Held {
 impl Stream<'_> {
     pub(super) async fn on_prepare(&mut self, event: &Event) -> Result<(), Error> {
         let is_one_phase = event.body.first() == Some(&1);
+        // A transaction of two phases leaves an empty stand-in, so that the commit below sends no
+        // END.
         let held = &mut self.transaction(event).held;
         if let Some(own) = held.take_if(|_| is_one_phase) {
             Box::pin(self.release(event, own)).await?;
         } else if let Some(own) = held
-            .replace(Held::new(Place::default()))
+            .replace(Held::new(FilePosition::default()))
             .filter(|_| self.prepared.len() < PREPARED_MAX)
         {
             self.prepared.insert(own.id.clone(), own);
         }
+
         self.commit(event);
         Ok(())
     }
 
+    /// Handles `XA COMMIT` or `XA ROLLBACK`.
     pub(super) async fn on_decision(
         &mut self,
         event: &Event,
@@ -120,6 +124,7 @@ impl Stream<'_> {
                 }
             }
         }
+
         if held.has_rollback {
             for table in Vec::from_iter(self.transaction(event).rows.keys().cloned()) {
                 self.stop(
@@ -143,7 +148,7 @@ impl Stream<'_> {
             .rev()
             .filter(|end| end.rank().0 <= now.0)
         {
-            let first = Place { pos: FIRST, ..end };
+            let first = FilePosition { pos: FIRST, ..end };
             let mut log = self.database.log(&first, None, Reading::default()).await?;
             let mut start = FIRST;
             let mut has_rollback = false;
@@ -154,23 +159,26 @@ impl Stream<'_> {
                 .filter(|_| log.place.file == first.file && log.place.rank() < now)
             {
                 if Begin::parse(&event)?.is_some() {
-                    (start, has_rollback) = (event.start, false);
+                    start = event.start;
+                    has_rollback = false;
                 } else if event.kind == kind::QUERY {
                     let text = Query::parse(&event)?.text;
                     has_rollback |= text.starts_with(b"ROLLBACK TO ");
-                    found = (text == ending.as_bytes())
-                        .then_some((start, has_rollback))
-                        .or(found);
+                    if text == ending.as_bytes() {
+                        found = Some((start, has_rollback));
+                    }
                 }
             }
+
             if let Some((pos, has_rollback)) = found {
                 return Ok(Held {
                     events: None,
                     has_rollback,
-                    ..Held::new(Place { pos, ..first })
+                    ..Held::new(FilePosition { pos, ..first })
                 });
             }
         }
+
         Err(halt(&format!(
             "the XA transaction {id} is committed, and the server has purged the binlog with its rows"
         )))

@@ -22,6 +22,11 @@ const SSL: u32 = 0x800;
 const UTF8MB4: u8 = 45;
 const NATIVE: &[u8] = b"mysql_native_password";
 const CACHING: &[u8] = b"caching_sha2_password";
+/// The steps of `caching_sha2_password`, which follow the byte 1 in the server's packets.
+const FAST_AUTH_SUCCESS: u8 = 3;
+const PERFORM_FULL_AUTH: u8 = 4;
+const REQUEST_PUBLIC_KEY: u8 = 2;
+const PROTOCOL_VERSION: u8 = 10;
 /// MySQL's names, and then MariaDB's for the same.
 const SSL_MODES: &[&str] = &[
     "preferred",
@@ -111,12 +116,14 @@ impl Server {
                 }
             }
         }
+
         let tls = if mode.starts_with("disable") {
             None
         } else {
             let tls = TlsConnector::new(&settings).map_err(|error| error.reason);
             Some(tls.context("database.ssl.truststore or database.ssl.keystore cannot be used")?)
         };
+
         Ok(Self {
             address: Address {
                 host: config.get("database.hostname")?,
@@ -148,6 +155,7 @@ impl Server {
         if greeting.first() == Some(&0xff) {
             return Err(Connection::new(Box::new(stream)).refusal(&greeting));
         }
+
         let Greeting {
             is_mariadb,
             offers_tls,
@@ -159,6 +167,7 @@ impl Server {
                 "the server offers no TLS; to connect without it, set database.ssl.mode=disabled",
             ));
         }
+
         let has_tls = offers_tls && self.address.tls.is_some();
         let capabilities = CAPABILITIES | if has_tls { SSL } else { 0 };
         let head = [
@@ -168,6 +177,7 @@ impl Server {
             &[0; 23],
         ]
         .concat();
+
         let mut connection = Connection::new(if has_tls {
             stream.write_all(&framed(1, &head)).await?;
             let secured = if self.verifies {
@@ -179,7 +189,9 @@ impl Server {
         } else {
             Box::new(stream)
         });
-        (connection.sequence, connection.is_mariadb) = (1 + u8::from(has_tls), is_mariadb);
+        connection.sequence = 1 + u8::from(has_tls);
+        connection.is_mariadb = is_mariadb;
+
         let plugin = if plugin == CACHING { CACHING } else { NATIVE };
         let proof = self.proof(plugin, &salt, has_tls)?;
         connection
@@ -196,6 +208,7 @@ impl Server {
             )
             .await?;
         self.authenticate(&mut connection, salt, has_tls).await?;
+
         let limit = if is_mariadb {
             "max_statement_time"
         } else {
@@ -217,6 +230,7 @@ impl Server {
         loop {
             let answer = match &connection.packet().await?[..] {
                 [0, ..] => return Ok(()),
+                // The server asks for another plug-in, with a new salt.
                 [0xfe, request @ ..] => {
                     let mut request = Cursor(request);
                     let plugin = request.terminated();
@@ -224,9 +238,9 @@ impl Server {
                     self.proof(plugin, &salt, has_tls)?
                 }
                 // The server knows the password from an earlier login, or else it needs the password itself.
-                [1, 3] => continue,
-                [1, 4] if has_tls => terminated.clone(),
-                [1, 4] => vec![2],
+                [1, FAST_AUTH_SUCCESS] => continue,
+                [1, PERFORM_FULL_AUTH] if has_tls => terminated.clone(),
+                [1, PERFORM_FULL_AUTH] => vec![REQUEST_PUBLIC_KEY],
                 [1, key @ ..] => encrypt(key, &xor(&terminated, &salt)).ok_or(Malformed)?,
                 _ => return Err(Malformed.into()),
             };
@@ -253,6 +267,7 @@ impl Server {
                 )
             }
             b"sha256_password" if has_tls || password.is_empty() => [password, &[0]].concat(),
+            // This byte asks for the server's public key.
             b"sha256_password" => vec![1],
             _ => {
                 return Err(Error::new(format!(
@@ -273,13 +288,20 @@ struct Greeting<'a> {
 
 impl<'a> Greeting<'a> {
     fn parse(mut packet: Cursor<'a>) -> Result<Self, Malformed> {
-        if packet.byte()? != 10 {
+        if packet.byte()? != PROTOCOL_VERSION {
             return Err(Malformed);
         }
+
         let is_mariadb = text(packet.terminated()).contains("MariaDB");
-        let (_, first, _) = (packet.take(4)?, packet.take(8)?, packet.byte()?);
+        let _connection_id = packet.take(4)?;
+        let first = packet.take(8)?;
+        let _filler = packet.byte()?;
         let offers_tls = packet.little(2)? as u32 & SSL != 0;
-        let (_, second, _) = (packet.take(16)?, packet.take(12)?, packet.byte()?);
+        // The character set, the status, more capabilities, the salt's length and reserved bytes.
+        packet.take(16)?;
+        let second = packet.take(12)?;
+        let _terminator = packet.byte()?;
+
         Ok(Self {
             is_mariadb,
             offers_tls,

@@ -41,11 +41,10 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(socket: Box<dyn Socket>) -> Self {
-        let (input, pieces) = Default::default();
         Self {
             socket,
-            input,
-            pieces,
+            input: BytesMut::new(),
+            pieces: BytesMut::new(),
             sequence: 0,
             error_code: 0,
             is_mariadb: false,
@@ -59,6 +58,7 @@ impl Connection {
             let count = Cursor(&self.packet().await?).packed()?;
             let mut rows = Vec::new();
             if count > 0 {
+                // The descriptions of the columns are skipped.
                 while self.item().await?.is_some() {}
                 while let Some(row) = self.item().await? {
                     rows.push(text_row(&row, count)?);
@@ -85,13 +85,14 @@ impl Connection {
         ))
     }
 
-    /// Says goodbye, so that the server counts no aborted client.
+    /// Ends the session properly, so that the server counts no aborted client.
     pub(super) async fn close(mut self) {
         let _ = self.command(QUIT, &[]).await;
     }
 
     pub(super) async fn command(&mut self, code: u8, arguments: &[u8]) -> Result<(), Error> {
-        (self.sequence, self.error_code) = (0, 0);
+        self.sequence = 0;
+        self.error_code = 0;
         self.send(&[&[code], arguments].concat()).await
     }
 
@@ -110,6 +111,8 @@ impl Connection {
     /// Returns the next packet of a list, or `None` at the list's end. It is safe to cancel.
     pub(super) async fn item(&mut self) -> Result<Option<Bytes>, Error> {
         let packet = self.packet().await?;
+        // The end is a short packet that starts with 0xfe. A row that starts so has at least 9
+        // bytes.
         Ok((packet.first() != Some(&0xfe) || packet.len() >= 9).then_some(packet))
     }
 
@@ -131,6 +134,7 @@ impl Connection {
                     return Err(Error::new(LOST));
                 }
             }
+
             let length = self.input.get_uint_le(3) as usize;
             self.sequence = self.input.get_u8().wrapping_add(1);
             let mut packet = self.input.split_to(length);
@@ -144,6 +148,7 @@ impl Connection {
                 }
                 packet = std::mem::take(&mut self.pieces);
             }
+
             return if packet.first() == Some(&0xff) {
                 Err(self.refusal(&packet))
             } else {
@@ -155,6 +160,7 @@ impl Connection {
     fn refusal(&mut self, packet: &[u8]) -> Error {
         let mut packet = Cursor(&packet[1..]);
         self.error_code = packet.little(2).unwrap_or(0) as u16;
+        // `#` and the SQLSTATE of five characters may precede the message.
         let message = packet
             .0
             .strip_prefix(b"#")

@@ -29,9 +29,13 @@ impl Rows {
             names: Vec::new(),
             types: Vec::new(),
         };
+
+        // The descriptions of the columns and of the parameters are skipped.
         for count in [prepared.little(2)?, prepared.little(2)?] {
             while count > 0 && connection.item().await?.is_some() {}
         }
+
+        // The arguments ask for one execution without a cursor.
         connection
             .command(EXECUTE, &[&rows.statement[..], &[0, 1, 0, 0, 0]].concat())
             .await?;
@@ -45,8 +49,13 @@ impl Rows {
     }
 
     fn describe(&mut self, mut column: Cursor<'_>) -> Result<(), Malformed> {
-        (0..4).try_for_each(|_| column.counted().map(drop))?;
+        // The catalog, the database, and the table's alias and name precede the column's name.
+        for _ in 0..4 {
+            column.counted()?;
+        }
         self.names.push(text(column.counted()?));
+
+        // The column's original name, its character set and its length are skipped.
         column.counted()?;
         column.take(7)?;
         self.types
