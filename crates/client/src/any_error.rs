@@ -50,7 +50,7 @@ pub enum ErrorKind {
     Authorization,
     /// A broker cannot be reached, or cannot serve at the moment. A later attempt may succeed.
     Unavailable,
-    /// The time was up. The operation may have happened all the same.
+    /// The operation timed out. It may have happened all the same.
     TimedOut,
     /// The broker is too old for this, or does not speak Kafka's protocol.
     Unsupported,
@@ -62,7 +62,7 @@ pub enum ErrorKind {
     BufferFull,
     /// Fetched records are damaged.
     Corrupt,
-    /// A partition has no valid offset to go on from.
+    /// A partition has no valid offset to continue from.
     NoOffset,
     /// A rebalance or a seek has taken the partitions from this work. Its records are delivered again.
     Rebalanced,
@@ -268,9 +268,13 @@ fn of_record(error: &RecordError) -> ErrorKind {
 }
 
 fn of_close(error: &CloseError) -> ErrorKind {
-    let Some(cause) = error.cause.as_deref().filter(|_| error.patience.is_none()) else {
+    if error.patience.is_some() {
+        return ErrorKind::TimedOut;
+    }
+    let Some(cause) = error.cause.as_deref() else {
         return ErrorKind::TimedOut;
     };
+
     let of_cause = cause
         .downcast_ref()
         .map(of_delivery)

@@ -24,20 +24,21 @@ pub enum Assignor {
 /// One member as the leader sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Member {
-    /// The coordinator's name for the member.
+    /// The member id.
     pub(crate) id: String,
     /// `group.instance.id` of a static member.
     pub(crate) instance_id: Option<String>,
     /// Subscribed topics.
     pub(crate) topics: Vec<String>,
-    /// What the member holds, if it said so.
+    /// The partitions that the member says it holds.
     pub(crate) owned: Vec<TopicPartition>,
-    /// The generation in which it got that; an older claim yields to a newer one.
+    /// The generation in which it got them; an older claim yields to a newer one.
     pub(crate) generation: i32,
 }
 
 impl Member {
-    /// Static members first, by their lasting name, so that assignments survive restarts.
+    /// Returns the sort key. Static members come first, by their instance id, so that assignments
+    /// survive restarts.
     fn order(&self) -> (bool, &str) {
         self.instance_id
             .as_deref()
@@ -57,7 +58,7 @@ impl Assignor {
         Self::CooperativeSticky,
     ];
 
-    /// The protocol name in JoinGroup.
+    /// Returns the protocol name in JoinGroup.
     pub fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -67,7 +68,7 @@ impl Assignor {
         }
     }
 
-    /// The Java class that a settings file may name instead.
+    /// Returns the Java class that a settings file may name instead.
     pub(crate) fn class_name(self) -> &'static str {
         match self {
             Self::Range => "RangeAssignor",
@@ -77,7 +78,7 @@ impl Assignor {
         }
     }
 
-    /// Whether members may keep their partitions through a rebalance.
+    /// Returns whether members may keep their partitions through a rebalance.
     pub fn is_cooperative(self) -> bool {
         self == Self::CooperativeSticky
     }
@@ -89,7 +90,7 @@ impl Assignor {
         partition_counts: &BTreeMap<String, i32>,
     ) -> Assignment {
         let mut ordered: Vec<&Member> = members.iter().collect();
-        ordered.sort_by(|a, b| a.order().cmp(&b.order()));
+        ordered.sort_by(|left, right| left.order().cmp(&right.order()));
         match self {
             Self::Range => range(&ordered, partition_counts),
             Self::RoundRobin => round_robin(&ordered, partition_counts),
@@ -119,6 +120,7 @@ fn range(members: &[&Member], partition_counts: &BTreeMap<String, i32>) -> Assig
         if subscribers.is_empty() {
             continue;
         }
+
         let each = *count as usize / subscribers.len();
         let extra = *count as usize % subscribers.len();
         let mut next = 0;
@@ -139,6 +141,7 @@ fn round_robin(members: &[&Member], partition_counts: &BTreeMap<String, i32>) ->
     let mut assignment = empty_assignment(members);
     let mut turn = members.iter().cycle().peekable();
     for partition in subscribed_partitions(members, partition_counts) {
+        // The loop ends, since each of these partitions has a subscriber.
         while turn
             .peek()
             .is_some_and(|member| !subscribes(member, &partition))
@@ -162,24 +165,26 @@ fn subscribes(member: &Member, partition: &TopicPartition) -> bool {
         .any(|topic| **topic == *partition.topic)
 }
 
-/// All partitions that at least one member wants, sorted.
+/// Returns all partitions that at least one member subscribes to, sorted.
 fn subscribed_partitions<'a>(
     members: &'a [&Member],
     partition_counts: &'a BTreeMap<String, i32>,
 ) -> impl Iterator<Item = TopicPartition> + 'a {
     let wanted = partition_counts
         .iter()
-        .filter(|(topic, _)| members.iter().any(|m| m.topics.contains(*topic)));
+        .filter(|(topic, _)| members.iter().any(|member| member.topics.contains(*topic)));
     wanted.flat_map(|(topic, count)| {
         (0..*count).map(move |partition| TopicPartition::new(topic, partition))
     })
 }
 
-/// Keeps valid claims, hands the rest to whoever has least, then evens out.
+/// Keeps valid claims, gives each other partition to the subscriber with the fewest, and then
+/// balances.
 fn sticky(members: &[&Member], partition_counts: &BTreeMap<String, i32>) -> Assignment {
     let partitions: Vec<TopicPartition> =
         subscribed_partitions(members, partition_counts).collect();
     let mut held = kept_claims(members, &partitions);
+
     let taken: BTreeSet<TopicPartition> = held.iter().flatten().cloned().collect();
     for partition in partitions
         .into_iter()
@@ -192,6 +197,7 @@ fn sticky(members: &[&Member], partition_counts: &BTreeMap<String, i32>) -> Assi
             held[index].push(partition);
         }
     }
+
     even_out(members, &mut held);
     members
         .iter()
@@ -205,8 +211,9 @@ fn sorted(mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
     partitions
 }
 
-/// What each member may keep: partitions that exist, that it still wants, and that nobody claims more
-/// recently. Two claims of the same generation cancel each other out: neither is to be believed.
+/// Returns the partitions that each member may keep: those that exist, that it still subscribes to,
+/// and that no other member claims more recently. Two claims of the same generation cancel each
+/// other, since neither can be trusted.
 fn kept_claims(members: &[&Member], partitions: &[TopicPartition]) -> Vec<Vec<TopicPartition>> {
     let known: BTreeSet<&TopicPartition> = partitions.iter().collect();
     let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();
@@ -214,16 +221,20 @@ fn kept_claims(members: &[&Member], partitions: &[TopicPartition]) -> Vec<Vec<To
         for partition in member
             .owned
             .iter()
-            .filter(|p| known.contains(p) && subscribes(member, p))
+            .filter(|owned| known.contains(owned) && subscribes(member, owned))
         {
-            let claim = claims.entry(partition).or_insert((i32::MIN, None));
-            match member.generation.cmp(&claim.0) {
-                std::cmp::Ordering::Greater => *claim = (member.generation, Some(index)),
-                std::cmp::Ordering::Equal => claim.1 = None,
+            let (generation, owner) = claims.entry(partition).or_insert((i32::MIN, None));
+            match member.generation.cmp(generation) {
+                std::cmp::Ordering::Greater => {
+                    *generation = member.generation;
+                    *owner = Some(index);
+                }
+                std::cmp::Ordering::Equal => *owner = None,
                 std::cmp::Ordering::Less => {}
             }
         }
     }
+
     let mut held = vec![Vec::new(); members.len()];
     for (partition, (_, owner)) in claims {
         if let Some(owner) = owner {
@@ -244,7 +255,7 @@ fn even_out(members: &[&Member], held: &mut [Vec<TopicPartition>]) {
     }
 }
 
-/// A move that narrows a gap of two or more: from member, index in its list, to member.
+/// Returns a move that narrows a gap of two or more: from member, index in its list, to member.
 fn best_move(members: &[&Member], held: &[Vec<TopicPartition>]) -> Option<(usize, usize, usize)> {
     let mut by_load: Vec<usize> = (0..held.len()).collect();
     by_load.sort_by_key(|index| held[*index].len());
@@ -253,7 +264,7 @@ fn best_move(members: &[&Member], held: &[Vec<TopicPartition>]) -> Option<(usize
             .iter()
             .filter(|to| held[*from].len() >= held[**to].len() + 2)
         {
-            // The last one was the latest to come: most likely not an old claim.
+            // The last partition was added last, so it is the least likely to be an old claim.
             let movable = held[*from]
                 .iter()
                 .rposition(|partition| subscribes(members[*to], partition));
@@ -265,7 +276,8 @@ fn best_move(members: &[&Member], held: &[Vec<TopicPartition>]) -> Option<(usize
     None
 }
 
-/// Takes out what another member still holds: it is handed over in the rebalance after its owner gave it up.
+/// Removes the partitions that another member still holds. They are handed over in the rebalance
+/// after their owner gave them up.
 fn without_transfers(mut target: Assignment, members: &[Member]) -> Assignment {
     let owners = |partition: &TopicPartition, except: &str| {
         members
@@ -275,8 +287,8 @@ fn without_transfers(mut target: Assignment, members: &[Member]) -> Assignment {
     for (id, partitions) in &mut target {
         let own: BTreeSet<_> = members
             .iter()
-            .filter(|m| m.id == *id)
-            .flat_map(|m| &m.owned)
+            .filter(|member| member.id == *id)
+            .flat_map(|member| &member.owned)
             .collect();
         partitions.retain(|partition| own.contains(partition) || !owners(partition, id));
     }

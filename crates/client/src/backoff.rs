@@ -20,7 +20,7 @@ impl Backoff {
         }
     }
 
-    /// The next pause, longer than the last.
+    /// Returns the next pause, which is twice the last up to the limit.
     pub(crate) fn next(&mut self) -> Duration {
         let pause_ms = self
             .first_ms

@@ -67,6 +67,7 @@ impl ClassicMember {
         let version = connection.version_of(ApiKey::JoinGroup)?;
         let patience =
             connection.timeout() + Duration::from_millis(rebalance_timeout_ms.max(0) as u64);
+
         loop {
             let request = JoinGroupRequest {
                 group_id: self.group.as_str().into(),
@@ -89,12 +90,15 @@ impl ClassicMember {
                 .response()
                 .await?;
             let response = frame.decode::<JoinGroupRequest<'_>>()?;
+
+            // A coordinator answers a new member's first join with the id to join with.
             if response.error_code == ErrorCode::MEMBER_ID_REQUIRED
                 && self.member_id != response.member_id
             {
                 self.member_id = response.member_id.into_owned();
                 continue;
             }
+
             self.check(
                 coordinator,
                 &connection,
@@ -109,7 +113,7 @@ impl ClassicMember {
                 member_id: self.member_id.clone(),
                 leader: response.leader.into_owned(),
                 members: members
-                    .map(|it| (it.member_id.into_owned(), it.metadata.into_owned()))
+                    .map(|member| (member.member_id.into_owned(), member.metadata.into_owned()))
                     .collect(),
             });
         }
@@ -124,6 +128,7 @@ impl ClassicMember {
         let cluster = Arc::clone(&self.cluster);
         let coordinator = cluster.group_coordinator(&self.group).await?;
         let connection = coordinator.connection().await?;
+
         let request = SyncGroupRequest {
             group_id: self.group.as_str().into(),
             generation_id: generation.id,
@@ -139,6 +144,7 @@ impl ClassicMember {
                 })
                 .collect(),
         };
+
         let response = connection.call(&request).await?;
         self.check(
             coordinator,
@@ -170,6 +176,7 @@ impl ClassicMember {
         let coordinator = cluster.group_coordinator(&self.group).await?;
         // The coordinator's own connection may still be waiting for a JoinGroup that the caller gave up.
         let connection = coordinator.side_connection().await?;
+
         let member = MemberIdentity {
             member_id: self.member_id.as_str().into(),
             ..MemberIdentity::default()

@@ -5,9 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
-/// Milliseconds on a clock that is never set: deadlines, pauses and ages hold when somebody corrects the wall
-/// clock. It begins at the wall clock's time of the first call and follows tokio's clock, which a test or a
-/// simulation may control.
+/// Returns milliseconds on a monotonic clock, so that deadlines, pauses and ages hold when the wall
+/// clock is set. It begins at the wall clock's time of the first call and follows tokio's clock,
+/// which a test or a simulation may control.
 pub(crate) fn now_ms() -> i64 {
     static START: OnceLock<(i64, Instant)> = OnceLock::new();
     let now = Instant::now();
@@ -20,7 +20,7 @@ pub(crate) fn now_ms() -> i64 {
     }
 }
 
-/// Milliseconds since 1970 by the wall clock, for the timestamps of records.
+/// Returns milliseconds since 1970 by the wall clock, for the timestamps of records.
 pub(crate) fn wall_ms() -> i64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)

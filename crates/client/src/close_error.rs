@@ -1,4 +1,4 @@
-//! What a client has left undone when it was closed within a time.
+//! The work that a client has left undone when it was closed with a time limit.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ type Cause = Arc<dyn std::error::Error + Send + Sync>;
 pub struct CloseError {
     unacknowledged: usize,
     uncommitted: BTreeMap<TopicPartition, i64>,
-    /// The time that was up, if that is why.
+    /// The time limit, if it was exceeded.
     pub(crate) patience: Option<Duration>,
     pub(crate) cause: Option<Cause>,
 }
@@ -104,6 +104,7 @@ impl fmt::Display for CloseError {
         } else if self.uncommitted.is_empty() {
             write!(f, " with unfinished work")?;
         }
+
         for (index, (partition, offset)) in self.uncommitted.iter().enumerate() {
             write!(
                 f,
@@ -115,9 +116,11 @@ impl fmt::Display for CloseError {
                 }
             )?;
         }
-        self.cause
-            .as_ref()
-            .map_or(Ok(()), |cause| write!(f, ": {cause}"))
+
+        if let Some(cause) = &self.cause {
+            write!(f, ": {cause}")?;
+        }
+        Ok(())
     }
 }
 

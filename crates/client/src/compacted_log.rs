@@ -101,7 +101,7 @@ pub enum CompactedLogError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The caller's function has refused a batch, with these words.
+    /// The caller's function has refused a batch, with this message.
     #[error("{0}")]
     NotApplied(String),
     /// No record was applied for this long, though the topic has more.
@@ -119,7 +119,8 @@ pub enum CompactedLogError {
 }
 
 impl CompactedLogError {
-    /// Whether a batch is the cause, which no reader gets past until it is read intact and applied.
+    /// Returns whether a batch is the cause. No reader gets past it until it is read intact and
+    /// applied.
     fn is_of_content(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::NotApplied(_))
     }
@@ -137,6 +138,7 @@ erased!(
             if let Some(count) = partition_count(self, &topic.name).await? {
                 return Ok(count);
             }
+
             create(self, topic.clone()).await?;
             for _ in 0..NEW_TOPIC_PATIENCE.as_millis() / RETRY_PAUSE.as_millis() {
                 match partition_count(self, &topic.name).await {
@@ -150,7 +152,8 @@ erased!(
             Err(CompactedLogError::Missing)
         }
 
-        /// Returns the number of partitions of a compacted topic that somebody else has to create.
+        /// Returns the number of partitions of a compacted topic that another program has to
+        /// create.
         pub async fn find_compacted_topic(&self, topic: &str) -> Result<usize, CompactedLogError> {
             partition_count(self, topic)
                 .await?
@@ -167,7 +170,7 @@ erased!(
             match entries
                 .into_iter()
                 .find(|entry| entry.name == CLEANUP_POLICY)
-                .and_then(|it| it.value)
+                .and_then(|entry| entry.value)
             {
                 Some(policy) if policy != "compact" => Err(CompactedLogError::NotCompacted(policy)),
                 _ => Ok(()),
@@ -180,8 +183,11 @@ impl CompactedLog {
     /// Returns a reader that has read nothing. It joins no group. `config` chooses the isolation level, and
     /// what happens when a position is out of range.
     pub fn new(mut config: ConsumerConfig, topic: &str) -> Result<Self, ConfigError> {
-        (config.group_id, config.group_instance_id) = (None, None);
-        (config.enable_partition_eof, config.allow_auto_create_topics) = (true, false);
+        config.group_id = None;
+        config.group_instance_id = None;
+        config.enable_partition_eof = true;
+        config.allow_auto_create_topics = false;
+
         Ok(Self {
             topic: topic.to_owned(),
             isolation: config.isolation_level,
@@ -215,8 +221,9 @@ impl CompactedLog {
         outcome
     }
 
-    /// Applies the batches of the first `partitions` partitions as they come, and returns only when that
-    /// fails. It waits for brokers that are away. Another call goes on behind the last applied batch.
+    /// Applies the batches of the first `partitions` partitions as they come, and returns only when
+    /// that fails. It waits for brokers that are unreachable. Another call continues behind the
+    /// last applied batch.
     pub async fn follow(&mut self, partitions: usize, apply: Apply<'_>) -> CompactedLogError {
         let Err(error) = self.read_for_ever(partitions, apply).await;
         self.consumer.unsubscribe();
@@ -232,22 +239,31 @@ impl CompactedLog {
         let Some(count) = partition_count(&admin, &self.topic).await? else {
             return Ok(());
         };
+
         let mut ends = ends(&admin, &self.topic, count, self.isolation).await?;
+
         let mut starts = Vec::new();
         self.progress.send_modify(|progress| {
-            ends.retain(|partition, end| {
+            for (partition, &end) in &ends {
                 let position = progress.positions.entry(partition.clone()).or_default();
-                // A position behind the end belongs to an earlier topic of this name.
-                *position = if position > end { 0 } else { *position }.max(*end - self.records_max);
-                let start = if *position == 0 {
-                    StartAt::Earliest
-                } else {
-                    StartAt::Offset(*position)
-                };
-                starts.extend((position < end).then(|| (partition.clone(), start)));
-                position < end
-            });
+                // A position past the end belongs to an earlier topic of this name.
+                if *position > end {
+                    *position = 0;
+                }
+                *position = (*position).max(end - self.records_max);
+
+                if *position < end {
+                    let start = if *position == 0 {
+                        StartAt::Earliest
+                    } else {
+                        StartAt::Offset(*position)
+                    };
+                    starts.push((partition.clone(), start));
+                }
+            }
+            ends.retain(|partition, end| !progress.has_reached(partition, *end));
         });
+
         self.consumer.assign(starts)?;
         while !ends.is_empty() {
             let event = timeout(self.patience, self.consumer.next()).await;
@@ -276,6 +292,7 @@ impl CompactedLog {
                     position.map_or(StartAt::Earliest, StartAt::Offset),
                 )
             }))?;
+
         loop {
             match self.consumer.next().await {
                 Err(ConsumeError::Request(error)) => {
@@ -313,6 +330,7 @@ impl CompactedLog {
             }
             Err(error) => return Err(error.into()),
         };
+
         self.progress
             .send_modify(|progress| progress.positions.extend([position]));
         Ok(())
@@ -374,7 +392,9 @@ impl LogProgress {
                 if known.has_reached(partition, offset) {
                     return Ok(());
                 }
-                known.failure.clone().map_or(Ok(()), Err)?;
+                if let Some(failure) = &known.failure {
+                    return Err(failure.clone());
+                }
             }
             let changed = timeout(patience, progress.changed()).await;
             changed
@@ -389,6 +409,7 @@ async fn create(admin: &Admin, mut topic: NewTopic) -> Result<(), CompactedLogEr
         .configs
         .entry(CLEANUP_POLICY.to_owned())
         .or_insert_with(|| "compact".to_owned());
+
     if topic.replication_factor.is_none() && topic.assignment.is_empty() {
         topic.replication_factor = Some(
             admin
@@ -399,6 +420,7 @@ async fn create(admin: &Admin, mut topic: NewTopic) -> Result<(), CompactedLogEr
                 .clamp(1, 3) as i16,
         );
     }
+
     match admin.create_topics(&[topic], false).await?.pop() {
         Some((_, Err(refusal))) if refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
             Err(CompactedLogError::NotCreated(refusal))
@@ -433,6 +455,7 @@ async fn ends(
         .await?
         .into_iter()
         .collect();
+
     let end = |partition: TopicPartition| match listed.remove(&partition).unwrap_or(Err(UNANSWERED))
     {
         Ok(end) => Ok((partition, end.offset.unwrap_or(0))),

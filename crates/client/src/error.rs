@@ -20,11 +20,14 @@ impl fmt::Display for BrokerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, host, port } = self;
         if host.contains(':') {
-            write!(f, "[{host}]:{port}")?
+            write!(f, "[{host}]:{port}")?;
         } else {
-            write!(f, "{host}:{port}")?
+            write!(f, "{host}:{port}")?;
         }
-        id.map_or(Ok(()), |id| write!(f, " (broker {id})"))
+        if let Some(id) = id {
+            write!(f, " (broker {id})")?;
+        }
+        Ok(())
     }
 }
 
@@ -34,7 +37,7 @@ pub enum ConnectError {
     /// The socket could not be opened or secured; see [`ConnectError::is_authentication`].
     #[error("cannot connect to {broker}: {source}")]
     Dial {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// The system's answer.
         source: Arc<std::io::Error>,
@@ -42,7 +45,7 @@ pub enum ConnectError {
     /// The broker did not answer in time.
     #[error("cannot connect to {broker} within {after_ms} ms")]
     TimedOut {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// `socket.connection.setup.timeout.ms`.
         after_ms: u64,
@@ -50,13 +53,13 @@ pub enum ConnectError {
     /// The broker ended the connection before it said what it supports: it is stopping, or not yet ready.
     #[error("{broker} closed the connection at once")]
     Closed {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
     },
-    /// What answered does not speak Kafka's protocol, or not with us.
+    /// The peer does not speak Kafka's protocol, or no version that this client speaks.
     #[error("{broker} does not agree on a protocol version: {reason}")]
     Negotiation {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// What went wrong.
         reason: String,
@@ -72,8 +75,8 @@ pub enum ConnectError {
     },
 }
 
-/// The source of a [`ConnectError::Dial`] that no retry can mend. A variant of its own would break exhaustive
-/// matches of users.
+/// The source of a [`ConnectError::Dial`] that no retry can fix. A variant of its own would break
+/// exhaustive matches of users.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]
 struct AuthenticationFailure {
@@ -148,7 +151,7 @@ pub enum RequestError {
     /// The connection ended before the answer came. The request may have been carried out.
     #[error("{broker} closed the connection before it answered {}", api.name())]
     Disconnected {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// The request.
         api: ApiKey,
@@ -156,17 +159,17 @@ pub enum RequestError {
     /// No answer within `request.timeout.ms`. The request may have been carried out.
     #[error("{broker} did not answer {} within {after_ms} ms", api.name())]
     TimedOut {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// The request.
         api: ApiKey,
-        /// The patience it had.
+        /// The time limit in milliseconds.
         after_ms: u64,
     },
     /// Broker and client have no version of this request in common.
     #[error("{broker} does not support {} in a version this client speaks", api.name())]
     Unsupported {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// The request.
         api: ApiKey,
@@ -174,7 +177,7 @@ pub enum RequestError {
     /// The request cannot be expressed in the version the broker speaks.
     #[error("{} cannot be sent to {broker}: {source}", api.name())]
     Encode {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// The request.
         api: ApiKey,
@@ -184,7 +187,7 @@ pub enum RequestError {
     /// The answer is malformed.
     #[error("{broker} answered {} with something unreadable: {source}", api.name())]
     Decode {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// The request.
         api: ApiKey,
@@ -194,7 +197,7 @@ pub enum RequestError {
     /// The broker refused the request as a whole.
     #[error("{broker} answered {} with {code}", api.name())]
     Refused {
-        /// Whom.
+        /// The broker.
         broker: BrokerName,
         /// The request.
         api: ApiKey,
@@ -209,7 +212,7 @@ impl RequestError {
         matches!(self, Self::Connect(error) if error.is_authentication())
     }
 
-    /// Whether the same request may succeed later, perhaps with another broker.
+    /// Returns whether the same request may succeed later, perhaps with another broker.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connect(ConnectError::Negotiation { .. }) => false,

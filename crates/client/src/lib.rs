@@ -1,9 +1,9 @@
 //! Kafka clients: [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`], native and asynchronous.
 //!
-//! Each client is a handle over a few tasks on the caller's tokio runtime. Decisions are made by machines
-//! without I/O (what to batch, in which order to retry, what to fetch, when to rejoin a group), which take
-//! the time as an argument; the tasks around them only talk. Everything goes through one cluster of
-//! connections and metadata.
+//! Each client is a handle over a few tasks on the caller's tokio runtime. State machines without
+//! I/O make the decisions (what to batch, in which order to retry, what to fetch, when to rejoin a
+//! group), and take the time as an argument. The tasks around them only do the I/O. All requests of
+//! a client share its connections and metadata.
 //!
 //! Settings have Kafka's names: [`ProducerConfig`], [`ConsumerConfig`] and [`AdminConfig`] are built from
 //! names and values or by a [`ConfigBuilder`], and say what is wrong with them.
@@ -125,7 +125,8 @@ pub use self::producer::{
 };
 pub use self::topic_partition::TopicPartition;
 
-/// What [`Producer::with_network`] and its like take, to dial through a proxy or to rewrite addresses.
+/// The types that [`Producer::with_network`] and similar constructors take, to dial through a proxy
+/// or to rewrite addresses.
 pub mod network {
     pub use klamm_net::{AsyncStream, BoxFuture, Listener, Network, Stream, TcpNetwork};
 }

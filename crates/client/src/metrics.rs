@@ -1,11 +1,12 @@
-//! Snapshots of a client's numbers. Totals count from the client's creation, so rates are their differences.
+//! Snapshots of a client's metrics. Totals count from the client's creation, so rates are their
+//! differences.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::topic_partition::TopicPartition;
 
-/// The numbers of a [`Producer`](crate::Producer) and all its clones.
+/// The metrics of a [`Producer`](crate::Producer) and all its clones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProducerMetrics {
@@ -27,7 +28,7 @@ pub struct ProducerMetrics {
     pub connection_errors: u64,
 }
 
-/// The numbers of a [`Consumer`](crate::Consumer).
+/// The metrics of a [`Consumer`](crate::Consumer).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerMetrics {

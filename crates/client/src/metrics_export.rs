@@ -109,6 +109,7 @@ fn publish_consumer_gauges(
     gauge_of(client, "klamm_consumer_buffered_bytes").set(metrics.buffered_bytes as f64);
     gauge_of(client, "klamm_consumer_lag_age_seconds")
         .set(metrics.lag_age.unwrap_or_default().as_secs_f64());
+
     // The facade cannot remove a gauge. With 0 a revoked partition counts only at its new owner.
     for revoked in published.extract_if(.., |partition| !metrics.lags.contains_key(partition)) {
         lag_of(client, &revoked).set(0.0);

@@ -27,7 +27,7 @@ use std::time::{Duration, SystemTime};
 
 use klamm_records::{Header, Headers};
 
-/// What an inbox's name has behind the name of its target.
+/// The suffix that turns a topic's name into that of its inbox.
 pub const INBOX_SUFFIX: &str = ".scheduled";
 /// The header with the time of delivery: milliseconds since 1970, or RFC 3339 with an offset.
 pub const DELIVER_AT: &str = "klamm-deliver-at";

@@ -13,7 +13,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// Partition `partition` of `topic`.
+    /// Returns the partition with this index of `topic`.
     pub fn new(topic: impl AsRef<str>, partition: i32) -> Self {
         Self {
             topic: Arc::from(topic.as_ref()),

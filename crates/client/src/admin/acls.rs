@@ -99,14 +99,15 @@ erased!(
             let request = CreateAclsRequest {
                 creations: acls.iter().map(creation).collect(),
             };
-            let call = self.cluster.call_controller(&request, |it| {
-                first_error(it.results.iter().map(|it| it.error_code))
+            let call = self.cluster.call_controller(&request, |response| {
+                first_error(response.results.iter().map(|result| result.error_code))
             });
+
             let results = call
                 .await?
                 .results
                 .into_iter()
-                .map(|it| Refusal::check(it.error_code, it.error_message));
+                .map(|result| Refusal::check(result.error_code, result.error_message));
             Ok(acls.iter().cloned().zip(results).collect())
         }
 
@@ -122,15 +123,17 @@ erased!(
                 operation: filter.operation,
                 permission_type: filter.permission_type,
             };
+
             let response = self
                 .cluster
-                .call_broker_or_controller(&request, |it| it.error_code)
+                .call_broker_or_controller(&request, |response| response.error_code)
                 .await?;
             AdminError::check(
                 SUBJECT,
                 response.error_code,
                 response.error_message.as_deref(),
             )?;
+
             let records = response.resources.into_iter().flat_map(|resource| {
                 resource
                     .acls
@@ -182,6 +185,7 @@ erased!(
                 include_topic_authorized_operations: true,
                 ..Default::default()
             };
+
             let response = self.cluster.call_any(&request).await?;
             let Some(answer) = response.topics.first() else {
                 return Ok(Vec::new());
@@ -190,8 +194,9 @@ erased!(
             Ok(operations(answer.topic_authorized_operations))
         }
 
-        /// Returns for each name, in order, the operations that the ACLs on topics allow this client; none
-        /// without DESCRIBE. No such topic need exist, nor its name be valid, and none is created.
+        /// Returns for each name, in order, the operations that the ACLs on topics allow this
+        /// client; none without DESCRIBE. The topic need not exist, its name need not be valid, and
+        /// none is created.
         pub async fn authorized_operations_on_names(
             &self,
             names: &[String],
@@ -206,12 +211,13 @@ erased!(
                 include_topic_authorized_operations: true,
                 ..Default::default()
             };
+
             let response = self.cluster.call_any(&request).await?;
             AdminError::check("the topics", response.error_code, None)?;
-            let bits = response
-                .topics
-                .iter()
-                .filter_map(|it| Some((it.name.as_deref()?, it.topic_authorized_operations)));
+
+            let bits = response.topics.iter().filter_map(|answer| {
+                Some((answer.name.as_deref()?, answer.topic_authorized_operations))
+            });
             let bits: HashMap<&str, i32> = bits.collect();
             Ok(names
                 .iter()
@@ -227,9 +233,15 @@ erased!(
             let request = DeleteAclsRequest {
                 filters: filters.iter().map(AclFilter::to_wire).collect(),
             };
-            let call = self.cluster.call_controller(&request, |it| {
-                first_error(it.filter_results.iter().map(|it| it.error_code))
+            let call = self.cluster.call_controller(&request, |response| {
+                first_error(
+                    response
+                        .filter_results
+                        .iter()
+                        .map(|result| result.error_code),
+                )
             });
+
             let results = call.await?.filter_results.into_iter().map(|result| {
                 Refusal::check(result.error_code, result.error_message)?;
                 result.matching_acls.into_iter().map(deleted).collect()
@@ -239,11 +251,12 @@ erased!(
     }
 );
 
+/// Returns the operations of a bit field in which each has the bit of its code.
 fn operations(bits: i32) -> Vec<AclOperation> {
     AclOperation::ALL
         .iter()
         .copied()
-        .filter(|it| bits & (1 << it.code()) != 0)
+        .filter(|operation| bits & (1 << operation.code()) != 0)
         .collect()
 }
 
@@ -273,7 +286,8 @@ fn deleted(acl: DeleteAclsMatchingAcl<'_>) -> Result<Acl, Refusal> {
     })
 }
 
-/// A newer cluster may have ACLs that this client has no words for. A list without them would mislead.
+/// Reads an ACL, or fails. A newer cluster may have ACLs that this client cannot represent, and a
+/// list without them would mislead.
 fn known(record: &AccessControlEntryRecord<'_>) -> Result<Acl, Refusal> {
     Acl::from_record(record).map_err(|error| Refusal {
         code: ErrorCode::UNSUPPORTED_VERSION,

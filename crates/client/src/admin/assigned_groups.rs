@@ -11,7 +11,7 @@ use super::groups::{GroupDescription, GroupMember};
 use super::{Admin, AdminError, Refusal};
 use crate::TopicPartition;
 
-/// The one group that was asked for, or why there is none.
+/// Returns the one group that was asked for, or why there is none.
 pub(super) fn only<G>(
     groups: Vec<G>,
     error: impl Fn(&G) -> (ErrorCode, Option<Cow<'static, str>>),
@@ -26,7 +26,7 @@ pub(super) fn only<G>(
 }
 
 impl Admin {
-    /// A consumer, streams or share group, with its members.
+    /// Describes a consumer, streams or share group with its members.
     pub(super) async fn describe_assigned_group(
         &self,
         group: &str,
@@ -52,6 +52,7 @@ impl Admin {
                 })
             })
             .await?;
+
         Ok(GroupDescription {
             id: group.to_owned(),
             state: described.group_state.into_owned(),
@@ -80,7 +81,7 @@ impl Admin {
             members: described
                 .members
                 .into_iter()
-                .map(|it| streams_member(it, &topology))
+                .map(|member| streams_member(member, &topology))
                 .collect(),
         })
     }
@@ -125,6 +126,7 @@ fn streams_member(
         });
         topics.map(ToString::to_string).collect()
     };
+
     let read = |tasks: &streams::TaskIds<'_>| -> Vec<TopicPartition> {
         let topics = topics(&tasks.subtopology_id);
         let partitions = |topic: &String| {
@@ -136,6 +138,7 @@ fn streams_member(
         };
         topics.iter().flat_map(partitions).collect()
     };
+
     GroupMember {
         id: member.member_id.into_owned(),
         instance_id: super::owned(member.instance_id),
@@ -143,7 +146,7 @@ fn streams_member(
         client_host: member.client_host.into_owned(),
         subscribed_topics: topology
             .iter()
-            .flat_map(|it| topics(&it.subtopology_id))
+            .flat_map(|subtopology| topics(&subtopology.subtopology_id))
             .collect(),
         assignment: member
             .assignment

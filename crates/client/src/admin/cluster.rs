@@ -18,7 +18,7 @@ use crate::erased::erased;
 use crate::topic_partition::by_topic;
 use crate::{RequestError, TopicPartition};
 
-/// What DescribeCluster calls the nodes behind the brokers' listeners.
+/// The endpoint type of brokers in DescribeCluster.
 const BROKER_ENDPOINTS: i8 = 1;
 
 /// The cluster and its brokers.
@@ -48,7 +48,7 @@ pub struct Features {
     pub supported: BTreeMap<String, VersionRange>,
     /// The levels the cluster has settled on.
     pub finalized: BTreeMap<String, i16>,
-    /// Rises with every change of the finalized levels; −1 where unknown.
+    /// Rises with every change of the finalized levels; −1 if unknown.
     pub finalized_epoch: i64,
 }
 
@@ -59,7 +59,7 @@ pub enum FeatureUpgrade {
     Upgrade,
     /// Down where no metadata is lost.
     SafeDowngrade,
-    /// Down, whatever is lost.
+    /// Down, even if metadata is lost.
     UnsafeDowngrade,
 }
 
@@ -68,11 +68,11 @@ pub enum FeatureUpgrade {
 pub enum ElectionType {
     /// The first replica of the assignment, if it is in sync.
     Preferred,
-    /// Any replica that is alive where none is in sync, at the price of records.
+    /// Any live replica if none is in sync, which may lose records.
     Unclean,
 }
 
-/// A producer that has written to a partition not long ago.
+/// A producer that has recently written to a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerState {
     /// Its id.
@@ -92,8 +92,8 @@ pub struct ProducerState {
 erased!(
     /// The cluster, its features and its leaders.
     impl Admin {
-        /// The brokers of the cluster; fenced ones too if asked for and the broker knows how. The
-        /// controllers, where controllers are asked.
+        /// Returns the brokers of the cluster, or its controllers if this client asks controllers.
+        /// With `include_fenced` it has fenced brokers too, if the broker supports that.
         pub async fn describe_cluster(
             &self,
             include_fenced: bool,
@@ -108,21 +108,24 @@ erased!(
                 include_fenced_brokers: include_fenced_brokers && !asks_controllers,
                 ..DescribeClusterRequest::default()
             };
+
             let mut response = self.cluster.call_any(&request(include_fenced)).await;
+            // An older version of the request cannot encode the flag.
             if include_fenced && matches!(response, Err(RequestError::Encode { .. })) {
                 response = self.cluster.call_any(&request(false)).await;
             }
             let response = response?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused("the cluster", refusal))?;
-            let brokers = response.brokers.into_iter().map(|b| ClusterNode {
+
+            let brokers = response.brokers.into_iter().map(|node| ClusterNode {
                 broker: Broker {
-                    id: b.broker_id,
-                    host: b.host.into_owned(),
-                    port: u16::try_from(b.port).unwrap_or_default(),
-                    rack: owned(b.rack),
+                    id: node.broker_id,
+                    host: node.host.into_owned(),
+                    port: u16::try_from(node.port).unwrap_or_default(),
+                    rack: owned(node.rack),
                 },
-                is_fenced: b.is_fenced,
+                is_fenced: node.is_fenced,
             });
             Ok(ClusterDescription {
                 cluster_id: response.cluster_id.into_owned(),
@@ -131,7 +134,7 @@ erased!(
             })
         }
 
-        /// The feature levels that a broker supports and that the cluster has settled on.
+        /// Returns the feature levels that a broker supports and that the cluster has settled on.
         pub async fn describe_features(&self) -> Result<Features, AdminError> {
             let connection = self
                 .cluster
@@ -141,7 +144,8 @@ erased!(
                     || async { Ok(self.cluster.any_broker().await?) },
                 )
                 .await?;
-            // The negotiated picture may be old on a connection that has been open for long.
+            // Asked again, since the levels from the handshake may be old on a long-lived
+            // connection.
             let fresh = connection.features().await?;
             Ok(Features {
                 supported: fresh.supported,
@@ -172,22 +176,26 @@ erased!(
                 feature_updates: levels.iter().map(update).collect(),
                 validate_only,
             };
+
             let response = self
                 .cluster
                 .call_controller(&request, |response| response.error_code)
                 .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused("feature levels", refusal))?;
+
             let results = response.results.into_iter();
             let mut outcomes: Outcomes<String, ()> = results
-                .map(|r| {
+                .map(|result| {
                     (
-                        r.feature.into_owned(),
-                        Refusal::check(r.error_code, r.error_message),
+                        result.feature.into_owned(),
+                        Refusal::check(result.error_code, result.error_message),
                     )
                 })
                 .collect();
-            // Since version 2 what is not refused as a whole is done.
+
+            // Since version 2 the response lists no features: unless it is refused as a whole, all
+            // are updated.
             let silent: Vec<String> = levels
                 .keys()
                 .filter(|name| outcomes.iter().all(|(known, _)| known != *name))
@@ -205,7 +213,8 @@ erased!(
             partitions: Option<&[TopicPartition]>,
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
             let topics = partitions.map(|partitions| {
-                let topics = by_topic(partitions.iter().map(|p| (p, ()))).into_iter();
+                let topics =
+                    by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter();
                 let topic =
                     |(topic, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| TopicPartitions {
                         topic: topic.to_string().into(),
@@ -218,36 +227,42 @@ erased!(
                 topic_partitions: topics,
                 timeout_ms: self.operation_timeout_ms(),
             };
+
             let response = self
                 .cluster
                 .call_controller(&request, |response| response.error_code)
                 .await?;
             Refusal::check(response.error_code, None::<&str>)
                 .map_err(|refusal| AdminError::refused("the election", refusal))?;
+
             let results = response
                 .replica_election_results
                 .into_iter()
                 .flat_map(|topic| {
-                    topic.partition_result.into_iter().map(move |p| {
-                        let partition = TopicPartition::new(&topic.topic, p.partition_id);
-                        (partition, Refusal::check(p.error_code, p.error_message))
+                    topic.partition_result.into_iter().map(move |result| {
+                        let partition = TopicPartition::new(&topic.topic, result.partition_id);
+                        (
+                            partition,
+                            Refusal::check(result.error_code, result.error_message),
+                        )
                     })
                 });
             Ok(results.collect())
         }
 
-        /// Forgets a broker that is down for good. Its replicas stay assigned to it: move them away before.
+        /// Forgets a broker that is permanently down. Its replicas stay assigned to it, so move
+        /// them away first.
         pub async fn unregister_broker(&self, broker: i32) -> Result<(), AdminError> {
             let request = UnregisterBrokerRequest { broker_id: broker };
             let response = self
                 .cluster
-                .call_broker_or_controller(&request, |r| r.error_code)
+                .call_broker_or_controller(&request, |response| response.error_code)
                 .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused(format!("broker {broker}"), refusal))
         }
 
-        /// The producers that have written to these partitions not long ago.
+        /// Returns the producers that have recently written to these partitions.
         pub async fn describe_producers(
             &self,
             partitions: &[TopicPartition],
@@ -255,7 +270,7 @@ erased!(
             self.ask_leaders(
                 partitions.to_vec(),
                 |cluster, leader, partitions| async move {
-                    let topics = by_topic(partitions.iter().map(|p| (p, ())))
+                    let topics = by_topic(partitions.iter().map(|partition| (partition, ())))
                         .into_iter()
                         .map(|(name, partitions)| {
                             let partition_indexes =
@@ -268,15 +283,19 @@ erased!(
                     let request = DescribeProducersRequest {
                         topics: topics.collect(),
                     };
+
                     let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
                     let response = connection.call(&request).await?;
+
                     let results = response.topics.into_iter().flat_map(|topic| {
-                        topic.partitions.into_iter().map(move |p| {
-                            let partition = TopicPartition::new(&topic.name, p.partition_index);
-                            let producers = p.active_producers.iter().map(producer).collect();
+                        topic.partitions.into_iter().map(move |result| {
+                            let partition =
+                                TopicPartition::new(&topic.name, result.partition_index);
+                            let producers = result.active_producers.iter().map(producer).collect();
                             (
                                 partition,
-                                Refusal::check(p.error_code, p.error_message).map(|()| producers),
+                                Refusal::check(result.error_code, result.error_message)
+                                    .map(|()| producers),
                             )
                         })
                     });

@@ -12,7 +12,7 @@ use klamm_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 use super::{Admin, AdminError, Outcomes, Refusal, owned};
 use crate::erased::erased;
 
-/// What has settings.
+/// A kind of resource that has settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceType {
     /// A topic.
@@ -51,17 +51,17 @@ impl ResourceType {
     }
 }
 
-/// One thing that has settings.
+/// One resource that has settings.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
-    /// What it is.
+    /// Its kind.
     pub kind: ResourceType,
     /// Its name: a topic's, a group's, a broker's id, or empty for the default of all brokers.
     pub name: String,
 }
 
 impl ConfigResource {
-    /// A topic's settings.
+    /// Returns the resource of a topic's settings.
     pub fn topic(name: impl Into<String>) -> Self {
         Self {
             kind: ResourceType::Topic,
@@ -69,7 +69,7 @@ impl ConfigResource {
         }
     }
 
-    /// A broker's settings; `None` for the default of all brokers.
+    /// Returns the resource of a broker's settings; `None` for the default of all brokers.
     pub fn broker(id: Option<i32>) -> Self {
         Self {
             kind: ResourceType::Broker,
@@ -77,7 +77,7 @@ impl ConfigResource {
         }
     }
 
-    /// A group's settings.
+    /// Returns the resource of a group's settings.
     pub fn group(name: impl Into<String>) -> Self {
         Self {
             kind: ResourceType::Group,
@@ -85,7 +85,7 @@ impl ConfigResource {
         }
     }
 
-    /// Settings of one broker are asked of and told to that broker itself.
+    /// Returns the broker that requests about this resource must go to; `None` if any will do.
     fn broker_id(&self) -> Option<i32> {
         let own = matches!(self.kind, ResourceType::Broker | ResourceType::BrokerLogger);
         self.name.parse().ok().filter(|_| own)
@@ -111,7 +111,7 @@ pub enum ConfigSource {
     ClientMetrics,
     /// Set for the group.
     Group,
-    /// Something newer than this client.
+    /// A source that is newer than this client.
     Unknown(i8),
 }
 
@@ -151,18 +151,18 @@ pub struct ConfigEntry {
     pub value: Option<String>,
     /// Where it comes from.
     pub source: ConfigSource,
-    /// Whether the value is kept from view.
+    /// Whether the value is hidden.
     pub is_sensitive: bool,
     /// Whether it can only be changed in the settings file.
     pub is_read_only: bool,
-    /// What else it could be, the effective value first.
+    /// The values from all sources, the effective one first.
     pub synonyms: Vec<ConfigSynonym>,
-    /// What it means, if asked for.
+    /// Its description, if asked for.
     pub documentation: Option<String>,
 }
 
 impl ConfigEntry {
-    /// Whether somebody has set it, rather than it being Kafka's default.
+    /// Returns whether it has been set, rather than having Kafka's default.
     pub fn is_set(&self) -> bool {
         self.source != ConfigSource::Default
     }
@@ -173,11 +173,11 @@ impl ConfigEntry {
 pub enum ConfigChange {
     /// It gets this value.
     Set(String),
-    /// It goes back to what applies without it.
+    /// It falls back to the value from the next source.
     Delete,
-    /// A list gets these items more.
+    /// These items are added to a list.
     Append(String),
-    /// A list loses these items.
+    /// These items are removed from a list.
     Subtract(String),
 }
 
@@ -193,7 +193,7 @@ pub struct AlterConfig {
 erased!(
     /// Settings.
     impl Admin {
-        /// The settings of these resources; with documentation where wanted.
+        /// Returns the settings of these resources, with their documentation if wanted.
         pub async fn describe_configs(
             &self,
             resources: &[ConfigResource],
@@ -211,6 +211,7 @@ erased!(
                     include_synonyms: true,
                     include_documentation,
                 };
+
                 let response = match broker {
                     Some(id) => self.cluster.call_broker(id, &request).await?,
                     None => self.cluster.call_any(&request).await?,
@@ -230,6 +231,7 @@ erased!(
                 .iter()
                 .map(|(resource, _)| resource.clone())
                 .collect();
+
             let mut all = Vec::new();
             for (broker, group) in by_broker(&resources) {
                 let chosen = changes
@@ -239,17 +241,21 @@ erased!(
                     resources: chosen.map(alteration).collect(),
                     validate_only,
                 };
+
                 let response = match broker {
                     Some(id) => self.cluster.call_broker(id, &request).await?,
                     None => self.cluster.call_any(&request).await?,
                 };
-                all.extend(response.responses.into_iter().filter_map(|r| {
-                    let kind = ResourceType::from_code(r.resource_type)?;
+                all.extend(response.responses.into_iter().filter_map(|result| {
+                    let kind = ResourceType::from_code(result.resource_type)?;
                     let resource = ConfigResource {
                         kind,
-                        name: r.resource_name.into_owned(),
+                        name: result.resource_name.into_owned(),
                     };
-                    Some((resource, Refusal::check(r.error_code, r.error_message)))
+                    Some((
+                        resource,
+                        Refusal::check(result.error_code, result.error_message),
+                    ))
                 }));
             }
             Ok(all)
@@ -257,7 +263,7 @@ erased!(
     }
 );
 
-/// The resources by whom to ask: a certain broker, or any.
+/// Groups the resources by the broker to ask; `None` stands for any.
 fn by_broker(resources: &[ConfigResource]) -> Vec<(Option<i32>, Vec<&ConfigResource>)> {
     let mut groups: std::collections::BTreeMap<Option<i32>, Vec<&ConfigResource>> =
         Default::default();

@@ -71,9 +71,10 @@ erased!(
                 request.owner_principal_type = Some(owner.kind.to_string().into());
                 request.owner_principal_name = Some(owner.name.to_string().into());
             }
+
             let token = self
                 .cluster
-                .call_controller(&request, |it| it.error_code)
+                .call_controller(&request, |response| response.error_code)
                 .await?;
             AdminError::check(SUBJECT, token.error_code, None)?;
             Ok(DelegationToken {
@@ -94,6 +95,7 @@ erased!(
                 .call_any(&DescribeDelegationTokenRequest { owners: None })
                 .await?;
             AdminError::check("the delegation tokens", response.error_code, None)?;
+
             let tokens = response.tokens.into_iter().map(|token| DelegationToken {
                 id: token.token_id.into_owned(),
                 hmac: token.hmac.into_owned(),
@@ -101,7 +103,7 @@ erased!(
                 renewers: token
                     .renewers
                     .iter()
-                    .map(|it| principal(&it.principal_type, &it.principal_name))
+                    .map(|renewer| principal(&renewer.principal_type, &renewer.principal_name))
                     .collect(),
                 issued_ms: token.issue_timestamp,
                 expires_ms: token.expiry_timestamp,
@@ -122,7 +124,7 @@ erased!(
             };
             let response = self
                 .cluster
-                .call_controller(&request, |it| it.error_code)
+                .call_controller(&request, |response| response.error_code)
                 .await?;
             AdminError::check(SUBJECT, response.error_code, None)
                 .map(|()| response.expiry_timestamp_ms)
@@ -140,7 +142,7 @@ erased!(
             };
             let response = self
                 .cluster
-                .call_controller(&request, |it| it.error_code)
+                .call_controller(&request, |response| response.error_code)
                 .await?;
             AdminError::check(SUBJECT, response.error_code, None)
                 .map(|()| response.expiry_timestamp_ms)

@@ -16,7 +16,7 @@ use crate::error::RequestError;
 #[derive(Debug, Clone)]
 pub struct BrokerConnection(pub(crate) Connection);
 
-/// A request that is on its way.
+/// A request that is in flight.
 #[derive(Debug)]
 pub struct SentRequest(Pending);
 
@@ -25,7 +25,7 @@ pub struct SentRequest(Pending);
 pub struct ResponseFrame(Response);
 
 impl Admin {
-    /// A client that connects through `network`, as a simulation needs it.
+    /// Returns a client that connects through `network`, as a simulation needs it.
     pub fn with_network(config: AdminConfig, network: Arc<dyn Network>) -> Self {
         Self::over(Cluster::with_network(config.client, network))
     }
@@ -98,7 +98,7 @@ impl BrokerConnection {
             .map(SentRequest)
     }
 
-    /// Whether the connection has ended.
+    /// Returns whether the connection has ended.
     pub fn is_closed(&self) -> bool {
         self.0.is_closed()
     }

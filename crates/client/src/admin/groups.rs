@@ -27,9 +27,9 @@ pub struct GroupListing {
     pub id: String,
     /// `consumer` for consumers, `connect` for Connect's workers; empty for groups without members.
     pub protocol_type: String,
-    /// Its state, such as `Stable` or `Empty`; empty where the broker is too old to say.
+    /// Its state, such as `Stable` or `Empty`; empty if the broker is too old to say.
     pub state: String,
-    /// Its kind, such as `Classic` or `Consumer`; empty where the broker is too old to say.
+    /// Its kind, such as `Classic` or `Consumer`; empty if the broker is too old to say.
     pub kind: String,
     /// The broker that coordinates it.
     pub coordinator: i32,
@@ -55,13 +55,13 @@ pub struct GroupDescription {
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The coordinator's name for it.
+    /// Its member id.
     pub id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
     /// Its `client.id`.
     pub client_id: String,
-    /// Where it connects from.
+    /// The address that it connects from.
     pub client_host: String,
     /// The topics it has subscribed to, for consumers.
     pub subscribed_topics: Vec<String>,
@@ -72,8 +72,8 @@ pub struct GroupMember {
 erased!(
     /// Groups and their offsets.
     impl Admin {
-        /// All groups of all brokers, by id; of certain states (`Stable`, `Empty`, …) or kinds (`Classic`,
-        /// `Consumer`, …) only, if any are given.
+        /// Returns all groups of all brokers, sorted by id. If states (`Stable`, `Empty`, …) or
+        /// kinds (`Classic`, `Consumer`, …) are given, only groups of those.
         pub async fn list_groups(
             &self,
             states: &[&str],
@@ -84,6 +84,7 @@ erased!(
                 states_filter: states.iter().map(|state| (*state).into()).collect(),
                 types_filter: kinds.iter().map(|kind| (*kind).into()).collect(),
             };
+
             let mut groups = Vec::new();
             for node in brokers {
                 let id = node.broker.id;
@@ -110,11 +111,12 @@ erased!(
                     coordinator: id,
                 }));
             }
-            groups.sort_by(|a, b| a.id.cmp(&b.id));
+
+            groups.sort_by(|left, right| left.id.cmp(&right.id));
             Ok(groups)
         }
 
-        /// The broker that coordinates a group, or will when it has members.
+        /// Returns the broker that coordinates a group, or will when it has members.
         pub async fn find_group_coordinator(&self, group: &str) -> Result<i32, AdminError> {
             self.cluster
                 .retrying(
@@ -131,7 +133,7 @@ erased!(
                 .await
         }
 
-        /// A group of any kind, with its members.
+        /// Describes a group of any kind, with its members.
         pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
             let classic = self.describe_classic_group(group).await;
             let is_missing = matches!(&classic, Err(AdminError::Refused { refusal, .. })
@@ -139,11 +141,13 @@ erased!(
             if !is_missing {
                 return classic;
             }
-            // It may be a group of a newer protocol; a broker without that knows no such group.
+
+            // It may be a group of a newer protocol. If that fails too, the classic error is
+            // returned.
             self.describe_assigned_group(group).await.or(classic)
         }
 
-        /// A group's committed offsets: of these partitions, or of all.
+        /// Returns a group's committed offsets of these partitions, or of all.
         ///
         /// ```
         /// # use klamm_client::*;
@@ -204,6 +208,7 @@ erased!(
                 })
                 .await
                 .map_err(|error| offsets_error(group, error))?;
+
             let check = |(partition, code)| (partition, Refusal::check(code, None::<&str>));
             Ok(committed.codes.into_iter().map(check).collect())
         }
@@ -214,7 +219,7 @@ erased!(
             group: &str,
             partitions: &[TopicPartition],
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-            let topics = by_topic(partitions.iter().map(|p| (p, ())))
+            let topics = by_topic(partitions.iter().map(|partition| (partition, ())))
                 .into_iter()
                 .map(|(name, partitions)| {
                     let partition =
@@ -228,15 +233,17 @@ erased!(
                 group_id: group.into(),
                 topics: topics.collect(),
             };
+
             let (_, topics) = self
                 .of_coordinator(group, &request, |response| {
                     Refusal::check(response.error_code, None::<&str>).map(|()| response.topics)
                 })
                 .await?;
+
             let results = topics.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |p| {
-                    let partition = TopicPartition::new(&topic.name, p.partition_index);
-                    (partition, Refusal::check(p.error_code, None::<&str>))
+                topic.partitions.into_iter().map(move |result| {
+                    let partition = TopicPartition::new(&topic.name, result.partition_index);
+                    (partition, Refusal::check(result.error_code, None::<&str>))
                 })
             });
             Ok(results.collect())
@@ -255,11 +262,14 @@ impl Admin {
                 let described = response.groups.into_iter().next();
                 let code = described
                     .as_ref()
-                    .map_or(ErrorCode::GROUP_ID_NOT_FOUND, |d| d.error_code);
-                let message = described.as_ref().and_then(|d| d.error_message.clone());
+                    .map_or(ErrorCode::GROUP_ID_NOT_FOUND, |found| found.error_code);
+                let message = described
+                    .as_ref()
+                    .and_then(|found| found.error_message.clone());
                 Refusal::check(code, message).map(|()| described)
             })
             .await?;
+
         let missing = Refusal {
             code: ErrorCode::GROUP_ID_NOT_FOUND,
             message: None,
@@ -323,7 +333,8 @@ impl Admin {
             .map_err(|error| offsets_error(group, error))
     }
 
-    /// Asks a group's coordinator, looking it up again as long as answers say that it is worth it.
+    /// Asks a group's coordinator, and retries after retriable errors. Returns the coordinator's id
+    /// and the result of `check`.
     pub(super) async fn of_coordinator<R: Request, T>(
         &self,
         group: &str,
@@ -387,13 +398,13 @@ fn description(group: DescribedGroup<'_>, coordinator: i32) -> GroupDescription 
         members: group
             .members
             .into_iter()
-            .map(|m| member(m, is_consumer))
+            .map(|described| member(described, is_consumer))
             .collect(),
     }
 }
 
 fn member(member: DescribedGroupMember<'_>, is_consumer: bool) -> GroupMember {
-    // What cannot be read is another program's, and not ours to complain about.
+    // Metadata that cannot be decoded belongs to another program, and is no error.
     let subscribed = subscription::decode_subscription(&member.member_metadata)
         .ok()
         .filter(|_| is_consumer);
@@ -405,7 +416,7 @@ fn member(member: DescribedGroupMember<'_>, is_consumer: bool) -> GroupMember {
         instance_id: super::owned(member.group_instance_id),
         client_id: member.client_id.into_owned(),
         client_host: member.client_host.into_owned(),
-        subscribed_topics: subscribed.map(|s| s.topics).unwrap_or_default(),
+        subscribed_topics: subscribed.map(|member| member.topics).unwrap_or_default(),
         assignment: assigned.unwrap_or_default(),
     }
 }

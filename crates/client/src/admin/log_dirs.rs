@@ -18,13 +18,13 @@ use crate::topic_partition::by_topic;
 pub struct LogDir {
     /// Its path on the broker.
     pub path: String,
-    /// What is wrong with it, if anything.
+    /// Its error, if it has one.
     pub state: Result<(), Refusal>,
-    /// What lies in it.
+    /// The replicas in it.
     pub replicas: Vec<LogDirReplica>,
-    /// Size of its volume in bytes; −1 where unknown.
+    /// Size of its volume in bytes; −1 if unknown.
     pub total_bytes: i64,
-    /// Free bytes of its volume; −1 where unknown.
+    /// Free bytes of its volume; −1 if unknown.
     pub usable_bytes: i64,
     /// Whether new replicas are kept out of it (KIP-1066).
     pub is_cordoned: bool,
@@ -39,14 +39,14 @@ pub struct LogDirReplica {
     pub size_bytes: i64,
     /// How far it is behind the high watermark, or a future replica behind the current one.
     pub offset_lag: i64,
-    /// Whether it is on its way here from another directory.
+    /// Whether it is being moved here from another directory.
     pub is_future: bool,
 }
 
 erased!(
     /// Log directories.
     impl Admin {
-        /// A broker's log directories with all that lies in them.
+        /// Returns a broker's log directories with the replicas in them.
         pub async fn describe_log_dirs(&self, broker: i32) -> Result<Vec<LogDir>, AdminError> {
             let response = self
                 .cluster
@@ -58,8 +58,9 @@ erased!(
             Ok(response.results.into_iter().map(log_dir).collect())
         }
 
-        /// Moves a broker's replicas to other log directories of it. The answer says that the copying has
-        /// begun: [`Admin::describe_log_dirs`] shows where replicas are, and which are on their way.
+        /// Moves a broker's replicas to other log directories of that broker. Success means that
+        /// the copying has begun. [`Admin::describe_log_dirs`] shows where replicas are, and which
+        /// are being moved.
         pub async fn alter_replica_log_dirs(
             &self,
             broker: i32,
@@ -68,6 +69,7 @@ erased!(
             let mut paths: Vec<&String> = directories.values().collect();
             paths.sort();
             paths.dedup();
+
             let directory = |path: &String| {
                 let moved = directories
                     .iter()
@@ -88,11 +90,12 @@ erased!(
             let request = AlterReplicaLogDirsRequest {
                 dirs: paths.into_iter().map(directory).collect(),
             };
+
             let response = self.cluster.call_broker(broker, &request).await?;
             let results = response.results.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |p| {
-                    let partition = TopicPartition::new(&topic.topic_name, p.partition_index);
-                    (partition, Refusal::check(p.error_code, None::<&str>))
+                topic.partitions.into_iter().map(move |result| {
+                    let partition = TopicPartition::new(&topic.topic_name, result.partition_index);
+                    (partition, Refusal::check(result.error_code, None::<&str>))
                 })
             });
             Ok(results.collect())
@@ -102,12 +105,15 @@ erased!(
 
 fn log_dir(result: DescribeLogDirsResult<'_>) -> LogDir {
     let replicas = result.topics.into_iter().flat_map(|topic| {
-        topic.partitions.into_iter().map(move |p| LogDirReplica {
-            partition: TopicPartition::new(&topic.name, p.partition_index),
-            size_bytes: p.partition_size,
-            offset_lag: p.offset_lag,
-            is_future: p.is_future_key,
-        })
+        topic
+            .partitions
+            .into_iter()
+            .map(move |replica| LogDirReplica {
+                partition: TopicPartition::new(&topic.name, replica.partition_index),
+                size_bytes: replica.partition_size,
+                offset_lag: replica.offset_lag,
+                is_future: replica.is_future_key,
+            })
     });
     LogDir {
         path: result.log_dir.into_owned(),

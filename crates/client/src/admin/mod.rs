@@ -1,4 +1,4 @@
-//! The admin client: one method an operation, each with its own retries.
+//! The admin client: one method for each operation, each with its own retries.
 //!
 //! A method fails as a whole with an [`AdminError`] when no answer came. An item that the cluster refused
 //! comes back with its [`Refusal`].
@@ -64,12 +64,12 @@ use crate::cluster::Cluster;
 use crate::config::AdminConfig;
 use crate::error::RequestError;
 
-/// What the cluster would not do, in its own words.
+/// The cluster's refusal of an operation: its error code and message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Refusal {
     /// Kafka's error code.
     pub code: ErrorCode,
-    /// What the broker says about it.
+    /// The broker's error message.
     pub message: Option<String>,
 }
 
@@ -83,7 +83,7 @@ impl fmt::Display for Refusal {
 }
 
 impl Refusal {
-    /// `Ok` for the code that means so.
+    /// Returns `Ok` unless the code is an error.
     fn check(code: ErrorCode, message: Option<impl AsRef<str>>) -> Result<(), Self> {
         if code.is_error() {
             let message = message.map(|message| message.as_ref().to_owned());
@@ -106,7 +106,7 @@ pub enum AdminError {
     /// The cluster refused it.
     #[error("{what}: {refusal}")]
     Refused {
-        /// The thing it was about, such as ``topic `orders` ``.
+        /// The subject of the operation, such as ``topic `orders` ``.
         what: String,
         /// The answer.
         refusal: Refusal,
@@ -121,7 +121,7 @@ impl AdminError {
         }
     }
 
-    /// `Ok` unless the cluster has refused `what`.
+    /// Returns `Ok` unless the cluster has refused `what`.
     fn check(what: &str, code: ErrorCode, message: Option<&str>) -> Result<(), Self> {
         Refusal::check(code, message).map_err(|refusal| Self::refused(what, refusal))
     }
@@ -134,7 +134,7 @@ impl AdminError {
     }
 }
 
-/// Items with what became of each.
+/// The items of an operation, each with its result.
 pub type Outcomes<K, T> = Vec<(K, Result<T, Refusal>)>;
 
 /// The admin client. Clones share connections.
@@ -144,7 +144,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// A client for the cluster that `config` names. Connects when first needed.
+    /// Returns a client for the cluster that `config` names. It connects when first needed.
     pub fn new(config: AdminConfig) -> Self {
         Self {
             cluster: Cluster::new(config.client),
@@ -161,7 +161,7 @@ impl Admin {
         Self { cluster }
     }
 
-    /// How long the broker may take over a change, in milliseconds.
+    /// Returns how long the broker may take for a change, in milliseconds.
     fn operation_timeout_ms(&self) -> i32 {
         i32::try_from(self.cluster.config().request_timeout_ms).unwrap_or(i32::MAX)
     }

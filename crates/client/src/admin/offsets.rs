@@ -17,11 +17,11 @@ use crate::topic_partition::by_topic;
 /// Which offset of a partition is wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The first one there is.
+    /// The log start offset.
     Earliest,
     /// The end: the high watermark, or with `read_committed` the last stable offset.
     Latest,
-    /// That of the record with the largest timestamp.
+    /// The offset of the record with the largest timestamp.
     MaxTimestamp,
     /// The first on the leader's own disk (tiered storage).
     EarliestLocal,
@@ -32,7 +32,7 @@ pub enum OffsetSpec {
 }
 
 impl OffsetSpec {
-    /// The value on the wire.
+    /// Returns the timestamp that stands for this spec in ListOffsets.
     pub(crate) fn timestamp(self) -> i64 {
         match self {
             Self::Latest => -1,
@@ -48,11 +48,11 @@ impl OffsetSpec {
 /// An offset that was looked up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset; `None` if no record is as asked for.
+    /// The offset; `None` if no record matches.
     pub offset: Option<i64>,
-    /// The record's timestamp, where one was asked for.
+    /// The record's timestamp, if one was asked for.
     pub timestamp_ms: Option<i64>,
-    /// The leader epoch of the record; −1 where unknown.
+    /// The leader epoch of the record; −1 if unknown.
     pub leader_epoch: i32,
 }
 
@@ -68,26 +68,31 @@ erased!(
             self.ask_leaders(
                 specs.keys().cloned().collect(),
                 |cluster, leader, partitions| async move {
-                    let chosen = partitions.iter().filter_map(|p| Some((p, *specs.get(p)?)));
+                    let chosen = partitions
+                        .iter()
+                        .filter_map(|partition| Some((partition, *specs.get(partition)?)));
                     let timeout_ms = cluster.config().request_timeout_ms;
                     let request = list_offsets_request(chosen, isolation_level, timeout_ms);
+
                     let response = cluster
                         .broker(leader)
                         .await
                         .map_err(crate::RequestError::from)?
                         .call(&request)
                         .await?;
+
                     let results = response.topics.into_iter().flat_map(|topic| {
-                        topic.partitions.into_iter().map(move |p| {
-                            let partition = TopicPartition::new(&topic.name, p.partition_index);
+                        topic.partitions.into_iter().map(move |result| {
+                            let partition =
+                                TopicPartition::new(&topic.name, result.partition_index);
                             let listed = ListedOffset {
-                                offset: (p.offset >= 0).then_some(p.offset),
-                                timestamp_ms: (p.timestamp >= 0).then_some(p.timestamp),
-                                leader_epoch: p.leader_epoch,
+                                offset: (result.offset >= 0).then_some(result.offset),
+                                timestamp_ms: (result.timestamp >= 0).then_some(result.timestamp),
+                                leader_epoch: result.leader_epoch,
                             };
                             (
                                 partition,
-                                Refusal::check(p.error_code, None::<&str>).map(|()| listed),
+                                Refusal::check(result.error_code, None::<&str>).map(|()| listed),
                             )
                         })
                     });
@@ -97,8 +102,8 @@ erased!(
             .await
         }
 
-        /// Deletes all records below these offsets; `None` deletes all there are. Returns the new first
-        /// offsets.
+        /// Deletes all records below these offsets; `None` deletes all records. Returns the new log
+        /// start offsets.
         pub async fn delete_records(
             &self,
             before: &BTreeMap<TopicPartition, Option<i64>>,
@@ -107,9 +112,9 @@ erased!(
             self.ask_leaders(
                 before.keys().cloned().collect(),
                 |cluster, leader, partitions| async move {
-                    let chosen = partitions
-                        .iter()
-                        .filter_map(|p| Some((p, before.get(p)?.unwrap_or(-1))));
+                    let chosen = partitions.iter().filter_map(|partition| {
+                        Some((partition, before.get(partition)?.unwrap_or(-1)))
+                    });
                     let topic = |(name, partitions): (std::sync::Arc<str>, Vec<(i32, i64)>)| {
                         DeleteRecordsTopic {
                             name: name.to_string().into(),
@@ -126,17 +131,22 @@ erased!(
                         topics: by_topic(chosen).into_iter().map(topic).collect(),
                         timeout_ms,
                     };
+
                     let response = cluster
                         .broker(leader)
                         .await
                         .map_err(crate::RequestError::from)?
                         .call(&request)
                         .await?;
+
                     let results = response.topics.into_iter().flat_map(|topic| {
-                        topic.partitions.into_iter().map(move |p| {
-                            let checked = Refusal::check(p.error_code, None::<&str>)
-                                .map(|()| p.low_watermark);
-                            (TopicPartition::new(&topic.name, p.partition_index), checked)
+                        topic.partitions.into_iter().map(move |result| {
+                            let checked = Refusal::check(result.error_code, None::<&str>)
+                                .map(|()| result.low_watermark);
+                            (
+                                TopicPartition::new(&topic.name, result.partition_index),
+                                checked,
+                            )
                         })
                     });
                     Ok(results.collect())
@@ -147,7 +157,7 @@ erased!(
     }
 );
 
-/// The request that looks up offsets by spec.
+/// Returns the request that looks up offsets by spec.
 pub(crate) fn list_offsets_request<'p>(
     specs: impl Iterator<Item = (&'p TopicPartition, OffsetSpec)>,
     isolation_level: IsolationLevel,

@@ -12,10 +12,11 @@ use crate::TopicPartition;
 use crate::cluster::Cluster;
 
 impl Admin {
-    /// Asks each partition's leader, as long as an answer says that it is worth trying again.
+    /// Asks each partition's leader, and retries partitions with retriable errors until the
+    /// deadline.
     ///
-    /// `ask` sends what concerns one broker and returns an answer for each of its partitions; partitions it
-    /// leaves out count as not answered.
+    /// `ask` sends the request for one broker and returns an outcome for each of its partitions. A
+    /// partition that it leaves out gets no outcome.
     pub(super) async fn ask_leaders<T, F>(
         &self,
         partitions: Vec<TopicPartition>,
@@ -28,17 +29,19 @@ impl Admin {
         let mut backoff = self.cluster.retry_backoff();
         let mut done = Vec::new();
         let mut open = partitions;
+
         loop {
             let mut last_error = None;
             let mut again: Vec<(TopicPartition, Refusal)> = Vec::new();
             let (by_leader, unknown) = self.by_leader(&open).await?;
             for (partition, refusal) in unknown {
-                // A missing topic does not come by waiting, a leader does.
+                // Waiting may bring a leader, but not a missing topic.
                 match refusal.code {
                     ErrorCode::LEADER_NOT_AVAILABLE => again.push((partition, refusal)),
                     _ => done.push((partition, Err(refusal))),
                 }
             }
+
             for (leader, partitions) in by_leader {
                 match ask(Arc::clone(&self.cluster), leader, partitions.clone()).await {
                     Ok(outcomes) => sort_out(outcomes, &mut done, &mut again),
@@ -48,22 +51,32 @@ impl Admin {
                             code,
                             message: Some(error.to_string()),
                         };
-                        again.extend(partitions.into_iter().map(|p| (p, refusal.clone())));
+                        again.extend(
+                            partitions
+                                .into_iter()
+                                .map(|partition| (partition, refusal.clone())),
+                        );
                         last_error = Some(error);
                     }
                     Err(error) => return Err(error),
                 }
             }
+
             let pause = backoff.next();
             if again.is_empty() {
                 return Ok(done);
             }
             if Instant::now() + pause >= deadline {
+                // The operation fails as a whole only if no partition has an outcome.
                 return match last_error {
                     Some(error) if done.is_empty() => Err(error),
                     _ => Ok(done
                         .into_iter()
-                        .chain(again.into_iter().map(|(p, r)| (p, Err(r))))
+                        .chain(
+                            again
+                                .into_iter()
+                                .map(|(partition, refusal)| (partition, Err(refusal))),
+                        )
                         .collect()),
                 };
             }
@@ -72,7 +85,7 @@ impl Admin {
         }
     }
 
-    /// The partitions by leader, and those without one.
+    /// Refreshes the metadata. Returns the partitions by leader, and those without one.
     async fn by_leader(
         &self,
         partitions: &[TopicPartition],
@@ -83,7 +96,10 @@ impl Admin {
         ),
         AdminError,
     > {
-        let mut names: Vec<Arc<str>> = partitions.iter().map(|p| Arc::clone(&p.topic)).collect();
+        let mut names: Vec<Arc<str>> = partitions
+            .iter()
+            .map(|partition| Arc::clone(&partition.topic))
+            .collect();
         names.sort();
         names.dedup();
         let metadata = self
@@ -94,6 +110,7 @@ impl Admin {
                 || self.cluster.fetch_topics(&names),
             )
             .await?;
+
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let mut unknown = Vec::new();
         for partition in partitions {
@@ -122,6 +139,7 @@ impl Admin {
     }
 }
 
+/// Adds each outcome to `again` if it is a retriable refusal, and otherwise to `done`.
 fn sort_out<T>(
     outcomes: Outcomes<TopicPartition, T>,
     done: &mut Outcomes<TopicPartition, T>,

@@ -7,7 +7,7 @@ use klamm_protocol::messages::describe_topic_partitions_response::DescribeTopicP
 use super::{Admin, AdminError};
 use crate::TopicPartition;
 
-/// A partition and what became of its replicas.
+/// A partition and the state of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {
     /// Its name.
@@ -18,19 +18,20 @@ pub struct PartitionDescription {
     pub leader_epoch: i32,
     /// The brokers that hold it, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of them that are in sync.
+    /// The replicas that are in sync.
     pub isr: Vec<i32>,
-    /// Those out of sync that lack nothing that was acknowledged, and may lead when nobody in sync is left.
+    /// The replicas that are out of sync and lack no acknowledged record. They may lead when the
+    /// ISR is empty.
     pub eligible_leaders: Vec<i32>,
-    /// Who was eligible last, where nobody is any more.
+    /// The last known eligible leaders, for a partition that has none left.
     pub last_known_eligible: Vec<i32>,
-    /// Those of the replicas that are offline.
+    /// The replicas that are offline.
     pub offline: Vec<i32>,
 }
 
 impl Admin {
-    /// The partitions of these topics, by name and index. Topics that do not exist, or not any more, are left
-    /// out.
+    /// Returns the partitions of these topics, sorted by name and index. Topics that do not exist
+    /// are left out.
     pub async fn describe_partitions<S: AsRef<str>>(
         &self,
         topics: impl IntoIterator<Item = S>,
@@ -40,9 +41,10 @@ impl Admin {
             .map(|name| name.as_ref().to_owned())
             .collect();
         names.sort();
+
         let mut described = Vec::new();
         let mut cursor = None;
-        // Without a name the request means every topic there is.
+        // A request without names would describe all topics.
         while !names.is_empty() {
             let name = |name: &String| TopicRequest {
                 name: name.clone().into(),
@@ -53,15 +55,18 @@ impl Admin {
                 ..DescribeTopicPartitionsRequest::default()
             };
             let response = self.cluster.call_any(&request).await?;
+
             for topic in response.topics {
                 let topic_name = topic.name.unwrap_or_default();
                 described.extend(
                     topic
                         .partitions
                         .into_iter()
-                        .map(|p| description(&topic_name, p)),
+                        .map(|partition| description(&topic_name, partition)),
                 );
             }
+
+            // The response is paged. The next request continues at its cursor.
             let Some(next) = response.next_cursor else {
                 break;
             };

@@ -22,11 +22,11 @@ pub struct Quorum {
     pub leader: i32,
     /// Its epoch.
     pub leader_epoch: i32,
-    /// What a majority has.
+    /// The offset up to which a majority of voters has the log.
     pub high_watermark: i64,
     /// The voters.
     pub voters: Vec<QuorumReplica>,
-    /// Who else follows the metadata log.
+    /// The other nodes that follow the metadata log.
     pub observers: Vec<QuorumReplica>,
     /// Host and port by node, as far as the broker says.
     pub endpoints: BTreeMap<i32, Vec<(String, u16)>>,
@@ -37,20 +37,20 @@ pub struct Quorum {
 pub struct QuorumReplica {
     /// The node.
     pub id: i32,
-    /// Its metadata directory; zero where unknown.
+    /// Its metadata directory; zero if unknown.
     pub directory_id: Uuid,
     /// The end of its log.
     pub log_end_offset: i64,
-    /// When it fetched last, in milliseconds; −1 where unknown.
+    /// When it last fetched, in milliseconds; −1 if unknown.
     pub last_fetch_ms: i64,
-    /// When it was at the leader's end last, in milliseconds; −1 where unknown.
+    /// When it was last caught up with the leader, in milliseconds; −1 if unknown.
     pub last_caught_up_ms: i64,
 }
 
 erased!(
     /// The metadata quorum.
     impl Admin {
-        /// The metadata quorum as its leader sees it.
+        /// Returns the metadata quorum as its leader sees it.
         pub async fn describe_quorum(&self) -> Result<Quorum, AdminError> {
             let request = DescribeQuorumRequest {
                 topics: vec![TopicData {
@@ -58,20 +58,23 @@ erased!(
                     partitions: vec![PartitionData { partition_index: 0 }],
                 }],
             };
+
             let response = self
                 .cluster
-                .call_broker_or_controller(&request, |r| r.error_code)
+                .call_broker_or_controller(&request, |response| response.error_code)
                 .await?;
             let refused = |refusal| AdminError::refused("the metadata quorum", refusal);
             Refusal::check(response.error_code, response.error_message).map_err(refused)?;
+
             let endpoints = response.nodes.into_iter().map(|node| {
                 let listeners = node
                     .listeners
                     .into_iter()
-                    .map(|l| (l.host.into_owned(), l.port));
+                    .map(|listener| (listener.host.into_owned(), listener.port));
                 (node.node_id, listeners.collect())
             });
             let endpoints = endpoints.collect();
+
             let partition = response
                 .topics
                 .into_iter()
@@ -83,6 +86,7 @@ erased!(
             };
             let partition = partition.ok_or_else(|| refused(missing))?;
             Refusal::check(partition.error_code, partition.error_message).map_err(refused)?;
+
             Ok(Quorum {
                 leader: partition.leader_id,
                 leader_epoch: partition.leader_epoch,
@@ -114,9 +118,10 @@ erased!(
                 listeners: listeners.iter().map(listener).collect(),
                 ..AddRaftVoterRequest::default()
             };
+
             let response = self
                 .cluster
-                .call_broker_or_controller(&request, |r| r.error_code)
+                .call_broker_or_controller(&request, |response| response.error_code)
                 .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))
@@ -135,7 +140,7 @@ erased!(
             };
             let response = self
                 .cluster
-                .call_broker_or_controller(&request, |r| r.error_code)
+                .call_broker_or_controller(&request, |response| response.error_code)
                 .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))

@@ -71,6 +71,7 @@ erased!(
                 response.error_code,
                 response.error_message.as_deref(),
             )?;
+
             let entries = response.entries.into_iter().flatten().map(|entry| {
                 let part = |kind: &str| {
                     let name = &entry
@@ -122,13 +123,14 @@ erased!(
                 entries,
                 validate_only: false,
             };
-            let call = self.cluster.call_controller(&request, |it| {
-                first_error(it.entries.iter().map(|it| it.error_code))
+
+            let call = self.cluster.call_controller(&request, |response| {
+                first_error(response.entries.iter().map(|entry| entry.error_code))
             });
             let results = call.await?.entries;
             let subject = format!("the quotas of {entity}");
-            results.iter().try_for_each(|it| {
-                AdminError::check(&subject, it.error_code, it.error_message.as_deref())
+            results.iter().try_for_each(|entry| {
+                AdminError::check(&subject, entry.error_code, entry.error_message.as_deref())
             })
         }
     }

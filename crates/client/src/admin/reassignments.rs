@@ -15,19 +15,19 @@ use crate::TopicPartition;
 use crate::erased::erased;
 use crate::topic_partition::by_topic;
 
-/// A reassignment under way.
+/// A reassignment in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassignment {
-    /// Everyone who holds the partition at the moment, the preferred leader first.
+    /// All present replicas, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of them that are to hold it, and may still have to catch up.
+    /// The replicas that are being added, and may still have to catch up.
     pub adding: Vec<i32>,
-    /// Those of them that are to give it up.
+    /// The replicas that are being removed.
     pub removing: Vec<i32>,
 }
 
 impl Reassignment {
-    /// Who will hold the partition when it is done.
+    /// Returns the replicas that the partition will have when the reassignment is done.
     pub fn target(&self) -> Vec<i32> {
         self.replicas
             .iter()
@@ -40,9 +40,9 @@ impl Reassignment {
 erased!(
     /// Reassignments.
     impl Admin {
-        /// Gives partitions these replicas, the preferred leader first; `None` cancels a move under way. The
-        /// answer says that it has begun: [`Admin::list_partition_reassignments`] shows what is still under
-        /// way.
+        /// Gives partitions these replicas, the preferred leader first; `None` cancels a
+        /// reassignment in progress. Success means that it has begun.
+        /// [`Admin::list_partition_reassignments`] shows which are still in progress.
         pub async fn alter_partition_reassignments(
             &self,
             replicas: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
@@ -59,22 +59,27 @@ erased!(
                 topics: topics.collect(),
                 ..AlterPartitionReassignmentsRequest::default()
             };
+
             let response = self
                 .cluster
                 .call_controller(&request, |response| response.error_code)
                 .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused("the reassignment", refusal))?;
+
             let results = response.responses.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |p| {
-                    let partition = TopicPartition::new(&topic.name, p.partition_index);
-                    (partition, Refusal::check(p.error_code, p.error_message))
+                topic.partitions.into_iter().map(move |result| {
+                    let partition = TopicPartition::new(&topic.name, result.partition_index);
+                    (
+                        partition,
+                        Refusal::check(result.error_code, result.error_message),
+                    )
                 })
             });
             Ok(results.collect())
         }
 
-        /// The moves under way, of these partitions or of all.
+        /// Returns the reassignments in progress, of these partitions or of all.
         pub async fn list_partition_reassignments(
             &self,
             partitions: Option<&[TopicPartition]>,
@@ -96,21 +101,23 @@ erased!(
                 timeout_ms: self.operation_timeout_ms(),
                 topics,
             };
+
             let response = self
                 .cluster
                 .call_controller(&request, |response| response.error_code)
                 .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused("the reassignments", refusal))?;
+
             let moves = response.topics.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |p| {
+                topic.partitions.into_iter().map(move |ongoing| {
                     let reassignment = Reassignment {
-                        replicas: p.replicas,
-                        adding: p.adding_replicas,
-                        removing: p.removing_replicas,
+                        replicas: ongoing.replicas,
+                        adding: ongoing.adding_replicas,
+                        removing: ongoing.removing_replicas,
                     };
                     (
-                        TopicPartition::new(&topic.name, p.partition_index),
+                        TopicPartition::new(&topic.name, ongoing.partition_index),
                         reassignment,
                     )
                 })

@@ -1,4 +1,4 @@
-//! Share groups (KIP-932) and where they are.
+//! Share groups (KIP-932) and their offsets.
 
 use std::collections::BTreeMap;
 
@@ -22,19 +22,19 @@ use crate::topic_partition::by_topic;
 /// The protocol type of share groups.
 const PROTOCOL_TYPE: &str = "share";
 
-/// How far a share group is with a partition.
+/// A share group's progress in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShareGroupOffset {
     /// All records before this one are finished; `None` if the group has yet to begin.
     pub start_offset: Option<i64>,
-    /// How many records are not finished, where the broker knows.
+    /// The number of unfinished records, if the broker knows it.
     pub lag: Option<i64>,
 }
 
 erased!(
     /// Offsets of share groups.
     impl Admin {
-        /// How far a share group is with each partition that it consumes.
+        /// Returns a share group's progress in each partition that it consumes.
         pub async fn list_share_group_offsets(
             &self,
             group: &str,
@@ -46,6 +46,7 @@ erased!(
             let request = DescribeShareGroupOffsetsRequest {
                 groups: vec![asked],
             };
+
             let (_, topics) = self
                 .of_coordinator(group, &request, |response| {
                     let Some(described) = response.groups.into_iter().next() else {
@@ -58,6 +59,7 @@ erased!(
                         .map(|()| described.topics)
                 })
                 .await?;
+
             let known = |number: i64| Some(number).filter(|number| *number >= 0);
             let offsets = topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|partition| {
@@ -72,7 +74,7 @@ erased!(
             Ok(offsets.collect())
         }
 
-        /// Has a share group begin anew at these offsets. The group must have no members.
+        /// Makes a share group start again at these offsets. The group must have no members.
         pub async fn alter_share_group_offsets(
             &self,
             group: &str,
@@ -100,12 +102,14 @@ erased!(
                 group_id: group.into(),
                 topics: topics.collect(),
             };
+
             let (_, topics) = self
                 .of_coordinator(group, &request, |response| {
                     Refusal::check(response.error_code, response.error_message)
                         .map(|()| response.responses)
                 })
                 .await?;
+
             let outcomes = topics.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |partition| {
                     let name = TopicPartition::new(&topic.topic_name, partition.partition_index);
@@ -140,6 +144,7 @@ impl Admin {
                     .map(|()| described)
             })
             .await?;
+
         Ok(GroupDescription {
             id: group.to_owned(),
             state: described.group_state.into_owned(),
@@ -150,7 +155,7 @@ impl Admin {
         })
     }
 
-    /// Has a share group forget topics. The group must have no members.
+    /// Deletes a share group's offsets of these topics. The group must have no members.
     pub async fn delete_share_group_offsets<S: AsRef<str>>(
         &self,
         group: &str,
@@ -164,6 +169,7 @@ impl Admin {
             group_id: group.into(),
             topics,
         };
+
         let (_, topics) = self
             .of_coordinator(group, &request, |response| {
                 Refusal::check(response.error_code, response.error_message)

@@ -24,7 +24,7 @@ impl StreamsTasks {
         let [active, standby, warmup] = lists.map(|list| {
             let parts = list.iter().map(&parts);
             parts
-                .flat_map(|(id, partitions)| partitions.iter().map(|it| (id.to_owned(), *it)))
+                .flat_map(|(id, partitions)| partitions.iter().map(|index| (id.to_owned(), *index)))
                 .collect()
         });
         Self {

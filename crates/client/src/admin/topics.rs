@@ -33,7 +33,7 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic by Kafka's defaults.
+    /// Returns a topic with the broker's defaults.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -45,18 +45,18 @@ impl NewTopic {
 /// A topic as the cluster has created it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; zero where the broker is too old to say.
+    /// Its id; zero if the broker is too old to say.
     pub id: Uuid,
-    /// Number of partitions; −1 where the broker does not say.
+    /// Number of partitions; −1 if the broker does not say.
     pub partitions: i32,
-    /// Replicas of each partition; −1 where the broker does not say.
+    /// Replicas of each partition; −1 if the broker does not say.
     pub replication_factor: i16,
 }
 
 /// Partitions to be added to a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewPartitions {
-    /// How many the topic shall have in all.
+    /// The total number of partitions afterwards.
     pub total: i32,
     /// The brokers of each new partition; `None` leaves it to the cluster.
     pub assignment: Option<Vec<Vec<i32>>>,
@@ -65,7 +65,8 @@ pub struct NewPartitions {
 erased!(
     /// Topics.
     impl Admin {
-        /// All topics with their partitions, by name; Kafka's own only if asked for.
+        /// Returns all topics with their partitions, sorted by name. Internal topics are included
+        /// only if asked for.
         ///
         /// ```
         /// # use klamm_client::*;
@@ -86,11 +87,12 @@ erased!(
                     Ok(self.cluster.refresh(Topics::All, false).await?)
                 })
                 .await?;
+
             let wanted = metadata
                 .topics()
                 .filter(|topic| include_internal || !topic.is_internal);
             let mut topics: Vec<Arc<Topic>> = wanted.cloned().collect();
-            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            topics.sort_by(|left, right| left.name.cmp(&right.name));
             Ok(topics)
         }
 
@@ -102,10 +104,12 @@ erased!(
             let metadata = self
                 .cluster
                 .retrying(self.cluster.api_deadline(), retriable, || async {
-                    // Asked for anew: what is known may be older than what was just created or deleted.
+                    // The cached metadata may be older than a topic that was just created or
+                    // deleted.
                     Ok(self.cluster.fetch_topics(names).await?)
                 })
                 .await?;
+
             let describe = |name: &Arc<str>| {
                 let code = metadata
                     .topic_error(name)
@@ -146,12 +150,14 @@ erased!(
                 timeout_ms: self.operation_timeout_ms(),
                 validate_only,
             };
+
             let response = self
                 .cluster
                 .call_controller(&request, |response| {
-                    first_code(response.topics.iter().map(|t| t.error_code))
+                    first_code(response.topics.iter().map(|topic| topic.error_code))
                 })
                 .await?;
+
             let results = response.topics.into_iter().map(|topic| {
                 let created = CreatedTopic {
                     id: topic.topic_id,
@@ -188,18 +194,20 @@ erased!(
                 timeout_ms: self.operation_timeout_ms(),
                 validate_only,
             };
+
             let response = self
                 .cluster
                 .call_controller(&request, |response| {
-                    first_code(response.results.iter().map(|t| t.error_code))
+                    first_code(response.results.iter().map(|result| result.error_code))
                 })
                 .await?;
+
             let results = response.results.into_iter();
             Ok(results
-                .map(|r| {
+                .map(|result| {
                     (
-                        r.name.into_owned(),
-                        Refusal::check(r.error_code, r.error_message),
+                        result.name.into_owned(),
+                        Refusal::check(result.error_code, result.error_message),
                     )
                 })
                 .collect())
@@ -208,7 +216,7 @@ erased!(
 );
 
 impl Admin {
-    /// These topics with their partitions.
+    /// Returns these topics with their partitions.
     pub async fn describe_topics<S: AsRef<str>>(
         &self,
         names: impl IntoIterator<Item = S>,
@@ -233,17 +241,20 @@ impl Admin {
             name: Some(name.clone().into()),
             topic_id: Uuid::ZERO,
         };
+        // Newer versions of the request encode `topics`, and older ones `topic_names`.
         let request = DeleteTopicsRequest {
             topics: names.iter().map(state).collect(),
             topic_names: names.iter().map(|name| name.into()).collect(),
             timeout_ms: self.operation_timeout_ms(),
         };
+
         let response = self
             .cluster
             .call_controller(&request, |response| {
-                first_code(response.responses.iter().map(|t| t.error_code))
+                first_code(response.responses.iter().map(|topic| topic.error_code))
             })
             .await?;
+
         let results = response.responses.into_iter().map(|topic| {
             (
                 owned(topic.name).unwrap_or_default(),
@@ -254,7 +265,7 @@ impl Admin {
     }
 }
 
-/// A node that is not the controller says so for every topic.
+/// Returns the first topic's code. A node that is not the controller says so for every topic.
 fn first_code(mut codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
     codes.next().unwrap_or(ErrorCode::NONE)
 }

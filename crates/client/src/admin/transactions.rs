@@ -16,7 +16,7 @@ use crate::cluster::{CoordinatorType, Topics};
 use crate::erased::erased;
 use crate::{RequestError, TopicPartition};
 
-/// From these versions on the brokers sort out transactions by age, and by a regular expression.
+/// From these versions on, brokers filter transactions by age, and by a regular expression.
 const DURATION_SINCE: i16 = 1;
 const PATTERN_SINCE: i16 = 2;
 /// A two-phase commit has an endless time-out, which other producers may not ask for.
@@ -29,13 +29,13 @@ pub struct TransactionListing {
     pub transactional_id: String,
     /// Its producer.
     pub producer_id: i64,
-    /// Where its transaction is, in Kafka's words: `Ongoing`, `CompleteCommit`.
+    /// The state of its transaction, in Kafka's words: `Ongoing`, `CompleteCommit`.
     pub state: String,
     /// The broker that coordinates it.
     pub coordinator: i32,
 }
 
-/// Which transactional ids are listed; those that fit to all of it.
+/// Selects the transactional ids that match all its fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransactionFilter {
     /// In one of these states; all if there is none.
@@ -53,7 +53,7 @@ pub struct TransactionFilter {
 pub struct TransactionDescription {
     /// The transactional id.
     pub transactional_id: String,
-    /// Where its transaction is, in Kafka's words.
+    /// The state of its transaction, in Kafka's words.
     pub state: String,
     /// The broker that coordinates it.
     pub coordinator: i32,
@@ -85,7 +85,7 @@ pub struct OpenTransaction {
 erased!(
     /// Transactions of all producers.
     impl Admin {
-        /// The transactional ids that all brokers coordinate, by name.
+        /// Returns the transactional ids that all brokers coordinate, sorted by name.
         pub async fn list_transactions(
             &self,
             filter: &TransactionFilter,
@@ -100,8 +100,9 @@ erased!(
                 duration_filter: filter.longer_than_ms.unwrap_or(-1),
                 transactional_id_pattern: filter.pattern.as_deref().map(Into::into),
             };
+
             let mut listed = Vec::new();
-            // The addresses of the brokers.
+            // The refresh brings the addresses of the brokers.
             self.cluster.refresh(Topics::None, false).await?;
             for node in self.describe_cluster(false).await?.brokers {
                 listed.extend(self.list_at(node.broker.id, &request).await?);
@@ -118,6 +119,7 @@ erased!(
             let request = DescribeTransactionsRequest {
                 transactional_ids: vec![transactional_id.into()],
             };
+
             let cluster = &self.cluster;
             cluster
                 .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
@@ -130,6 +132,7 @@ erased!(
                         .into_iter()
                         .next()
                         .unwrap_or_default();
+
                     let coordinator = asked.node;
                     asked.answered(state.error_code);
                     let refused = |refusal| {
@@ -139,6 +142,7 @@ erased!(
                         )
                     };
                     Refusal::check(state.error_code, None::<&str>).map_err(refused)?;
+
                     let partitions = state.topics.iter().flat_map(|topic| {
                         topic
                             .partitions
@@ -171,6 +175,7 @@ erased!(
                     .min(FENCE_TIMEOUT_MS_MAX),
                 ..InitProducerIdRequest::default()
             };
+
             let cluster = &self.cluster;
             cluster
                 .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
@@ -194,16 +199,17 @@ erased!(
                 .await
         }
 
-        /// Aborts open transactions on their partitions, without their coordinator: for those that it does
-        /// not know any more.
+        /// Aborts open transactions on their partitions, without their coordinator. This is for
+        /// transactions that the coordinator no longer knows.
         pub async fn abort_transactions(
             &self,
             transactions: &[OpenTransaction],
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
             let by_partition: BTreeMap<_, _> = transactions
                 .iter()
-                .map(|it| (it.partition.clone(), it))
+                .map(|open| (open.partition.clone(), open))
                 .collect();
+
             self.ask_leaders(
                 by_partition.keys().cloned().collect(),
                 |cluster, leader, partitions| {
@@ -220,7 +226,8 @@ erased!(
                                 producer_epoch: open.producer_epoch,
                                 transaction_result: false,
                                 topics: vec![topic],
-                                // That of a producer's first transaction is 0.
+                                // A producer without a marker yet has −1, and the first coordinator
+                                // epoch is 0.
                                 coordinator_epoch: open.coordinator_epoch.max(0),
                                 transaction_version: 0,
                             }
@@ -228,10 +235,12 @@ erased!(
                     let request = WriteTxnMarkersRequest {
                         markers: markers.collect(),
                     };
+
                     async move {
                         let connection =
                             cluster.broker(leader).await.map_err(RequestError::from)?;
                         let response = connection.call(&request).await?;
+
                         let topics = response
                             .markers
                             .into_iter()
@@ -250,9 +259,9 @@ erased!(
             .await
         }
 
-        /// Open transactions that their coordinator does not know: they hold up readers of committed records
-        /// for ever. Only those whose last record is older than `longer_than_ms` count, since a transaction
-        /// may just have begun.
+        /// Returns the open transactions that their coordinator does not know. They block readers
+        /// of committed records for ever. Only those whose last record is older than
+        /// `longer_than_ms` count, since a transaction may just have begun.
         pub async fn find_hanging_transactions(
             &self,
             partitions: &[TopicPartition],
@@ -277,6 +286,7 @@ erased!(
             if open.is_empty() {
                 return Ok(open);
             }
+
             let producer_ids = open
                 .iter()
                 .map(|transaction| transaction.producer_id)
@@ -285,6 +295,7 @@ erased!(
                 producer_ids,
                 ..TransactionFilter::default()
             };
+
             let mut known = Vec::new();
             for listed in self.list_transactions(&filter).await? {
                 match self.describe_transaction(&listed.transactional_id).await {
@@ -294,7 +305,10 @@ erased!(
                     Err(error) => return Err(error),
                 }
             }
-            open.retain(|transaction| !known.iter().any(|it| covers(it, transaction)));
+
+            open.retain(|transaction| {
+                !known.iter().any(|described| covers(described, transaction))
+            });
             Ok(open)
         }
     }
@@ -311,6 +325,7 @@ impl Admin {
             (None, 0..) => DURATION_SINCE,
             _ => 0,
         };
+
         let cluster = &self.cluster;
         cluster
             .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
@@ -319,6 +334,7 @@ impl Admin {
                     let broker = connection.broker().clone();
                     return Err(RequestError::Unsupported { broker, api: ApiKey::ListTransactions }.into());
                 }
+
                 let response = connection.call(request).await?;
                 Refusal::check(response.error_code, None::<&str>)
                     .map_err(|refusal| AdminError::refused(format!("broker {node}"), refusal))?;
@@ -327,6 +343,7 @@ impl Admin {
                     let refusal = Refusal { code: ErrorCode::INVALID_REQUEST, message: Some(message.to_owned()) };
                     return Err(AdminError::refused(format!("state `{state}`"), refusal));
                 }
+
                 let states = response.transaction_states.into_iter();
                 Ok(states
                     .map(|state| TransactionListing {
@@ -341,7 +358,7 @@ impl Admin {
     }
 }
 
-/// Whether the coordinator will end the transaction on this partition.
+/// Returns whether the coordinator will end the transaction on this partition.
 fn covers(known: &TransactionDescription, open: &OpenTransaction) -> bool {
     known.producer_id == open.producer_id && known.partitions.contains(&open.partition)
 }

@@ -17,6 +17,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 use super::{Admin, AdminError, Refusal, ScramMechanism, first_error};
 use crate::erased::erased;
 
+const SALT_BYTES: usize = 24;
+
 /// How a user's password is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScramCredentialInfo {
@@ -46,10 +48,11 @@ erased!(
                 response.error_code,
                 response.error_message.as_deref(),
             )?;
+
             let found = response
                 .results
                 .into_iter()
-                .filter(|it| it.error_code != ErrorCode::RESOURCE_NOT_FOUND);
+                .filter(|result| result.error_code != ErrorCode::RESOURCE_NOT_FOUND);
             let users = found.map(|result| {
                 AdminError::check(
                     &subject(&result.user),
@@ -113,15 +116,15 @@ impl Admin {
         &self,
         request: AlterUserScramCredentialsRequest<'static>,
     ) -> Result<(), AdminError> {
-        let call = self.cluster.call_controller(&request, |it| {
-            first_error(it.results.iter().map(|it| it.error_code))
+        let call = self.cluster.call_controller(&request, |response| {
+            first_error(response.results.iter().map(|result| result.error_code))
         });
         let results = call.await?.results;
-        results.iter().try_for_each(|it| {
+        results.iter().try_for_each(|result| {
             AdminError::check(
-                &subject(&it.user),
-                it.error_code,
-                it.error_message.as_deref(),
+                &subject(&result.user),
+                result.error_code,
+                result.error_message.as_deref(),
             )
         })
     }
@@ -140,12 +143,14 @@ fn upsertion(
         .filter(|count| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&count.get()));
     let iterations = iterations
         .ok_or_else(|| format!("iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}"))?;
-    let mut salt = vec![0; 24];
+
+    let mut salt = vec![0; SALT_BYTES];
     SystemRandom::new()
         .fill(&mut salt)
         .map_err(|_| "the system has no random numbers for a salt")?;
     let salted = salted_password(info.mechanism, password, &salt, iterations)
         .map_err(|error| error.to_string())?;
+
     Ok(ScramCredentialUpsertion {
         name: user.to_owned().into(),
         mechanism: info.mechanism.code(),

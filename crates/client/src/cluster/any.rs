@@ -1,9 +1,9 @@
 //! A connection to any broker of several, without waiting long for one that keeps silent.
 //!
-//! Brokers take turns, because one that is cut off from its cluster answers like any other, with leaders
-//! and coordinators that are no more. Only brokers of the latest metadata are in the turn, so the first
-//! answer of a healthy broker ends the questions to a fenced one. A bootstrap address names no broker, and
-//! serves only while no broker's connection is open.
+//! Brokers take turns, because one that is cut off from its cluster answers like any other, with
+//! outdated leaders and coordinators. Only brokers of the latest metadata get a turn, so the first
+//! answer of a healthy broker ends the requests to a fenced one. A bootstrap address names no
+//! broker, and serves only while no broker's connection is open.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -17,20 +17,20 @@ use crate::connection::Connection;
 use crate::erased::erased;
 use crate::error::{BrokerName, ConnectError};
 
-/// How long a broker may take to let us in before another one is tried beside it: many round trips, but far
-/// less than `socket.connection.setup.timeout.ms`. The kernel takes a connection in the name of a process
-/// that hangs, so only its silence tells.
+/// How long a broker may take to accept a connection before another one is tried beside it: many
+/// round trips, but far less than `socket.connection.setup.timeout.ms`. The kernel accepts
+/// connections for a process that hangs, so only its silence shows that it does.
 pub(super) const ALONE: Duration = Duration::from_secs(1);
 
 type Attempt<'a> = Pin<Box<dyn Future<Output = Result<Connection, ConnectError>> + Send + 'a>>;
 
-/// After so many questions to the only open connection another broker is dialled. A short command needs
-/// fewer, and a client that repeats its questions soon gets a second opinion.
+/// After this many requests to the only open connection, another broker is dialled. A short command
+/// needs fewer, and a client that repeats its requests soon hears a second broker.
 const LONELY_QUESTIONS_MAX: usize = 4;
 
 type Candidate = (NodeKey, BrokerName);
 
-/// Whose turn it is.
+/// The counters that decide which broker gets the next request.
 #[derive(Default)]
 pub(super) struct Turn {
     questions: AtomicUsize,
@@ -41,7 +41,7 @@ pub(super) struct Turn {
 erased!(
     /// The choice of a broker.
     impl Cluster {
-        /// Returns a connection to any broker; to the `doubted` one only if no other lets us in.
+        /// Returns a connection to any broker; to the `doubted` one only if no other accepts.
         pub(super) async fn any_broker_but(
             &self,
             doubted: Option<i32>,
@@ -52,6 +52,7 @@ erased!(
             let doubted = doubted
                 .filter(|_| has_choice)
                 .and_then(|id| self.name_of(id).ok());
+
             let mut open = self.open_connections(&known);
             open.retain(|connection| Some(connection.broker()) != doubted.as_ref());
             if open.is_empty() && doubted.is_none() {
@@ -59,17 +60,27 @@ erased!(
                 let first = start % open.len().max(1);
                 open.rotate_left(first);
             }
+
             let avoided = match &open[..] {
                 [] => doubted,
-                [only] if has_choice && self.turn.has_been_lonely() => Some(only.broker().clone()),
+                [only] if has_choice => {
+                    let is_another_due = self.turn.count_lonely_question();
+                    if !is_another_due {
+                        return Ok(only.clone());
+                    }
+                    Some(only.broker().clone())
+                }
                 [first, ..] => return Ok(first.clone()),
             };
+
             if avoided.is_some() {
                 // A broker that was dialled before and has no connection now may be down.
                 let slots = self.slots.lock();
                 known.sort_by_key(|(key, _)| slots.contains_key(key));
             }
             known.extend(bootstrap);
+
+            // The avoided address goes last. The sort is stable, so the others keep their order.
             let is_avoided = |name: &BrokerName| {
                 avoided
                     .as_ref()
@@ -82,7 +93,8 @@ erased!(
 );
 
 impl Turn {
-    fn has_been_lonely(&self) -> bool {
+    /// Counts a request to the only open connection. Returns whether to dial another broker now.
+    fn count_lonely_question(&self) -> bool {
         (self.lonely.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(LONELY_QUESTIONS_MAX)
     }
 }
@@ -111,6 +123,7 @@ impl Cluster {
             })
             .collect();
         known.rotate_left(start % metadata.brokers.len().max(1));
+
         let bootstrap = self.config.bootstrap();
         let bootstrap = bootstrap.iter().enumerate();
         (
@@ -133,8 +146,8 @@ impl Cluster {
         candidates.iter().filter_map(open).collect()
     }
 
-    /// The first of these that lets us in. They are tried in this order, the next one when those before have
-    /// failed or kept silent for a while.
+    /// Returns the first connection that opens. The candidates are tried in order, each when those
+    /// before it have failed or kept silent for [`ALONE`].
     async fn first_of(&self, candidates: Vec<Candidate>) -> Result<Connection, ConnectError> {
         let mut candidates = candidates.into_iter();
         let mut attempts: Vec<Attempt<'_>> = Vec::new();
@@ -154,6 +167,7 @@ impl Cluster {
                 }
                 None => {}
             }
+
             let limit = if candidates.len() > 0 {
                 ALONE
             } else {
@@ -171,7 +185,7 @@ impl Cluster {
     }
 }
 
-/// What comes of the first attempt that ends; the others go on.
+/// Waits for the first attempt that ends, and removes it. The others continue.
 async fn first_ended(attempts: &mut Vec<Attempt<'_>>) -> Result<Connection, ConnectError> {
     poll_fn(|context| {
         for at in 0..attempts.len() {

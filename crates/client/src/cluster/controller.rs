@@ -1,4 +1,4 @@
-//! Requests that are for the controller: whom they are sent to, and what is done when it is another by now.
+//! Requests for the controller: where they are sent, and how they follow a new controller.
 
 use std::sync::Arc;
 
@@ -12,19 +12,19 @@ use crate::clock::now_ms;
 use crate::connection::Connection;
 use crate::error::{ConnectError, RequestError};
 
-/// What DescribeCluster calls the nodes behind the controllers' listeners (KIP-919).
+/// The endpoint type of controllers in DescribeCluster (KIP-919).
 pub(crate) const CONTROLLER_ENDPOINTS: i8 = 2;
 
 impl Cluster {
-    /// Sends a request to the node that metadata names as controller. In a KRaft cluster that is the active
-    /// controller where controllers are asked, and else a broker that passes it on. `code` is what the
-    /// response says as a whole.
+    /// Sends a request to the node that metadata names as controller. In a KRaft cluster that is
+    /// the active controller if this client asks controllers, and otherwise a broker that forwards
+    /// it. `code` extracts the error code of the response as a whole.
     pub(crate) async fn call_controller<R: Request>(
         &self,
         request: &R,
         code: impl Fn(&R::Response<'static>) -> ErrorCode,
     ) -> Result<R::Response<'static>, RequestError> {
-        // Whoever failed us is not asked again before somebody else has named it anew.
+        // After a failure the metadata is refreshed first, since the controller may have changed.
         let is_in_doubt = Mutex::new(false);
         self.retrying(self.api_deadline(), RequestError::is_retriable, || async {
             if std::mem::take(&mut *is_in_doubt.lock()) {
@@ -37,7 +37,7 @@ impl Cluster {
         .await
     }
 
-    /// Sends a request to any broker, or to the active controller where controllers are asked.
+    /// Sends a request to any broker, or to the active controller if this client asks controllers.
     pub(crate) async fn call_broker_or_controller<R: Request>(
         &self,
         request: &R,
@@ -74,13 +74,14 @@ impl Cluster {
         if self.metadata().generation == 0 {
             self.refresh(Topics::None, false).await?;
         }
+
         let metadata = self.metadata();
         match metadata
             .controller
             .filter(|id| metadata.brokers.contains_key(id))
         {
             Some(id) if self.config().asks_controllers() => Ok(self.broker(id).await?),
-            // Brokers pass it on, so one that hangs need not be waited for.
+            // Any broker forwards the request, so one that hangs need not be waited for.
             Some(id) => match tokio::time::timeout(ALONE, self.broker(id)).await {
                 Ok(connected) => Ok(connected?),
                 Err(_) => Ok(self.any_broker().await?),
@@ -108,6 +109,7 @@ impl Cluster {
                 code,
             });
         }
+
         let next = Arc::new(self.metadata().of_controllers(&response, now_ms()));
         self.metadata.store(Arc::clone(&next));
         Ok(next)

@@ -19,6 +19,8 @@ use crate::error::{BrokerName, RequestError};
 
 /// Groups and transactional ids whose coordinator is remembered; an admin client may ask about any number.
 const KNOWN_MAX: usize = 100_000;
+/// Since version 4 FindCoordinator has a list of keys in place of one key.
+const FIRST_BATCHED_VERSION: i16 = 4;
 
 /// What a coordinator coordinates, with its number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +31,7 @@ pub(crate) enum CoordinatorType {
 
 type Key = (CoordinatorType, String);
 
-/// The coordinator's id, or the code and the words with which the asked broker names none.
+/// The coordinator's id, or the error code and message of a broker that names none.
 type Found = Result<i32, (ErrorCode, Option<String>)>;
 
 /// The coordinators of one client, or of several that work together.
@@ -92,8 +94,8 @@ impl Coordinator<'_> {
         Ok(self.cluster.broker(self.node).await?)
     }
 
-    /// Takes the code of the answer. Of the passing errors, only those about a transaction keep the
-    /// coordinator.
+    /// Takes the answer's error code. After a retriable error the coordinator is looked up again,
+    /// unless the error is about a transaction.
     pub(crate) fn answered(mut self, code: ErrorCode) {
         self.is_kept = !code.is_error()
             || !code.is_retriable()
@@ -171,6 +173,7 @@ erased!(
                 }
                 coordinators.doubt(&entry, node);
             }
+
             let doubted = known.map(|(Known::Trusted(node) | Known::Doubted(node))| node);
             match self.find_coordinator(kind, key, doubted).await? {
                 (_, Ok(node)) => Ok(coordinators.adopt(entry, node)),
@@ -190,7 +193,7 @@ erased!(
             doubted: Option<i32>,
         ) -> Result<(BrokerName, Found), RequestError> {
             let connection = self.any_broker_but(doubted).await?;
-            let batched = connection.version_of(ApiKey::FindCoordinator)? >= 4;
+            let batched = connection.version_of(ApiKey::FindCoordinator)? >= FIRST_BATCHED_VERSION;
             let request = FindCoordinatorRequest {
                 key: if batched { "".into() } else { key.into() },
                 key_type: kind as i8,
@@ -201,6 +204,7 @@ erased!(
                 },
             };
             let response = connection.call(&request).await?;
+
             let (code, node, message) = match response.coordinators.into_iter().next() {
                 Some(named) => (named.error_code, named.node_id, named.error_message),
                 None => (
@@ -216,11 +220,13 @@ erased!(
                     Err((code, message.map(|message| message.into_owned()))),
                 ));
             }
+
             // The broker that knows of the move also knows whether the former coordinator is fenced. Its
             // metadata takes that one out of the turn, so that it is not asked the next time.
             if doubted.is_some_and(|doubted| doubted != node) {
                 self.fetch_from(&connection, Topics::None, false).await?;
             }
+            // Called for its refresh: the coordinator cannot be dialled without its address.
             self.has_broker(node).await?;
             Ok((broker, Ok(node)))
         }

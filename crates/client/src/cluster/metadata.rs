@@ -1,10 +1,10 @@
-//! The client's cache of cluster metadata: sans-IO. An immutable picture; an answer makes the next one out of
-//! it.
+//! The client's cache of cluster metadata: sans-IO. It is an immutable snapshot, and each answer
+//! makes the next one from it.
 //!
 //! Invariants:
 //! - Within one topic id a partition's leader epoch never goes back: an answer of a broker that lags behind
 //!   does not undo what is known (KIP-320). Another topic id is another topic.
-//! - A topic that the cluster says does not exist is not in the picture.
+//! - A topic that the cluster says does not exist is not in the snapshot.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -36,13 +36,13 @@ pub struct Partition {
     pub index: i32,
     /// The broker that leads it, if one does.
     pub leader: Option<i32>,
-    /// The leader's epoch; −1 where the broker is too old to say.
+    /// The leader's epoch; −1 if the broker is too old to say.
     pub leader_epoch: i32,
     /// The brokers that hold it, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of them that are in sync.
+    /// The replicas that are in sync.
     pub isr: Vec<i32>,
-    /// Those of them that are offline.
+    /// The replicas that are offline.
     pub offline: Vec<i32>,
 }
 
@@ -51,7 +51,7 @@ pub struct Partition {
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
-    /// Its id; zero where the broker is too old to say.
+    /// Its id; zero if the broker is too old to say.
     pub id: Uuid,
     /// Whether it is one of Kafka's own.
     pub is_internal: bool,
@@ -59,20 +59,20 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
 }
 
-/// A picture of the cluster.
+/// A snapshot of the cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metadata {
     /// `None` before the first answer of a broker.
     pub(crate) cluster_id: Option<Arc<str>>,
     pub(crate) brokers: BTreeMap<i32, Broker>,
-    /// Whom to send changes to: any broker a KRaft broker likes, the active controller where controllers were
-    /// asked.
+    /// The node to send changes to: a broker that a KRaft broker has picked, or the active
+    /// controller if controllers were asked.
     pub(crate) controller: Option<i32>,
     topics: HashMap<Arc<str>, Arc<Topic>>,
     names: HashMap<Uuid, Arc<str>>,
     /// Why a topic that was asked for is not in `topics`.
     errors: HashMap<Arc<str>, ErrorCode>,
-    /// Counts answers, so that one can tell whether there was one since.
+    /// Counts answers, so that a caller can tell whether a newer one has come.
     pub(crate) generation: u64,
     pub(crate) fetched_at_ms: i64,
 }
@@ -90,7 +90,7 @@ impl Metadata {
         self.names.get(&id)
     }
 
-    /// Why the last answer had nothing on a topic.
+    /// Returns the error that the last answer had for a topic.
     pub(crate) fn topic_error(&self, name: &str) -> Option<ErrorCode> {
         self.errors.get(name).copied()
     }
@@ -102,14 +102,15 @@ impl Metadata {
             .get(usize::try_from(partition).ok()?)
     }
 
-    /// The leader of a partition, if it is a broker that is known.
+    /// Returns the leader of a partition, if it is a known broker.
     pub(crate) fn leader(&self, topic: &str, partition: i32) -> Option<i32> {
         self.partition(topic, partition)?
             .leader
             .filter(|id| self.brokers.contains_key(id))
     }
 
-    /// The next picture. With `all_topics`, what the answer does not name does not exist.
+    /// Returns the next snapshot. With `all_topics`, a topic that the answer does not name is
+    /// dropped.
     #[must_use]
     pub(crate) fn updated(
         &self,
@@ -122,7 +123,7 @@ impl Metadata {
             brokers: response
                 .brokers
                 .iter()
-                .map(|b| (b.node_id, broker(b)))
+                .map(|node| (node.node_id, broker(node)))
                 .collect(),
             controller: (response.controller_id >= 0).then_some(response.controller_id),
             topics: if all_topics {
@@ -135,9 +136,11 @@ impl Metadata {
             generation: self.generation + 1,
             fetched_at_ms: now_ms,
         };
+
         for topic in &response.topics {
             next.set_topic(topic, self);
         }
+
         next.names = next
             .topics
             .values()
@@ -147,7 +150,7 @@ impl Metadata {
         next
     }
 
-    /// The next picture where controllers were asked, who know of each other and nothing of topics.
+    /// Returns the next snapshot from a controller's answer, which has controllers and no topics.
     #[must_use]
     pub(crate) fn of_controllers(
         &self,
@@ -158,7 +161,7 @@ impl Metadata {
             brokers: response
                 .brokers
                 .iter()
-                .map(|b| (b.broker_id, controller(b)))
+                .map(|node| (node.broker_id, controller(node)))
                 .collect(),
             controller: (response.controller_id >= 0).then_some(response.controller_id),
             generation: self.generation + 1,
@@ -177,12 +180,14 @@ impl Metadata {
             self.errors.insert(name, topic.error_code);
             return;
         }
+
         let known = before
             .topics
             .get(&name)
             .filter(|known| known.id == topic.topic_id);
         let mut partitions: Vec<Partition> = topic.partitions.iter().map(partition).collect();
         partitions.sort_by_key(|partition| partition.index);
+        // The answer may come from a broker that lags behind, so a newer leader epoch stays.
         for partition in &mut partitions {
             let known = known
                 .and_then(|topic| topic.partitions.get(usize::try_from(partition.index).ok()?));
@@ -190,6 +195,7 @@ impl Metadata {
                 *partition = known.clone();
             }
         }
+
         let topic = Topic {
             name: Arc::clone(&name),
             id: topic.topic_id,
@@ -199,7 +205,8 @@ impl Metadata {
         self.topics.insert(name, Arc::new(topic));
     }
 
-    /// Returns a topic's error if waiting does not cure it: the topic is forbidden, or its name is invalid.
+    /// Returns a topic's error if waiting does not fix it: the topic is forbidden, or its name is
+    /// invalid.
     pub(crate) fn topic_refusal(&self, name: &str) -> Option<ErrorCode> {
         self.topic_error(name).filter(|code| {
             matches!(
@@ -209,7 +216,8 @@ impl Metadata {
         })
     }
 
-    /// The next picture after a broker has named a partition's leader in its answer (KIP-951).
+    /// Returns the next snapshot after a broker has named a partition's leader in its answer
+    /// (KIP-951). `None` if that leader is not newer, or not a known broker.
     #[must_use]
     pub(crate) fn with_leader(
         &self,
@@ -222,10 +230,12 @@ impl Metadata {
         if epoch <= known.leader_epoch || !self.brokers.contains_key(&leader) {
             return None;
         }
+
         let mut next = self.clone();
         let topic = Arc::make_mut(next.topics.get_mut(topic)?);
         let partition = topic.partitions.get_mut(usize::try_from(index).ok()?)?;
-        (partition.leader, partition.leader_epoch) = (Some(leader), epoch);
+        partition.leader = Some(leader);
+        partition.leader_epoch = epoch;
         Some(next)
     }
 }

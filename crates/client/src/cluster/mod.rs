@@ -45,13 +45,14 @@ pub(crate) enum Topics<'t> {
 enum NodeKey {
     Bootstrap(usize),
     Broker(i32),
-    /// A broker answers a connection's requests in order: what may take long would hold up the rest.
+    /// A broker answers a connection's requests in order, so long polls and joins have connections
+    /// of their own.
     Fetch(i32),
     Coordinator(i32),
 }
 
-/// The connection to one address, and how attempts at it have gone.
-struct Slot {
+/// The connection to one address, and the backoff for dialling it.
+struct ConnectionSlot {
     connection: Option<Connection>,
     backoff: Backoff,
     not_before: Instant,
@@ -65,7 +66,7 @@ pub(crate) struct Cluster {
     network: Arc<dyn Network>,
     security: SecurityCache,
     /// Ordered, so that connections also end in the same order in every run of a simulation.
-    slots: Mutex<BTreeMap<NodeKey, Arc<tokio::sync::Mutex<Slot>>>>,
+    slots: Mutex<BTreeMap<NodeKey, Arc<tokio::sync::Mutex<ConnectionSlot>>>>,
     metadata: ArcSwap<Metadata>,
     refreshing: tokio::sync::Mutex<()>,
     turn: Turn,
@@ -98,12 +99,12 @@ impl Cluster {
         &self.config
     }
 
-    /// The latest picture.
+    /// Returns the latest metadata.
     pub(crate) fn metadata(&self) -> Arc<Metadata> {
         self.metadata.load_full()
     }
 
-    /// The pause between attempts of a request.
+    /// Returns the backoff between attempts of a request.
     pub(crate) fn retry_backoff(&self) -> Backoff {
         Backoff::new(
             self.config.retry_backoff_ms,
@@ -111,17 +112,17 @@ impl Cluster {
         )
     }
 
-    /// When a call that begins now has used up its patience.
+    /// Returns when a call that begins now has used up `default.api.timeout.ms`.
     pub(crate) fn api_deadline(&self) -> Instant {
         Instant::now() + Duration::from_millis(self.config.default_api_timeout_ms)
     }
 
-    /// A connection to a broker, dialled if there is none.
+    /// Returns the connection to a broker, and dials if there is none.
     pub(crate) async fn broker(&self, id: i32) -> Result<Connection, ConnectError> {
         self.connect_to(NodeKey::Broker(id), id).await
     }
 
-    /// A connection to a broker for long polls.
+    /// Returns the connection to a broker for long polls.
     pub(crate) async fn broker_for_fetches(&self, id: i32) -> Result<Connection, ConnectError> {
         self.connect_to(NodeKey::Fetch(id), id).await
     }
@@ -173,7 +174,7 @@ impl Cluster {
         })
     }
 
-    /// Fetches metadata. Calls at the same time share one request where it serves them all.
+    /// Fetches metadata. Concurrent calls share one request if its answer serves them all.
     pub(crate) async fn refresh(
         &self,
         topics: Topics<'_>,
@@ -181,6 +182,7 @@ impl Cluster {
     ) -> Result<Arc<Metadata>, RequestError> {
         let before = self.metadata().generation;
         let _turn = self.refreshing.lock().await;
+
         let now = self.metadata();
         let serves = match topics {
             Topics::None => true,
@@ -190,11 +192,12 @@ impl Cluster {
         if serves && now.generation > before {
             return Ok(now);
         }
+
         self.fetch_from(&self.any_broker().await?, topics, allow_auto_topic_creation)
             .await
     }
 
-    /// Fetches these topics' metadata even if another answer has just told of them.
+    /// Fetches these topics' metadata even if another answer has just described them.
     pub(crate) async fn fetch_topics(
         &self,
         names: &[Arc<str>],
@@ -204,7 +207,7 @@ impl Cluster {
             .await
     }
 
-    /// Takes over a leader that a broker has named in its answer.
+    /// Takes over a leader that a broker has named in its answer. Returns whether it was new.
     pub(crate) fn note_leader(&self, topic: &str, partition: i32, leader: i32, epoch: i32) -> bool {
         match self.metadata().with_leader(topic, partition, leader, epoch) {
             Some(next) => {
@@ -215,12 +218,12 @@ impl Cluster {
         }
     }
 
-    /// Whether the picture is older than `metadata.max.age.ms`.
+    /// Returns whether the metadata is older than `metadata.max.age.ms`.
     pub(crate) fn is_stale(&self) -> bool {
         now_ms() - self.metadata().fetched_at_ms >= self.config.metadata_max_age_ms
     }
 
-    /// Repeats an attempt until it succeeds, fails for good, or the deadline has come.
+    /// Repeats an attempt until it succeeds, fails permanently, or the deadline has come.
     pub(crate) async fn retrying<T, E, F>(
         &self,
         deadline: Instant,
@@ -246,7 +249,8 @@ impl Cluster {
         }
     }
 
-    /// Whether a cluster that has never answered refuses for longer than this client waits for that.
+    /// Returns whether a cluster that has never answered has refused connections for
+    /// `refusal_timeout_ms`.
     fn is_nobody_there(&self) -> bool {
         let limit = self.config.refusal_timeout_ms.map(Duration::from_millis);
         self.metadata().generation == 0 && limit.is_some_and(|limit| self.outage.has_lasted(limit))
@@ -289,7 +293,7 @@ impl Cluster {
 erased!(
     /// The lookups that nearly every call reaches.
     impl Cluster {
-        /// A new connection to a broker that nobody else uses.
+        /// Opens a connection to a broker for the caller alone.
         pub(crate) async fn dedicated(&self, id: i32) -> Result<Connection, ConnectError> {
             self.open(self.name_of(id)?).await
         }
@@ -300,7 +304,7 @@ erased!(
             name: BrokerName,
         ) -> Result<Connection, ConnectError> {
             let slot = Arc::clone(self.slots.lock().entry(key).or_insert_with(|| {
-                Arc::new(tokio::sync::Mutex::new(Slot {
+                Arc::new(tokio::sync::Mutex::new(ConnectionSlot {
                     connection: None,
                     backoff: Backoff::new(
                         self.config.reconnect_backoff_ms,
@@ -311,6 +315,7 @@ erased!(
                 }))
             }));
             let mut slot = slot.lock().await;
+
             let usable = slot
                 .connection
                 .as_ref()
@@ -318,6 +323,7 @@ erased!(
             if let Some(connection) = usable {
                 return Ok(connection.clone());
             }
+
             tokio::time::sleep_until(slot.not_before).await;
             match self.open(name).await {
                 Ok(connection) => {
@@ -349,6 +355,7 @@ erased!(
             if self.config.asks_controllers() && topics == Topics::None {
                 return self.fetch_controllers(connection).await;
             }
+
             let request = metadata_request(topics, auto_create);
             let response = connection.call(&request).await?;
             if response.error_code.is_error() {
@@ -360,6 +367,7 @@ erased!(
                     code,
                 });
             }
+
             let next = Arc::new(self.metadata().updated(
                 &response,
                 topics == Topics::All,
@@ -393,7 +401,7 @@ pub(crate) fn metadata_request<'t>(
     }
 }
 
-/// Whether an error says that what is known of leaders or topics is out of date.
+/// Returns whether an error means that the cached leaders or topics are out of date.
 pub(crate) fn asks_for_refresh(code: ErrorCode) -> bool {
     code.class() == klamm_protocol::ErrorClass::Refresh || code == ErrorCode::UNKNOWN_LEADER_EPOCH
 }

@@ -18,7 +18,7 @@ pub(super) struct Outage(Mutex<Option<Refused>>);
 #[derive(Debug)]
 struct Refused {
     since: Instant,
-    /// What the addresses have answered last; empty once it was told.
+    /// The errors of the addresses; empty once they are logged.
     answers: Vec<ConnectError>,
 }
 
@@ -43,7 +43,7 @@ impl Outage {
         *self.0.lock() = None;
     }
 
-    /// Says in the log who refuses and why, once for each outage.
+    /// Logs which addresses refuse and why, once for each outage.
     pub(super) fn tell(&self) {
         let answers = self
             .0

@@ -222,7 +222,8 @@ impl ConfigBuilder<ConsumerConfig> {
         }
     }
 
-    /// `session.timeout.ms`: a member of a classic group is out after so long without a heartbeat.
+    /// `session.timeout.ms`: a member of a classic group is removed after this long without a
+    /// heartbeat.
     pub fn session_timeout(self, timeout: Duration) -> Self {
         self.time("session.timeout.ms", timeout)
     }

@@ -35,8 +35,8 @@ pub struct ClientConfig {
     pub connection_setup_timeout_ms: u64,
     /// `connections.max.idle.ms`: a connection unused for so long is closed.
     pub connections_max_idle_ms: u64,
-    /// How long every address may refuse connections before a client that has never reached its cluster gives
-    /// up; `None` for as long as it waits for answers. Kafka has no setting for it.
+    /// How long every address may refuse connections before a client that has never reached its
+    /// cluster gives up. With `None` it waits as long as for answers. Kafka has no setting for it.
     pub refusal_timeout_ms: Option<u64>,
     /// `security.protocol`, `ssl.*` and `sasl.*`.
     pub security: SecuritySettings,
@@ -64,7 +64,8 @@ impl Default for ClientConfig {
 }
 
 impl ClientConfig {
-    /// Settings of Kafka's own clients that every client here accepts and does not act on.
+    /// Returns the settings of Kafka's own clients that every client here accepts and does not act
+    /// on.
     pub fn names_without_effect() -> &'static [&'static str] {
         WITHOUT_EFFECT
     }
@@ -108,12 +109,12 @@ impl ClientConfig {
         }
     }
 
-    /// Whether controllers are asked rather than brokers.
+    /// Returns whether controllers are asked rather than brokers.
     pub(crate) fn asks_controllers(&self) -> bool {
         !self.bootstrap_controllers.is_empty()
     }
 
-    /// Whom to ask first.
+    /// Returns the bootstrap addresses.
     pub(crate) fn bootstrap(&self) -> &[(String, u16)] {
         if self.asks_controllers() {
             &self.bootstrap_controllers
@@ -190,7 +191,7 @@ pub struct AdminConfig {
     pub client: ClientConfig,
 }
 
-/// What admin clients have beyond that.
+/// The settings that admin clients have beside the common ones.
 const ADMIN_SETTINGS: &[Setting<AdminConfig>] = &[
     super::rack::setting(),
     Setting {
@@ -206,7 +207,7 @@ impl HasClient for AdminConfig {
 }
 
 impl AdminConfig {
-    /// Defaults with these bootstrap servers, `host:port` separated by commas.
+    /// Returns the defaults with these bootstrap servers, `host:port` separated by commas.
     pub fn new(bootstrap_servers: &str) -> Result<Self, ConfigError> {
         Self::from_properties([("bootstrap.servers", bootstrap_servers)])
     }
@@ -238,7 +239,7 @@ impl AdminConfig {
         )
     }
 
-    /// The names of all settings.
+    /// Returns the names of all settings.
     pub fn names() -> Vec<&'static str> {
         settings::<Self>()
             .iter()

@@ -30,7 +30,7 @@ pub enum IsolationLevel {
 }
 
 impl IsolationLevel {
-    /// The value on the wire.
+    /// Returns the value on the wire.
     pub fn code(self) -> i8 {
         match self {
             Self::ReadUncommitted => 0,
@@ -44,7 +44,7 @@ impl IsolationLevel {
 pub enum GroupProtocol {
     /// A member that the group elects.
     Classic,
-    /// The coordinator (KIP-848). Brokers since Kafka 4.0 can.
+    /// The coordinator (KIP-848). It needs Kafka 4.0 or later.
     Consumer,
 }
 
@@ -62,9 +62,9 @@ pub struct ConsumerConfig {
     /// `group.remote.assignor`: the coordinator's assignor, if not its default. For `group.protocol=consumer`
     /// only.
     pub group_remote_assignor: Option<String>,
-    /// `partition.assignment.strategy`, the most wanted first.
+    /// `partition.assignment.strategy`, in order of preference.
     pub assignors: Vec<Assignor>,
-    /// `session.timeout.ms`: without a heartbeat for so long the member is out.
+    /// `session.timeout.ms`: a member that sends no heartbeat for this long is removed.
     pub session_timeout_ms: i32,
     /// `heartbeat.interval.ms`.
     pub heartbeat_interval_ms: i64,
@@ -79,13 +79,14 @@ pub struct ConsumerConfig {
     pub auto_offset_reset: AutoOffsetReset,
     /// `isolation.level`.
     pub isolation_level: IsolationLevel,
-    /// `fetch.min.bytes`: a fetch waits until so much is there.
+    /// `fetch.min.bytes`: a fetch waits until this many bytes are available.
     pub fetch_min_bytes: i32,
-    /// `fetch.max.bytes`: of one response, unless its first batch is larger.
+    /// `fetch.max.bytes`: the most bytes in one response, unless its first batch is larger.
     pub fetch_max_bytes: i32,
     /// `fetch.max.wait.ms`: how long a fetch may wait for `fetch.min.bytes`.
     pub fetch_max_wait_ms: i32,
-    /// `max.partition.fetch.bytes`: of one partition in a response, unless its first batch is larger.
+    /// `max.partition.fetch.bytes`: the most bytes of one partition in a response, unless its first
+    /// batch is larger.
     pub max_partition_fetch_bytes: i32,
     /// `allow.auto.create.topics`.
     pub allow_auto_create_topics: bool,
@@ -249,14 +250,14 @@ fn offset_reset(text: &str) -> Result<AutoOffsetReset, String> {
     })
 }
 
-/// Short names as they travel in JoinGroup, or the Java classes' full names.
+/// Parses assignors by their short names in JoinGroup, or by the Java classes' full names.
 fn assignors(text: &str) -> Result<Vec<Assignor>, String> {
     let choices = Assignor::ALL.map(|assignor| (assignor.name(), assignor));
     let parsed = parse::list(text).map(|item| {
         let class = item.rsplit('.').next().unwrap_or(item);
         Assignor::ALL
             .into_iter()
-            .find(|a| a.class_name() == class)
+            .find(|assignor| assignor.class_name() == class)
             .map_or_else(|| parse::one_of(item, &choices), Ok)
     });
     let parsed: Vec<Assignor> = parsed.collect::<Result<_, _>>()?;
@@ -268,7 +269,7 @@ fn assignors(text: &str) -> Result<Vec<Assignor>, String> {
 }
 
 impl ConsumerConfig {
-    /// Defaults with these bootstrap servers, `host:port` separated by commas.
+    /// Returns the defaults with these bootstrap servers, `host:port` separated by commas.
     pub fn new(bootstrap_servers: &str) -> Result<Self, ConfigError> {
         Self::from_properties([("bootstrap.servers", bootstrap_servers)])
     }
@@ -297,7 +298,7 @@ impl ConsumerConfig {
         set_in(self, &tables, name, value)
     }
 
-    /// The names of all settings.
+    /// Returns the names of all settings.
     pub fn names() -> Vec<&'static str> {
         let common = client::settings::<Self>()
             .iter()
@@ -306,7 +307,7 @@ impl ConsumerConfig {
         SETTINGS.iter().map(|row| row.name).chain(common).collect()
     }
 
-    /// Checks what depends on more than one setting.
+    /// Checks the rules that involve more than one setting.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.client.validate()?;
         if self.heartbeat_interval_ms >= i64::from(self.session_timeout_ms) {

@@ -117,6 +117,7 @@ fn set_message_timeout(config: &mut ProducerConfig, value: &str) -> Result<(), S
         0 => i32::MAX,
         timeout_ms => timeout_ms,
     };
+
     config.delivery_timeout_ms = timeout_ms.into();
     // In librdkafka the limit also covers the wait for the topic's metadata.
     config.max_block_ms = config.max_block_ms.min(timeout_ms as u64);

@@ -141,10 +141,12 @@ fn set_in<C>(
             reason,
         });
     }
+
     if WITHOUT_EFFECT.contains(&name) || librdkafka::WITHOUT_EFFECT.contains(&name) {
         tracing::warn!(setting = name, "this setting has no effect");
         return Ok(());
     }
+
     // A setting of another client is no typing error, and a similar name may mean something else.
     let is_of_other_client = [ProducerConfig::names(), ConsumerConfig::names()]
         .concat()
@@ -156,7 +158,8 @@ fn set_in<C>(
     })
 }
 
-/// The candidate with the smallest edit distance, if it is near enough to be a typing error.
+/// Returns the candidate with the smallest edit distance, if it is near enough to be a typing
+/// error.
 fn nearest(name: &str, candidates: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     candidates
         .map(|candidate| (edit_distance(name, candidate), candidate))
@@ -165,6 +168,7 @@ fn nearest(name: &str, candidates: impl Iterator<Item = &'static str>) -> Option
         .map(|(_, candidate)| candidate)
 }
 
+/// Returns the Levenshtein distance, computed row by row.
 fn edit_distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {

@@ -17,7 +17,7 @@ pub enum Acks {
 }
 
 impl Acks {
-    /// The value on the wire.
+    /// Returns the value on the wire.
     pub fn code(self) -> i16 {
         match self {
             Self::None => 0,
@@ -208,7 +208,7 @@ fn gzip_level(text: &str) -> Result<i32, String> {
 }
 
 impl ProducerConfig {
-    /// Defaults with these bootstrap servers, `host:port` separated by commas.
+    /// Returns the defaults with these bootstrap servers, `host:port` separated by commas.
     pub fn new(bootstrap_servers: &str) -> Result<Self, ConfigError> {
         Self::from_properties([("bootstrap.servers", bootstrap_servers)])
     }
@@ -237,7 +237,7 @@ impl ProducerConfig {
         set_in(self, &tables, name, value)
     }
 
-    /// The names of all settings.
+    /// Returns the names of all settings.
     pub fn names() -> Vec<&'static str> {
         let common = client::settings::<Self>()
             .iter()
@@ -246,7 +246,7 @@ impl ProducerConfig {
         SETTINGS.iter().map(|row| row.name).chain(common).collect()
     }
 
-    /// The codec with its level.
+    /// Returns the codec with its level.
     pub fn codec(&self) -> Codec {
         let level = match self.compression {
             Compression::None | Compression::Snappy => None,
@@ -258,16 +258,17 @@ impl ProducerConfig {
         level.map_or(codec, |level| codec.with_level(level))
     }
 
-    /// Whether batches carry producer id and sequence: on by default, off where another setting
-    /// rules it out and it was not asked for.
+    /// Returns whether batches carry a producer id and a sequence. That is the default, unless
+    /// another setting rules it out and it was not asked for.
     pub fn idempotent(&self) -> bool {
         self.enable_idempotence
             .unwrap_or(self.against_idempotence().is_none())
     }
 
-    /// Checks what depends on more than one setting.
+    /// Checks the rules that involve more than one setting.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.client.validate()?;
+
         if let (Some(true), Some(conflict)) = (self.enable_idempotence, self.against_idempotence())
         {
             return Err(conflict);
@@ -279,6 +280,7 @@ impl ProducerConfig {
                 reason: "transactions need idempotence",
             }));
         }
+
         let least_ms = self
             .linger_ms
             .saturating_add(self.client.request_timeout_ms as i64);
@@ -300,6 +302,7 @@ impl ProducerConfig {
                 reason,
             })
         };
+
         if self.acks != Acks::All {
             return conflict("acks", "idempotence needs acks=all");
         }

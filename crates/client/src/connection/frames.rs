@@ -47,7 +47,7 @@ impl LargeFrame {
         }
     }
 
-    /// Room for what is missing, at most as much again as has arrived.
+    /// Returns room for the missing bytes, but for no more than have already arrived, or one chunk.
     fn spare(&mut self) -> &mut [u8] {
         let affordable = (self.filled * 2).max(CHUNK_BYTES);
         let end = self.size.min(affordable);
@@ -64,7 +64,7 @@ impl FrameReader {
         self.recycled = buffer;
     }
 
-    /// Where the next received bytes go. Never empty.
+    /// Returns the room for the next received bytes. It is never empty.
     pub(super) fn spare(&mut self) -> &mut [u8] {
         match &mut self.large {
             Some(large) => large.spare(),
@@ -77,7 +77,7 @@ impl FrameReader {
         }
     }
 
-    /// The first `count` bytes of [`FrameReader::spare`] were received.
+    /// Notes that the first `count` bytes of [`FrameReader::spare`] were received.
     pub(super) fn filled(&mut self, count: usize) {
         match &mut self.large {
             Some(large) => large.filled += count,
@@ -85,7 +85,8 @@ impl FrameReader {
         }
     }
 
-    /// The next complete frame, without its prefix. Call until it gives none before filling more.
+    /// Returns the next complete frame, without its prefix. Call it until it gives none before
+    /// filling more.
     pub(super) fn next_frame(&mut self) -> Result<Option<Vec<u8>>, FrameError> {
         if self
             .large
@@ -97,6 +98,7 @@ impl FrameReader {
         if self.large.is_some() {
             return Ok(None);
         }
+
         let pending = &self.chunk[self.start..self.end];
         let Some((prefix, rest)) = pending.split_first_chunk::<PREFIX_BYTES>() else {
             self.compact();
@@ -110,6 +112,7 @@ impl FrameReader {
                 max: FRAME_BYTES_MAX,
             });
         }
+
         let recycled = std::mem::take(&mut self.recycled);
         if let Some(frame) = rest.get(..size) {
             let frame = frame.to_vec();
@@ -117,7 +120,8 @@ impl FrameReader {
             return Ok(Some(frame));
         }
         self.large = Some(LargeFrame::new(size, rest, recycled));
-        (self.start, self.end) = (0, 0);
+        self.start = 0;
+        self.end = 0;
         Ok(None)
     }
 

@@ -39,11 +39,12 @@ pub(crate) const QUEUE_MAX: usize = 64;
 /// A handle; clones share the connection, which ends with the last of them.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
-    inner: Arc<Inner>,
+    inner: Arc<ConnectionShared>,
 }
 
+/// The parts that all handles of a connection share.
 #[derive(Debug)]
-struct Inner {
+struct ConnectionShared {
     broker: BrokerName,
     versions: Versions,
     client_id: String,
@@ -55,7 +56,7 @@ struct Inner {
     task: Arc<TaskGuard>,
 }
 
-/// Ends the connection's task with the last handle: nobody could take an answer any more.
+/// Ends the connection's task with the last handle, since no caller is left to take an answer.
 #[derive(Debug)]
 struct TaskGuard(tokio::task::AbortHandle);
 
@@ -98,6 +99,7 @@ impl Connection {
             troubles.failed(&broker, began, error.clone().into());
             error
         };
+
         let timeout = Duration::from_millis(config.connection_setup_timeout_ms);
         let security = security.get(&config.security).await;
         let security = security.map_err(|error| {
@@ -107,6 +109,7 @@ impl Connection {
                 None,
             ))
         })?;
+
         let dialled = Link::dial(
             network,
             &broker.host,
@@ -117,12 +120,13 @@ impl Connection {
         )
         .await;
         let link = dialled.map_err(|error| failed(not_opened(&broker, error)))?;
+
         let versions = link.versions().clone();
         let (requests, receiver) = mpsc::channel(QUEUE_MAX);
         let idle_max = Duration::from_millis(config.connections_max_idle_ms);
         let task = tokio::spawn(task::run(link, receiver, idle_max, timeout)).abort_handle();
         let task = Arc::new(TaskGuard(task));
-        let inner = Inner {
+        let inner = ConnectionShared {
             broker,
             versions,
             client_id: config.client_id.clone(),
@@ -138,23 +142,23 @@ impl Connection {
         })
     }
 
-    /// Whom it leads to.
+    /// Returns the broker at the other end.
     pub(crate) fn broker(&self) -> &BrokerName {
         &self.inner.broker
     }
 
-    /// The features that the broker supports and the cluster has, asked for anew.
+    /// Asks again for the features that the broker supports and the cluster has.
     pub(crate) async fn features(&self) -> Result<Features, RequestError> {
         let response = self.call(&peer::api_versions_request()).await?;
         Ok(Versions::from_response(&response).features().clone())
     }
 
-    /// Whether it is of no more use.
+    /// Returns whether the connection has ended or was given up.
     pub(crate) fn is_closed(&self) -> bool {
         self.inner.is_given_up.load(Ordering::Relaxed) || self.inner.requests.is_closed()
     }
 
-    /// The newest version of a request that both sides speak.
+    /// Returns the newest version of a request that both sides speak.
     pub(crate) fn version_of(&self, api: ApiKey) -> Result<i16, RequestError> {
         let broker = || self.broker().clone();
         self.inner
@@ -175,7 +179,7 @@ impl Connection {
         self.call_version(request, version).await
     }
 
-    /// The same in a given version.
+    /// Sends a request in a given version, and waits for its response.
     pub(crate) async fn call_version<R: Request>(
         &self,
         request: &R,
@@ -189,7 +193,7 @@ impl Connection {
         Ok(response.decode::<R>()?.into_static())
     }
 
-    /// Queues a request. It is on its way when this returns, behind all that were queued before.
+    /// Queues a request. When this returns, it is in line behind all that were queued before.
     pub(crate) async fn enqueue<R: Request>(
         &self,
         request: &R,
@@ -248,6 +252,7 @@ impl Connection {
             reply,
             expects_response: response_within.is_some(),
         };
+
         let sent = self.inner.requests.send(outgoing).await;
         sent.map_err(|_| RequestError::Disconnected {
             broker: self.broker().clone(),
@@ -283,9 +288,10 @@ impl Pending {
             mut answer,
         } = self;
         let broker = connection.broker().clone();
-        let Inner {
+        let ConnectionShared {
             throttle, troubles, ..
         } = &*connection.inner;
+
         let mut answered = tokio::time::timeout_at(deadline, &mut answer).await;
         while answered.is_err()
             && let Some(later) = throttle.postpone(deadline, timeout)
@@ -293,6 +299,7 @@ impl Pending {
             deadline = later;
             answered = tokio::time::timeout_at(deadline, &mut answer).await;
         }
+
         let (error, began) = match answered {
             Ok(Ok(bytes)) => {
                 throttle.note(api, version, &bytes, Instant::now());
@@ -305,7 +312,7 @@ impl Pending {
             }
             Ok(Err(_)) => {
                 connection.inner.is_given_up.store(true, Ordering::Relaxed);
-                // A long poll was no failure while it waited.
+                // The failure dates from now, since a long poll was healthy while it waited.
                 (RequestError::Disconnected { broker, api }, Instant::now())
             }
             Err(_) => {
@@ -327,22 +334,22 @@ impl Pending {
 }
 
 impl Response {
-    /// The version it was asked for in.
+    /// Returns the version of the request.
     pub(crate) fn version(&self) -> i16 {
         self.version
     }
 
-    /// Who has answered.
+    /// Returns the broker that has answered.
     pub(crate) fn broker(&self) -> &BrokerName {
         &self.broker
     }
 
-    /// The bytes, header included.
+    /// Returns the bytes, header included.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The same, as their buffer.
+    /// Returns the buffer of those bytes.
     pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
@@ -357,7 +364,7 @@ impl Response {
     }
 }
 
-/// What an error of the dialler means to a client.
+/// Converts an error of the dialler into the client's.
 fn not_opened(broker: &BrokerName, error: PeerError) -> ConnectError {
     let broker = broker.clone();
     match error {

@@ -26,6 +26,7 @@ impl SecurityCache {
         {
             return Ok(LinkSecurity::default());
         }
+
         let mut cached = self.0.lock().await;
         let settings = settings.clone();
         let before = cached.clone();

@@ -1,8 +1,9 @@
 //! The task of one connection: requests out in order, responses matched to them.
 //!
-//! Kafka answers the requests of a connection in the order in which they came, so the requests on their way
-//! are a queue and a response belongs to its front. A response out of that order means that one side has lost
-//! count, and the connection ends. Waiting requests then fail, because their senders are dropped.
+//! Kafka answers the requests of a connection in the order in which they came, so the in-flight
+//! requests are a queue and a response belongs to its front. A response out of that order means
+//! that one side has lost count, and the connection ends. Waiting requests then fail, because their
+//! senders are dropped.
 //!
 //! When the SASL session is due for renewal, the next request waits until those in flight are answered and
 //! the login is done.
@@ -18,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::frames::FrameReader;
 use super::request_frame::RequestFrame;
 
-/// A request on its way. `frame` is complete but for the correlation id.
+/// A queued request. `frame` is complete except for the correlation id.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) frame: RequestFrame,
@@ -29,7 +30,7 @@ pub(super) struct Outgoing {
     pub(super) expects_response: bool,
 }
 
-/// Requests on their way at once. What is sent on top waits in the channel.
+/// The most requests in flight at once. Further ones wait in the channel.
 const IN_FLIGHT_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -40,7 +41,7 @@ struct InFlight {
 
 /// Why the task stops polling its connection.
 enum Pause {
-    /// Nobody can queue another request.
+    /// All handles are gone, so no request can follow.
     Unused,
     LoginDue,
 }
@@ -52,14 +53,15 @@ struct Task {
     written: usize,
     /// Whether `writing` waits for a new login.
     awaits_login: bool,
-    /// Of the request that was begun last.
+    /// The correlation id of the request that was begun last.
     correlation_id: i32,
     in_flight: VecDeque<InFlight>,
     reader: FrameReader,
+    /// Whether a request was begun or answered in this idle period.
     busy: bool,
 }
 
-/// Serves a connection until it stays unused for too long or fails. Whoever holds its handles aborts it.
+/// Serves a connection until it stays unused for too long or fails. Its last handle aborts it.
 pub(super) async fn run(
     link: Link,
     requests: mpsc::Receiver<Outgoing>,
@@ -77,6 +79,7 @@ pub(super) async fn run(
         reader: FrameReader::default(),
         busy: false,
     };
+
     loop {
         task.busy = false;
         let ended = tokio::time::timeout(idle_max, std::future::poll_fn(|cx| task.poll(cx))).await;
@@ -104,7 +107,7 @@ impl Task {
         self.poll_read(cx)
     }
 
-    /// Writes what is queued. Ends when nobody can queue more.
+    /// Writes the queued requests. It is ready when all handles are gone or a login is due.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pause>> {
         loop {
             if self.writing.is_none() {
@@ -116,6 +119,7 @@ impl Task {
                     None => return Poll::Ready(Ok(Pause::Unused)),
                 }
             }
+
             if self.awaits_login {
                 return if self.in_flight.is_empty() {
                     Poll::Ready(Ok(Pause::LoginDue))
@@ -123,6 +127,7 @@ impl Task {
                     Poll::Pending
                 };
             }
+
             if let Some(request) = &self.writing {
                 let more = !self.requests.is_empty();
                 let stream = self.link.stream();
@@ -143,7 +148,9 @@ impl Task {
     fn begin(&mut self, mut request: Outgoing) {
         self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
         request.frame.set_correlation_id(self.correlation_id);
-        (self.writing, self.written, self.busy) = (Some(request), 0, true);
+        self.writing = Some(request);
+        self.written = 0;
+        self.busy = true;
         self.awaits_login = self.link.is_login_due();
     }
 
@@ -158,7 +165,7 @@ impl Task {
                 reply: request.reply,
             });
         } else {
-            // Nobody waiting any more is fine.
+            // The caller may have stopped waiting.
             let _ = request.reply.send(Vec::new());
         }
     }
@@ -170,10 +177,13 @@ impl Task {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
             self.reader.filled(count);
+
             let was_held = self.in_flight.len() >= IN_FLIGHT_MAX || self.awaits_login;
             while let Some(frame) = self.reader.next_frame().map_err(io::Error::other)? {
                 self.answer(frame)?;
             }
+            // `poll_write` has stopped without registering a waker, and the answers may let it
+            // continue.
             if was_held && let Poll::Ready(ended) = self.poll_write(cx) {
                 return Poll::Ready(ended);
             }
@@ -185,7 +195,7 @@ impl Task {
         match self.in_flight.pop_front() {
             Some(request) if id == Some(request.correlation_id) => {
                 self.busy = true;
-                // Nobody waiting any more is fine: the caller has run out of patience.
+                // The caller may have timed out and stopped waiting.
                 let _ = request.reply.send(frame);
                 Ok(())
             }

@@ -36,7 +36,8 @@ impl Throttle {
     }
 }
 
-/// `None` for the APIs that only `request_percentage` throttles, which is for a second at most.
+/// Returns a response's throttle time. `None` for the APIs that only `request_percentage`
+/// throttles, which is for a second at most.
 fn throttle_time_ms(api: ApiKey, version: i16, response: &[u8]) -> Option<i32> {
     match api {
         ApiKey::Produce => Some(
@@ -50,6 +51,8 @@ fn throttle_time_ms(api: ApiKey, version: i16, response: &[u8]) -> Option<i32> {
         | ApiKey::CreateTopics
         | ApiKey::CreatePartitions
         | ApiKey::DeleteTopics => {
+            // In these responses the throttle time is the first field, so the rest need not be
+            // decoded.
             let mut reader = Reader::new(response);
             header::decode_response(&mut reader, api, version)
                 .and_then(|_| reader.i32())

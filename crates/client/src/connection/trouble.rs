@@ -58,6 +58,7 @@ impl Troubles {
         troubles
             .retain(|_, trouble| began.saturating_duration_since(trouble.last_at) < REPEAT_AFTER);
         self.has_any.store(true, Ordering::Relaxed);
+
         let first = || Trouble {
             since: began,
             last_at: now,
@@ -67,7 +68,9 @@ impl Troubles {
         let trouble = troubles
             .entry((Arc::clone(&broker.host), broker.port))
             .or_insert_with(first);
-        (trouble.last_at, trouble.last) = (now, error);
+        trouble.last_at = now;
+        trouble.last = error;
+
         let lasted = now - trouble.since;
         if lasted < WARN_AFTER || trouble.warned_at.is_some_and(|at| now - at < REPEAT_AFTER) {
             return None;

@@ -17,8 +17,9 @@ pub(crate) struct AbortedTransaction {
 /// Follows the aborted transactions through the batches of one partition in one answer.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedFilter {
-    /// By first offset, the last one first.
+    /// The transactions that have not begun yet, sorted so that the earliest is popped first.
     coming: Vec<AbortedTransaction>,
+    /// The producers whose aborted transaction has begun and has not reached its marker.
     active: BTreeSet<i64>,
 }
 
@@ -31,7 +32,8 @@ impl AbortedFilter {
         }
     }
 
-    /// Whether the next batch is void. Batches are given in order, control batches too.
+    /// Returns whether the batch belongs to an aborted transaction. Call it for all batches in
+    /// order, also for control batches.
     pub(crate) fn is_aborted(&mut self, batch: &Batch<'_>) -> bool {
         let header = batch.header();
         while let Some(transaction) = self
@@ -40,6 +42,7 @@ impl AbortedFilter {
         {
             self.active.insert(transaction.producer_id);
         }
+
         if header.attributes.is_control() {
             if is_abort_marker(batch) {
                 self.active.remove(&header.producer_id);
@@ -60,6 +63,7 @@ fn is_abort_marker(batch: &Batch<'_>) -> bool {
     let Ok(body) = batch.decompress(limits) else {
         return false;
     };
+
     let first = RecordIter::new(batch.header(), &body).next();
     let key = first.and_then(Result::ok).and_then(|record| record.key);
     key.is_some_and(|key| key.get(2..4) == Some(&[0, 0]))

@@ -9,8 +9,9 @@ use super::{CommitError, Consumer};
 use crate::close_error::CloseError;
 
 impl Consumer {
-    /// Commits if `enable.auto.commit` is on, leaves the group and ends the consumer. Without a broker that takes
-    /// `default.api.timeout.ms`; [`Consumer::close_within`] has a limit of its own.
+    /// Commits if `enable.auto.commit` is on, leaves the group and ends the consumer. If no broker
+    /// answers, that takes `default.api.timeout.ms`; [`Consumer::close_within`] has a limit of its
+    /// own.
     ///
     /// ```
     /// # use klamm_client::*;
@@ -61,11 +62,13 @@ impl Consumer {
                 )),
             };
         }
-        if timeout(patience.saturating_sub(began.elapsed()), self.end_driver())
-            .await
-            .is_err()
+
+        let remaining = patience.saturating_sub(began.elapsed());
+        let ended = timeout(remaining, self.end_driver()).await;
+        if ended.is_err()
+            && let Some(driver) = &self.driver
         {
-            self.driver.iter().for_each(tokio::task::JoinHandle::abort);
+            driver.abort();
         }
         committed
     }
@@ -78,7 +81,7 @@ impl Consumer {
         self.shared.is_closing.store(true, Ordering::Release);
         self.shared.wake.notify_one();
         if let Some(driver) = &mut self.driver {
-            // It ends by itself; that it might have panicked is no news to the caller.
+            // The driver ends by itself. The caller can do nothing about a panic in it.
             let _ = driver.await;
         }
     }

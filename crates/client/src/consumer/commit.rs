@@ -6,7 +6,7 @@ use std::time::Duration;
 use klamm_protocol::ErrorCode;
 use tokio::time::Instant;
 
-use super::{Shared, State};
+use super::{ConsumerShared, ConsumerState};
 use crate::cluster::Cluster;
 use crate::group::offsets::{self, Answers, Commit, Committer, Fetched, GroupOffset, OffsetsError};
 use crate::group::topic_ids::TopicIds;
@@ -18,8 +18,8 @@ pub enum CommitError {
     /// Committing needs a group.
     #[error("committing needs the setting group.id")]
     NoGroup,
-    /// The coordinator refuses: mostly because the group has given the partitions to others. With
-    /// `ILLEGAL_GENERATION` the consumer may have seen that by itself, without asking.
+    /// The coordinator refuses, mostly because the group has given the partitions to other members.
+    /// The consumer may also return `ILLEGAL_GENERATION` by itself, without asking.
     #[error("{}{}", refusal(*code), of(partition))]
     Refused {
         /// The coordinator's answer.
@@ -71,15 +71,18 @@ pub(super) struct CommitCounts {
 /// Which records a commit covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Done {
-    /// All that was delivered: the application says so.
+    /// All delivered records, because the application has asked for the commit.
     Delivered,
-    /// What was delivered before the application asked for more.
+    /// The records that were delivered before the application last asked for more.
     Processed,
 }
 
-/// Commits the positions of what is done with. Commits take turns and each takes its positions when its turn
-/// has come, so that one that is tried again cannot undo another that began later.
-pub(super) async fn commit_positions(shared: &Shared, done: Done) -> Result<(), CommitError> {
+/// Commits the positions behind the records that are done. Commits take turns, and each reads its
+/// positions when its turn has come, so that a retried commit cannot undo a later one.
+pub(super) async fn commit_positions(
+    shared: &ConsumerShared,
+    done: Done,
+) -> Result<(), CommitError> {
     let _turn = shared.committing.lock().await;
     let (offsets, read_from, committer) = {
         let mut state = shared.state.lock();
@@ -91,26 +94,23 @@ pub(super) async fn commit_positions(shared: &Shared, done: Done) -> Result<(), 
         let read_from = state.positions.topics_of_positions(&offsets);
         (offsets, read_from, state.committer.clone())
     };
-    // A position in a former topic is worth nothing. The partition moves to the new topic with its next fetch.
-    for partition in commit(
-        shared,
-        Commit {
-            offsets: &offsets,
-            read_from: &read_from,
-        },
-        &committer,
-    )
-    .await?
-    .keys()
-    {
+
+    let positions = Commit {
+        offsets: &offsets,
+        read_from: &read_from,
+    };
+    let replaced = commit(shared, positions, &committer).await?;
+    // A position in a former topic is useless. The partition moves to the new topic with its next
+    // fetch.
+    for partition in replaced.keys() {
         tracing::warn!(%partition, "the topic was deleted and created again; not committing the former one's offset");
     }
     Ok(())
 }
 
-/// Commits these offsets when the commits before are done.
+/// Commits these offsets when the earlier commits are done.
 pub(super) async fn commit_offsets(
-    shared: &Shared,
+    shared: &ConsumerShared,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,
 ) -> Result<(), CommitError> {
     let _turn = shared.committing.lock().await;
@@ -122,6 +122,7 @@ pub(super) async fn commit_offsets(
             state.committer.clone(),
         )
     };
+
     let replaced = commit(
         shared,
         Commit {
@@ -145,7 +146,7 @@ pub(super) async fn commit_offsets(
 /// - One after a loss of partitions that the application has not seen. It would leave the lost partitions out and
 ///   succeed, and the application would take their records for committed.
 fn check_membership(
-    state: &State,
+    state: &ConsumerState,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,
 ) -> Result<(), CommitError> {
     let lacks_generation = !offsets.is_empty() && state.committer.generation < 0;
@@ -161,7 +162,7 @@ fn check_membership(
 /// Commits offsets unless there are none, and counts the outcome. Returns the partitions that were left out, since
 /// their topics were created again.
 async fn commit(
-    shared: &Shared,
+    shared: &ConsumerShared,
     commit: Commit<'_>,
     committer: &Committer,
 ) -> Result<TopicIds, CommitError> {
@@ -173,6 +174,7 @@ async fn commit(
     if commit.offsets.is_empty() {
         return Ok(TopicIds::new());
     }
+
     let began = Instant::now();
     let result = commit_with_retries(shared, group, commit, committer).await;
     let counts = &mut shared.state.lock().commits;
@@ -185,11 +187,11 @@ async fn commit(
     result
 }
 
-/// Commits offsets, looking the coordinator up again as long as answers say that it is worth it. All attempts
-/// are in the name of the generation in which the first was made: in a later one the partitions may be
-/// another member's. Once the partitions are lost there is no further attempt.
+/// Commits offsets, and retries after retriable errors. All attempts use the generation of the
+/// first, since in a later one the partitions may be another member's. Once the partitions are lost
+/// there is no further attempt.
 async fn commit_with_retries(
-    shared: &Shared,
+    shared: &ConsumerShared,
     group: &str,
     commit: Commit<'_>,
     committer: &Committer,
@@ -207,24 +209,28 @@ async fn commit_with_retries(
             },
         )
         .await?;
+
     let mut state = shared.state.lock();
     for (partition, code) in &codes {
-        if let (false, Some(offset)) = (code.is_error(), commit.offsets.get(partition)) {
+        if !code.is_error()
+            && let Some(offset) = commit.offsets.get(partition)
+        {
             state.positions.note_committed(partition, offset.offset);
         }
     }
-    let refused = codes.into_iter().find(|(_, code)| code.is_error());
-    refused.map_or(Ok(replaced), |(partition, code)| {
-        Err(CommitError::Refused {
+
+    match codes.into_iter().find(|(_, code)| code.is_error()) {
+        Some((partition, code)) => Err(CommitError::Refused {
             code,
             partition: Some(partition),
-        })
-    })
+        }),
+        None => Ok(replaced),
+    }
 }
 
 /// Fetches committed offsets from the coordinator, in the member's name where the protocol has epochs.
 pub(super) async fn committed(
-    shared: &Shared,
+    shared: &ConsumerShared,
     group: &str,
     partitions: &[TopicPartition],
 ) -> Result<Fetched, OffsetsError> {
@@ -235,6 +241,7 @@ pub(super) async fn committed(
     };
     let has_epochs = shared.config.group_protocol == GroupProtocol::Consumer;
     let cluster = &shared.cluster;
+
     cluster
         .retrying(cluster.api_deadline(), is_retriable, || async {
             let committer = shared.state.lock().committer.clone();

@@ -1,8 +1,8 @@
 //! The task behind a consumer: looks up where to start, fetches ahead, keeps the group membership.
 //!
-//! Each round looks at the shared state, starts what is due as background steps, and waits for one of them to
-//! end, for the application, or for the time something becomes due. At most one fetch per broker is on its
-//! way.
+//! Each round reads the shared state and starts the background steps that are due. It then waits
+//! for a step to end, for the application, or for the next deadline. At most one fetch per broker
+//! is in flight.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::group_driver::{GroupDriver, GroupEvent};
 use super::positions::{CommittedLookup, EndCheck, Fetchable, Lookup};
 use super::read_replicas::ReadReplicas;
 use super::unknown_topics::UnknownTopics;
-use super::{ConsumeError, Shared, ends, pattern};
+use super::{ConsumeError, ConsumerShared, ends, pattern};
 use crate::admin::{ListedOffset, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Metadata, NamedLeader, Topics};
@@ -31,7 +31,7 @@ use crate::{Admin, AdminError, RequestError, TopicPartition};
 
 /// The longest wait of a fetch while partitions are about to be resumed.
 const BRIEF_POLL_MS: i32 = 20;
-/// A partition that has had no leader for so long is warned of, and then at the second interval.
+/// A partition that has had no leader for this long is warned of, and again after each interval.
 const LEADERLESS_WARN_AFTER_MS: i64 = 5_000;
 const LEADERLESS_WARN_INTERVAL_MS: i64 = 60_000;
 
@@ -84,7 +84,7 @@ impl Node {
 
 struct Driver {
     checker: Checker,
-    shared: Arc<Shared>,
+    shared: Arc<ConsumerShared>,
     events: JoinSet<Event>,
     requests: InFlight<Event>,
     nodes: BTreeMap<i32, Node>,
@@ -102,12 +102,13 @@ struct Driver {
     wants_refresh: bool,
     is_refreshing: bool,
     refresh_not_before_ms: i64,
-    /// When all its topics were last looked up. Other answers in the cluster's metadata may not cover them.
+    /// When all the consumer's topics were last looked up. Other answers in the cluster's metadata
+    /// may not cover them.
     refreshed_at_ms: i64,
 }
 
 /// Tells the readers when the task ends in any way, also with its runtime.
-struct Ending(Arc<Shared>);
+struct Ending(Arc<ConsumerShared>);
 
 impl Drop for Ending {
     fn drop(&mut self) {
@@ -117,7 +118,7 @@ impl Drop for Ending {
 }
 
 /// Runs until the consumer is closed; leaves the group then.
-pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> {
+pub(super) fn run(shared: Arc<ConsumerShared>) -> impl Future<Output = ()> {
     // Made outside of the future, which may be dropped before its first poll.
     let ending = Ending(Arc::clone(&shared));
     async move {
@@ -126,12 +127,13 @@ pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> {
     }
 }
 
-async fn drive(shared: Arc<Shared>) {
+async fn drive(shared: Arc<ConsumerShared>) {
     if shared.config.client.rack().is_some() && !shared.config.may_read_followers() {
         tracing::warn!(
             "client.rack has no effect with enable.partition.eof, unless enable.follower.eof is set"
         );
     }
+
     let group = shared
         .config
         .group_id
@@ -155,12 +157,14 @@ async fn drive(shared: Arc<Shared>) {
         refresh_not_before_ms: 0,
         refreshed_at_ms: 0,
     };
+
     while !driver.shared.is_closing.load(Ordering::Acquire) {
         let now = now_ms();
         let wake_at = driver.act(now);
         driver.wait(wake_at, now).await;
         driver.check_invariants();
     }
+
     // Nothing polls the fetches from here on, and one that is dialling holds locks that leaving may need.
     drop(driver.requests);
     if let Some(group) = &driver.group {
@@ -178,7 +182,7 @@ impl Driver {
         });
     }
 
-    /// Starts what is due. Says when to look again.
+    /// Starts the steps that are due. Returns when to act again.
     fn act(&mut self, now: i64) -> Option<i64> {
         let group_at = match &mut self.group {
             Some(group) => {
@@ -188,11 +192,13 @@ impl Driver {
             }
             None => None,
         };
+
         // The group has acted first, so that new partitions begin their look-ups in this round.
         self.look_up_committed(now);
         self.look_up_offsets(now);
         self.check_ends(now);
         self.fetch(now);
+
         // The refresh comes after the steps that may ask for one.
         self.wants_refresh |= self
             .unknown_topics
@@ -201,6 +207,7 @@ impl Driver {
         let positions_at = self.shared.state.lock().positions.next_ms(now);
         let pattern_at = pattern::act(&self.shared, &mut self.events, now);
         self.warn_of_leaderless(now);
+
         [
             pattern_at,
             group_at,
@@ -214,7 +221,8 @@ impl Driver {
         .min()
     }
 
-    /// Nothing is fetched of a partition that is offline or does not exist, so no request fails for it.
+    /// Warns of an assigned partition that stays without a leader. Such a partition is never
+    /// fetched, so no request fails for it.
     fn warn_of_leaderless(&mut self, now: i64) {
         let metadata = self.shared.cluster.metadata();
         let is_leaderless = |TopicPartition { topic, partition }: &&TopicPartition| {
@@ -233,11 +241,11 @@ impl Driver {
             self.leaderless_warn_at_ms = None;
             return;
         };
-        if now
-            >= *self
-                .leaderless_warn_at_ms
-                .get_or_insert(now + LEADERLESS_WARN_AFTER_MS)
-        {
+
+        let warn_at_ms = *self
+            .leaderless_warn_at_ms
+            .get_or_insert(now + LEADERLESS_WARN_AFTER_MS);
+        if now >= warn_at_ms {
             self.leaderless_warn_at_ms = Some(now + LEADERLESS_WARN_INTERVAL_MS);
             let code = match metadata.partition(&partition.topic, partition.partition) {
                 Some(_) => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -252,7 +260,7 @@ impl Driver {
     async fn wait(&mut self, wake_at: Option<i64>, now: i64) {
         let pause_ms = wake_at.map_or(u64::from(u32::MAX), |at| (at - now).max(0) as u64);
         let shared = Arc::clone(&self.shared);
-        // In this order, and not in a random one: what has happened is handled first, and runs can be
+        // The order is fixed, not random: finished work is handled first, and simulated runs can be
         // repeated.
         tokio::select! {
             biased;
@@ -264,7 +272,11 @@ impl Driver {
                     self.handle(event);
                 }
             }
-            ended = self.requests.ended() => ended.into_iter().for_each(|event| self.handle(event)),
+            ended = self.requests.ended() => {
+                for event in ended {
+                    self.handle(event);
+                }
+            }
             () = shared.wake.notified() => {}
             () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
         }
@@ -287,6 +299,7 @@ impl Driver {
         if asked.is_empty() {
             return;
         }
+
         let shared = Arc::clone(&self.shared);
         self.events.spawn(async move {
             let partitions: Vec<TopicPartition> = asked
@@ -303,6 +316,7 @@ impl Driver {
         if lookups.is_empty() {
             return;
         }
+
         let admin = Admin::over(Arc::clone(&self.shared.cluster));
         let isolation_level = self.shared.config.isolation_level;
         self.events.spawn(async move {
@@ -315,7 +329,8 @@ impl Driver {
         });
     }
 
-    /// Each leader is asked by itself, so one that is silent delays only the ends of its own partitions.
+    /// Asks the leaders to confirm the ends that are due. Each leader gets its own request, so one
+    /// that is silent delays only its own partitions.
     fn check_ends(&mut self, now: i64) {
         let checks = self.shared.state.lock().positions.take_end_checks(now);
         let mut by_leader: BTreeMap<Option<i32>, Vec<EndCheck>> = BTreeMap::new();
@@ -327,6 +342,7 @@ impl Driver {
                 .leader(&check.partition.topic, check.partition.partition);
             by_leader.entry(leader).or_default().push(check);
         }
+
         for (leader, checks) in by_leader {
             let shared = Arc::clone(&self.shared);
             self.events.spawn(async move {
@@ -347,6 +363,7 @@ impl Driver {
         self.wants_refresh |= checks
             .iter()
             .any(|check| !ends.contains_key(&check.partition));
+
         let mut state = self.shared.state.lock();
         for check in checks {
             state.positions.end_checked(
@@ -359,65 +376,75 @@ impl Driver {
         self.shared.ready.notify_waiters();
     }
 
+    /// Starts a fetch from each broker that has partitions to fetch and no fetch in flight.
     fn fetch(&mut self, now: i64) {
         let metadata = self.shared.cluster.metadata();
         self.note_new_topics(&metadata);
         let fetchables = self.shared.state.lock().positions.fetchable(now);
+
         let replicas = &self.read_replicas;
         let source = |partition: &TopicPartition| {
             replicas
                 .of(partition, &metadata, now)
                 .or_else(|| metadata.leader(&partition.topic, partition.partition))
         };
+        // A long poll for a broker's other partitions would delay the next fetch of its full ones.
         let held_up: Vec<i32> = fetchables.full.iter().filter_map(source).collect();
+
         let mut by_node: BTreeMap<i32, Vec<Fetchable>> = BTreeMap::new();
         for fetchable in fetchables.ready {
             let TopicPartition { topic, partition } = &fetchable.partition;
             let topic_id = metadata.topic(topic).map_or(Uuid::ZERO, |known| known.id);
-            if !self
+            let is_in_topic = self
                 .shared
                 .state
                 .lock()
                 .positions
-                .is_in_topic(&fetchable.partition, topic_id)
-            {
+                .is_in_topic(&fetchable.partition, topic_id);
+            if !is_in_topic {
                 if self.former_topic_ids.contains(&topic_id) {
-                    self.wants_refresh = true
-                } else {
-                    self.former_topic_ids
-                        .extend(begin_new_topic(&self.shared, &fetchable))
+                    // The metadata is from a broker that lags behind.
+                    self.wants_refresh = true;
+                } else if let Some(former) = begin_new_topic(&self.shared, &fetchable) {
+                    self.former_topic_ids.insert(former);
                 }
                 continue;
             }
+
             // A deposed leader may not know that it is, and have less than was read already. So a leader whose
             // epoch is below that of the fetched records is not asked (KIP-320).
             let known_epoch = metadata
                 .partition(topic, *partition)
                 .map_or(-1, |known| known.leader_epoch);
-            match source(&fetchable.partition).filter(|_| known_epoch >= fetchable.fetched_epoch) {
-                Some(node) => by_node.entry(node).or_default().push(fetchable),
-                None => self.wants_refresh = true,
+            match source(&fetchable.partition) {
+                Some(node) if known_epoch >= fetchable.fetched_epoch => {
+                    by_node.entry(node).or_default().push(fetchable);
+                }
+                _ => self.wants_refresh = true,
             }
         }
+
         for (node, asked) in by_node {
             let is_fetching = self.nodes.get(&node).is_some_and(|node| node.is_fetching);
             if !is_fetching && !held_up.contains(&node) {
                 self.fetch_from(node, asked, &metadata, now);
             }
         }
+
         // A broker whose partitions are paused or gone must not keep its buffers.
-        let idle = self
-            .nodes
-            .iter_mut()
-            .filter(|(id, node)| !node.is_fetching && !held_up.contains(id));
-        idle.for_each(|(_, node)| node.frames = Default::default());
+        for (id, node) in &mut self.nodes {
+            if !node.is_fetching && !held_up.contains(id) {
+                node.frames = Default::default();
+            }
+        }
     }
 
-    /// What is known of a topic's leaders ends with the topic.
+    /// Forgets the leader epochs of topics that were deleted and created again.
     fn note_new_topics(&mut self, metadata: &Metadata) {
         if std::mem::replace(&mut self.generation, metadata.generation) == metadata.generation {
             return;
         }
+
         let mut state = self.shared.state.lock();
         for (name, id) in &mut self.topic_ids {
             let Some(topic) = metadata.topic(name).filter(|topic| topic.id != *id) else {
@@ -439,6 +466,7 @@ impl Driver {
             }),
             names_rack: config.may_read_followers() && self.read_replicas.are_wanted(now),
         };
+
         // The application may have moved or removed a partition since the lock was last held.
         asked.retain(|fetchable| {
             state
@@ -449,11 +477,13 @@ impl Driver {
         if asked.is_empty() {
             return;
         }
+
         let topics = asked
             .iter()
             .filter_map(|fetchable| metadata.topic(&fetchable.partition.topic));
         self.topic_ids
             .extend(topics.map(|topic| (Arc::clone(&topic.name), topic.id)));
+
         let tells_ends = self.shared.config.enable_partition_eof;
         let wanted = asked
             .iter()
@@ -464,6 +494,7 @@ impl Driver {
                 )
             })
             .collect();
+
         let entry = self.nodes.entry(node).or_default();
         entry.is_fetching = true;
         let session = entry.session.request(wanted);
@@ -484,7 +515,8 @@ impl Driver {
         });
     }
 
-    /// Begins a refresh if one is wanted and due. Says when it will be due if it is not.
+    /// Begins a metadata refresh if one is wanted and due. If it is not due yet, returns when it
+    /// will be.
     fn refresh(&mut self, now: i64) -> Option<i64> {
         if self.is_refreshing {
             return None;
@@ -499,8 +531,11 @@ impl Driver {
         if now < due_at {
             return Some(due_at);
         }
-        (self.wants_refresh, self.is_refreshing) = (false, true);
+
+        self.wants_refresh = false;
+        self.is_refreshing = true;
         self.refresh_not_before_ms = self.retry_at(now);
+
         let state = self.shared.state.lock();
         let assigned = state
             .positions
@@ -513,6 +548,7 @@ impl Driver {
         drop(state);
         topics.sort();
         topics.dedup();
+
         let shared = Arc::clone(&self.shared);
         let auto_create = self.shared.creates_topics();
         self.events.spawn(async move {
@@ -568,9 +604,9 @@ impl Driver {
         let refusals = self.unknown_topics.looked_up(metadata, now);
         // A pattern has only found the topic, and drops it by itself.
         if self.shared.state.lock().pattern.is_none() {
-            refusals
-                .into_iter()
-                .for_each(|refusal| self.report(refusal));
+            for refusal in refusals {
+                self.report(refusal);
+            }
         }
         self.fail_refused_partitions(metadata, now);
     }
@@ -582,6 +618,7 @@ impl Driver {
         if !state.topics.is_empty() {
             return;
         }
+
         for Fetchable {
             partition, version, ..
         } in state.positions.fetchable(now).ready
@@ -620,6 +657,7 @@ impl Driver {
                 source,
             })
         });
+
         let node = self.nodes.entry(id).or_default();
         node.is_fetching = false;
         match read {
@@ -634,6 +672,7 @@ impl Driver {
                     ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR,
                 ]
                 .contains(&answer.code);
+                // The session has been reset, so a full request can follow at once.
                 let at = if is_session_error {
                     now
                 } else {
@@ -655,18 +694,20 @@ impl Driver {
 
     fn fetch_again(&self, asked: &[Fetchable], at: i64) {
         let mut state = self.shared.state.lock();
-        asked.iter().for_each(|fetchable| {
+        for fetchable in asked {
             state
                 .positions
-                .retry(&fetchable.partition, fetchable.version, at)
-        });
+                .retry(&fetchable.partition, fetchable.version, at);
+        }
     }
 
+    /// Hands the answer for each partition that was asked for to the positions.
     fn take_in(&mut self, node: i32, asked: &[Fetchable], answer: FetchAnswer, now: i64) {
         let mut answers: HashMap<TopicPartition, PartitionAnswer> =
             answer.partitions.into_iter().collect();
         for fetchable in asked {
             match answers.remove(&fetchable.partition) {
+                // An incremental answer leaves out the partitions without news.
                 None => {
                     self.shared
                         .state
@@ -685,6 +726,7 @@ impl Driver {
                 Some(PartitionAnswer::Redirected(replica)) => {
                     self.redirected(fetchable, replica, now)
                 }
+                // After any error from a follower, the leader is asked again.
                 Some(_) if self.read_replicas.failed(&fetchable.partition, node, now) => {
                     self.fetch_again(std::slice::from_ref(fetchable), 0);
                 }
@@ -731,6 +773,7 @@ impl Driver {
                 .cluster
                 .note_leader(&partition.topic, partition.partition, id, epoch)
         });
+
         match fetch_failure(code) {
             FetchFailure::Later { .. } if is_moved => {
                 self.fetch_again(std::slice::from_ref(asked), 0)
@@ -786,6 +829,7 @@ impl Driver {
             Err(OffsetsError::Request(error)) => self.shared.note_failure(error),
             _ => {}
         }
+
         let mut state = self.shared.state.lock();
         let stuck = match result {
             Ok(Fetched { offsets, topic_ids }) => {
@@ -795,16 +839,17 @@ impl Driver {
             Err(error) => {
                 tracing::debug!(%error, "committed offsets not fetched");
                 let at = now + self.shared.config.client.retry_backoff_max_ms as i64;
-                asked.iter().for_each(|lookup| {
-                    state.positions.retry(&lookup.partition, lookup.version, at)
-                });
+                for lookup in asked {
+                    state.positions.retry(&lookup.partition, lookup.version, at);
+                }
                 Vec::new()
             }
         };
         drop(state);
-        stuck
-            .into_iter()
-            .for_each(|partition| self.report(ConsumeError::NoOffset { partition }));
+
+        for partition in stuck {
+            self.report(ConsumeError::NoOffset { partition });
+        }
     }
 
     fn listed(
@@ -822,6 +867,7 @@ impl Driver {
             Vec::new()
         });
         let outcomes: HashMap<TopicPartition, _> = outcomes.into_iter().collect();
+
         for lookup in lookups {
             let mut state = self.shared.state.lock();
             match outcomes.get(&lookup.partition) {
@@ -845,7 +891,7 @@ impl Driver {
 
 /// Moves a partition whose topic was created again. Returns the id of the former topic, unless the application has
 /// moved the partition meanwhile.
-fn begin_new_topic(shared: &Shared, fetchable: &Fetchable) -> Option<Uuid> {
+fn begin_new_topic(shared: &ConsumerShared, fetchable: &Fetchable) -> Option<Uuid> {
     let Fetchable {
         partition, offset, ..
     } = fetchable;
@@ -854,6 +900,7 @@ fn begin_new_topic(shared: &Shared, fetchable: &Fetchable) -> Option<Uuid> {
         .lock()
         .positions
         .start_in_new_topic(partition, fetchable.version)?;
+
     tracing::warn!(%partition, "the topic was deleted and created again; giving up offset {offset} of the former one");
     shared.ready.notify_waiters();
     shared.wake.notify_one();

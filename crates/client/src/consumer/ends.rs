@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 
-use super::Shared;
+use super::ConsumerShared;
 use super::positions::EndCheck;
 use crate::admin::{OffsetSpec, list_offsets_request};
 use crate::{RequestError, TopicPartition};
 
 /// Returns the ends that the leader names. A partition that it refuses is left out.
 pub(super) async fn list(
-    shared: &Shared,
+    shared: &ConsumerShared,
     leader: i32,
     checks: &[EndCheck],
 ) -> Result<HashMap<TopicPartition, i64>, RequestError> {
@@ -23,6 +23,7 @@ pub(super) async fn list(
         config.client.request_timeout_ms,
     );
     let response = shared.cluster.broker(leader).await?.call(&request).await?;
+
     let ends = response.topics.iter().flat_map(|topic| {
         let named = topic
             .partitions

@@ -34,10 +34,10 @@ pub(super) struct FetchAnswer {
     pub(super) partitions: Vec<(TopicPartition, PartitionAnswer)>,
 }
 
-/// What an answer says of one partition.
+/// The answer for one partition.
 pub(super) enum PartitionAnswer {
     Data(PartitionData),
-    /// The leader's log is not the one that was read.
+    /// The leader's log diverges from the one that was read.
     Diverged(EpochEnd),
     /// The leader names this replica to fetch from.
     Redirected(i32),
@@ -47,14 +47,14 @@ pub(super) enum PartitionAnswer {
     },
 }
 
-/// What may differ from one fetch to the next, beside the partitions.
+/// The settings that may differ from one fetch to the next, beside the partitions.
 #[derive(Clone, Copy)]
 pub(super) struct FetchOptions {
     pub(super) max_wait_ms: i32,
     pub(super) names_rack: bool,
 }
 
-/// Sends what a session wants and returns the response.
+/// Sends a session's next request and returns the response.
 pub(super) async fn fetch(
     connection: &Connection,
     config: &ConsumerConfig,
@@ -72,6 +72,7 @@ pub(super) async fn fetch(
     } else {
         newest.min(FIRST_VERSION_WITH_IDS - 1)
     };
+
     let timeout =
         connection.timeout() + std::time::Duration::from_millis(config.fetch_max_wait_ms as u64);
     let buffers = Buffers {
@@ -109,6 +110,7 @@ fn request(
             .partitions
             .push(fetch_partition(config, &partition, fetch, version));
     }
+
     let mut forgotten: BTreeMap<(Arc<str>, [u8; 16]), Vec<i32>> = BTreeMap::new();
     for (partition, id) in session.forgotten {
         forgotten
@@ -121,6 +123,7 @@ fn request(
         topic_id: Uuid(id),
         partitions,
     };
+
     let rack = config
         .client
         .rack()
@@ -160,7 +163,7 @@ fn fetch_partition(
     }
 }
 
-/// Reads what a response says of the partitions asked for. Batches stay in its frame.
+/// Reads the answers for the partitions that were asked for. Batches stay in the response's frame.
 pub(super) fn read(
     response: Response,
     asked: &[Fetchable],
@@ -174,6 +177,7 @@ pub(super) fn read(
         .iter()
         .map(|asked| (&asked.partition, asked.offset))
         .collect();
+
     let mut partitions = Vec::new();
     for topic in decoded.responses {
         let by_id = metadata
@@ -196,6 +200,7 @@ pub(super) fn read(
             }
         }
     }
+
     Ok(FetchAnswer {
         frame: Arc::clone(&frame),
         code: decoded.error_code,
@@ -221,6 +226,7 @@ fn partition_answer(
             leader,
         };
     }
+
     let end = &response.diverging_epoch;
     if end.end_offset >= 0 {
         return PartitionAnswer::Diverged(EpochEnd {
@@ -231,6 +237,7 @@ fn partition_answer(
     if response.preferred_read_replica >= 0 && config.client.rack().is_some() {
         return PartitionAnswer::Redirected(response.preferred_read_replica);
     }
+
     let (contents, corrupt) = contents(frame, &response, offset, config);
     let committed_only = config.isolation_level == IsolationLevel::ReadCommitted;
     let end_offset = if committed_only {
@@ -269,6 +276,7 @@ fn contents(
             producer_id: transaction.producer_id,
             first_offset: transaction.first_offset,
         });
+
     let mut filter = AbortedFilter::new(aborted.collect());
     let mut contents = Vec::new();
     // The first batch may begin before the offset asked for, or even end there.
@@ -316,6 +324,7 @@ fn check_offsets(batch: &AnyBatch<'_>, due: Due) -> Result<(), CorruptBatch> {
         // The old formats name the last offset only.
         AnyBatch::Legacy(_) => last_offset,
     };
+
     let is_in_order = base_offset <= last_offset && last_offset < i64::MAX;
     if is_in_order && due.base_offset <= base_offset && due.last_offset <= last_offset {
         return Ok(());
@@ -337,6 +346,7 @@ fn content(frame: &Arc<Vec<u8>>, batch: &AnyBatch<'_>, filter: &mut AbortedFilte
         ),
         AnyBatch::Legacy(_) => (false, -1),
     };
+
     if is_void {
         return Content::Skip {
             next_offset,
@@ -352,34 +362,35 @@ fn content(frame: &Arc<Vec<u8>>, batch: &AnyBatch<'_>, filter: &mut AbortedFilte
     }
 }
 
-/// Whether there is nothing to deliver of a batch.
+/// Returns whether a batch has no records to deliver.
 fn is_void(batch: &Batch<'_>, filter: &mut AbortedFilter) -> bool {
     let header = batch.header();
     filter.is_aborted(batch) || header.attributes.is_control() || header.count == 0
 }
 
-/// Where in the frame a slice of it lies.
+/// Returns the range of the frame that a slice of it covers.
 pub(super) fn range_within(frame: &[u8], slice: &[u8]) -> Range<usize> {
     let start = slice.as_ptr() as usize - frame.as_ptr() as usize;
     start..start + slice.len()
 }
 
-/// What a fetch error of a partition asks for.
+/// The reaction to a partition's fetch error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FetchFailure {
     /// Start over at another offset.
     OutOfRange,
-    /// Again later, after a look at the metadata if so marked.
+    /// Fetch again later. With `refresh`, look up the metadata first.
     Later { refresh: bool },
-    /// The application must know.
+    /// Report the error to the application.
     Fatal,
 }
 
-/// Sorts the errors of a fetch.
+/// Returns the reaction to a fetch error.
 pub(super) fn fetch_failure(code: ErrorCode) -> FetchFailure {
     match code {
         ErrorCode::OFFSET_OUT_OF_RANGE => FetchFailure::OutOfRange,
-        // Retriable for a producer, who sends again; what is damaged in the log stays so.
+        // The code is retriable for a producer, which sends again. A damaged batch in the log stays
+        // damaged.
         ErrorCode::CORRUPT_MESSAGE => FetchFailure::Fatal,
         code if code.is_retriable() => FetchFailure::Later {
             refresh: crate::cluster::asks_for_refresh(code),

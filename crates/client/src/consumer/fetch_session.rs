@@ -4,8 +4,8 @@
 //! changed.
 //!
 //! Invariants:
-//! - `known` is what the broker has remembered, provided it has answered the last request of the session.
-//! - At most one request of a session is on its way.
+//! - `known` is the broker's view of the session, provided it has answered the last request.
+//! - At most one request of a session is in flight.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use klamm_protocol::{ErrorCode, Uuid};
 
 use crate::TopicPartition;
 
-/// What is fetched of a partition.
+/// The fetch parameters of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PartitionFetch {
     pub(super) topic_id: Uuid,
@@ -24,7 +24,7 @@ pub(super) struct PartitionFetch {
     pub(super) start: u64,
 }
 
-/// What the next request of a session must say.
+/// The contents of a session's next request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct SessionFetch {
     pub(super) session_id: i32,
@@ -39,13 +39,13 @@ pub(super) struct SessionFetch {
 #[derive(Debug, Default)]
 pub(super) struct FetchSession {
     id: i32,
-    /// Of the next request: 0 opens a session.
+    /// The epoch of the next request; 0 opens a session.
     epoch: i32,
     known: BTreeMap<TopicPartition, PartitionFetch>,
 }
 
 impl FetchSession {
-    /// The request that makes the session fetch exactly `wanted`.
+    /// Returns the request that makes the session fetch exactly `wanted`.
     pub(super) fn request(
         &mut self,
         wanted: BTreeMap<TopicPartition, PartitionFetch>,
@@ -58,6 +58,7 @@ impl FetchSession {
         }) {
             self.lost();
         }
+
         let is_full = self.epoch == 0;
         let same_id = |partition, fetch: &PartitionFetch| {
             wanted
@@ -71,6 +72,7 @@ impl FetchSession {
         let forgotten = gone
             .map(|(partition, fetch)| (partition.clone(), fetch.topic_id))
             .collect();
+
         let is_changed = |partition: &TopicPartition, fetch: &PartitionFetch| {
             is_full || self.known.get(partition) != Some(fetch)
         };
@@ -80,6 +82,7 @@ impl FetchSession {
         let changed = changed
             .map(|(partition, fetch)| (partition.clone(), *fetch))
             .collect();
+
         self.known = wanted;
         SessionFetch {
             session_id: self.id,
@@ -89,18 +92,20 @@ impl FetchSession {
         }
     }
 
-    /// Takes in the answer's header. False means that the answer holds nothing and a new session must be
-    /// opened.
+    /// Takes in the answer's header. Returns false if the answer holds nothing and a new session
+    /// must be opened.
     pub(super) fn answered(&mut self, code: ErrorCode, session_id: i32) -> bool {
         if code.is_error() {
             self.reset();
             return false;
         }
+
         if session_id == 0 {
             // The broker has no room for a session: the next request is a full one again.
             self.reset();
         } else if self.epoch == 0 {
-            (self.id, self.epoch) = (session_id, 1);
+            self.id = session_id;
+            self.epoch = 1;
         } else {
             self.epoch = if self.epoch == i32::MAX {
                 1
@@ -111,8 +116,8 @@ impl FetchSession {
         true
     }
 
-    /// The request got lost, and with it what the broker may have remembered. An open session is closed by
-    /// the next full request, which names it.
+    /// Notes that a request got no answer, so the broker's view of the session is unknown. The next
+    /// request is a full one, which names the open session and so closes it.
     pub(super) fn lost(&mut self) {
         self.epoch = 0;
         self.known.clear();

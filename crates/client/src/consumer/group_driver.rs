@@ -19,7 +19,10 @@ use super::group::membership::{
     Action, Identity, Join, Joined, Membership, MembershipConfig, Sync,
 };
 use super::positions::StartAt;
-use super::{CommitError, ConsumeError, Event, Revocation, Shared, State, commit, group_heartbeat};
+use super::{
+    CommitError, ConsumeError, ConsumerShared, ConsumerState, Event, Revocation, commit,
+    group_heartbeat,
+};
 use crate::clock::now_ms;
 use crate::cluster::{CoordinatorType, Metadata, Topics};
 use crate::config::{ConsumerConfig, GroupProtocol};
@@ -30,8 +33,10 @@ use crate::{RequestError, TopicPartition};
 /// How often offsets that have not moved are committed again. Those of partitions that were assigned by hand, and
 /// all before Kafka 2.1, expire `offsets.retention.minutes` after their commit, even while the consumer runs.
 const RECOMMIT_INTERVAL_MS: i64 = 60 * 60 * 1000;
+/// Since version 3 a LeaveGroup request has a list of members in place of one member id.
+const FIRST_LEAVE_VERSION_WITH_MEMBERS: i16 = 3;
 
-/// What came of something the membership asked for.
+/// The result of an action that the membership asked for.
 pub(super) enum GroupEvent {
     CoordinatorFound(Result<i32, RequestError>),
     Joined(Result<Joined, RequestError>),
@@ -72,8 +77,8 @@ pub(super) struct GroupDriver {
     losses: u64,
     auto_commit_at_ms: i64,
     recommit_at_ms: i64,
-    /// Where this member leads: the topics of all members, with the numbers of partitions that the assignment
-    /// was made from; none of a topic that was not there.
+    /// If this member is the leader: the topics of all members, with the partition counts that the
+    /// assignment was made from. The count is `None` for a topic that did not exist.
     counts: BTreeMap<String, Option<i32>>,
 }
 
@@ -92,6 +97,7 @@ impl GroupDriver {
                 GroupMember::Consumer(AssignedMembership::new(instance_id, retry_backoff_ms))
             }
         };
+
         Self {
             group: group.to_owned(),
             membership,
@@ -106,21 +112,23 @@ impl GroupDriver {
         }
     }
 
-    /// Starts what is due. Says when to look again.
+    /// Starts the steps that are due. Returns when to act again.
     pub(super) fn act(
         &mut self,
-        shared: &Arc<Shared>,
+        shared: &Arc<ConsumerShared>,
         events: &mut JoinSet<DriverEvent>,
         now: i64,
     ) -> Option<i64> {
         let poll_at = self.check_polling(shared, now);
         self.subscribe(shared);
         let revoke_at = self.go_on_giving_up(shared, events, now);
+
         if now >= self.recommit_at_ms {
             self.recommit_at_ms = now + RECOMMIT_INTERVAL_MS;
             shared.state.lock().positions.forget_commits();
         }
         let commit_at = self.auto_commit(shared, events, now);
+
         // The hold is set before the poll, which may join, and again after it, since its actions may lose partitions.
         self.hold_join(shared);
         for action in self.membership.poll(now) {
@@ -128,15 +136,16 @@ impl GroupDriver {
         }
         self.hold_join(shared);
         self.publish_identity(shared);
+
         [poll_at, revoke_at, commit_at, self.membership.next_ms()]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Tells the membership what to be a member for: nothing while the application is not polling, so that
-    /// others can do the work.
-    fn subscribe(&mut self, shared: &Shared) {
+    /// Passes the subscription to the membership. It is empty while the application is not polling,
+    /// so that other members get the partitions.
+    fn subscribe(&mut self, shared: &ConsumerShared) {
         let mut state = shared.state.lock();
         if std::mem::take(&mut state.has_unsubscribed) {
             self.membership.subscribe(Vec::new());
@@ -148,17 +157,18 @@ impl GroupDriver {
         });
     }
 
-    fn hold_join(&mut self, shared: &Shared) {
+    fn hold_join(&mut self, shared: &ConsumerShared) {
         self.classic(|member| member.hold_join(shared.state.lock().has_unreported_loss()));
     }
 
     /// Notices when the application has not polled for too long.
-    fn check_polling(&mut self, shared: &Shared, now: i64) -> Option<i64> {
+    fn check_polling(&mut self, shared: &ConsumerShared, now: i64) -> Option<i64> {
         let interval_ms = shared.config.max_poll_interval_ms;
         let mut state = shared.state.lock();
         if std::mem::take(&mut state.has_polled_untimed) {
             state.last_poll_ms = now;
         }
+
         let deadline_ms = state.last_poll_ms + i64::from(interval_ms);
         let is_late = !state.is_polling && !state.topics.is_empty() && now >= deadline_ms;
         let was_late = std::mem::replace(&mut state.has_timed_out, is_late);
@@ -167,13 +177,14 @@ impl GroupDriver {
                 after_ms: interval_ms,
             }));
         }
+
         (!state.is_polling && !is_late).then_some(deadline_ms)
     }
 
     fn carry_out(
         &mut self,
         action: Action,
-        shared: &Arc<Shared>,
+        shared: &Arc<ConsumerShared>,
         events: &mut JoinSet<DriverEvent>,
         now: i64,
     ) {
@@ -239,9 +250,15 @@ impl GroupDriver {
     }
 
     /// Offers the partitions to the application for a last commit. Nothing is delivered until it is done.
-    fn begin_giving_up(&mut self, shared: &Shared, partitions: Vec<TopicPartition>, now: i64) {
+    fn begin_giving_up(
+        &mut self,
+        shared: &ConsumerShared,
+        partitions: Vec<TopicPartition>,
+        now: i64,
+    ) {
         self.give_up_deadline_ms = now + i64::from(shared.config.max_poll_interval_ms);
         self.is_committed_before_revocation = false;
+
         let mut state = shared.state.lock();
         state.revocation = Revocation::Announced;
         state
@@ -257,13 +274,14 @@ impl GroupDriver {
     /// commit has ended, so that their next owner starts behind it.
     fn go_on_giving_up(
         &mut self,
-        shared: &Arc<Shared>,
+        shared: &Arc<ConsumerShared>,
         events: &mut JoinSet<DriverEvent>,
         now: i64,
     ) -> Option<i64> {
         if self.giving_up.is_empty() {
             return None;
         }
+
         let revocation = shared.state.lock().revocation;
         let is_late = now >= self.give_up_deadline_ms;
         let auto_commit = shared.config.enable_auto_commit;
@@ -276,6 +294,7 @@ impl GroupDriver {
         {
             self.commit(shared, events, true);
         }
+
         let is_committed = !auto_commit || self.is_committed_before_revocation;
         if is_late || (revocation == Revocation::Done && is_committed) {
             self.finish_giving_up(&mut shared.state.lock());
@@ -286,19 +305,21 @@ impl GroupDriver {
         Some(self.give_up_deadline_ms)
     }
 
-    fn finish_giving_up(&mut self, state: &mut State) {
+    fn finish_giving_up(&mut self, state: &mut ConsumerState) {
         let given_up = std::mem::take(&mut self.giving_up);
         state.remove_group_partitions(&given_up);
         state.revocation = Revocation::None;
     }
 
-    /// All under one lock: a commit that no longer finds the partitions must find that they are lost.
-    fn lose(&mut self, shared: &Shared, mut partitions: Vec<TopicPartition>) {
+    /// Removes lost partitions and queues `Lost`, all under one lock: a commit that no longer finds
+    /// the partitions must find that they are lost.
+    fn lose(&mut self, shared: &ConsumerShared, mut partitions: Vec<TopicPartition>) {
         self.losses += 1;
         let mut state = shared.state.lock();
-        // What the application has given up by itself is no loss.
+        // A partition that the application has given up by itself is no loss.
         partitions.retain(|partition| state.positions.contains(partition));
         self.finish_giving_up(&mut state);
+
         state
             .notices
             .retain(|notice| !matches!(notice, Ok(Event::Revoked(_))));
@@ -312,7 +333,7 @@ impl GroupDriver {
     /// Commits what is processed, every `auto.commit.interval.ms`.
     fn auto_commit(
         &mut self,
-        shared: &Arc<Shared>,
+        shared: &Arc<ConsumerShared>,
         events: &mut JoinSet<DriverEvent>,
         now: i64,
     ) -> Option<i64> {
@@ -328,7 +349,7 @@ impl GroupDriver {
 
     fn commit(
         &mut self,
-        shared: &Arc<Shared>,
+        shared: &Arc<ConsumerShared>,
         events: &mut JoinSet<DriverEvent>,
         before_revocation: bool,
     ) {
@@ -336,6 +357,7 @@ impl GroupDriver {
             self.is_committed_before_revocation |= before_revocation;
             return;
         }
+
         self.is_committing = true;
         let shared = Arc::clone(shared);
         events.spawn(async move {
@@ -365,9 +387,9 @@ impl GroupDriver {
             }
             GroupEvent::Counted(counts) => {
                 self.classic(|member| member.counted(&counts));
-                self.counts
-                    .iter_mut()
-                    .for_each(|(topic, count)| *count = counts.get(topic).copied());
+                for (topic, count) in &mut self.counts {
+                    *count = counts.get(topic).copied();
+                }
             }
             GroupEvent::Synced(Ok((code, assignment))) => {
                 self.classic(|member| member.synced(code, &assignment, now));
@@ -413,7 +435,7 @@ impl GroupDriver {
         }
     }
 
-    /// The topics that the assignment was made for, where this member made it.
+    /// Returns the topics that the assignment was made for, if this member made it.
     pub(super) fn assigned_topics(&self) -> impl Iterator<Item = &String> {
         self.counts.keys()
     }
@@ -434,8 +456,8 @@ impl GroupDriver {
         }
     }
 
-    /// In whose name offsets are committed from now on.
-    fn publish_identity(&self, shared: &Shared) {
+    /// Publishes the identity that offsets are committed with from now on.
+    fn publish_identity(&self, shared: &ConsumerShared) {
         let instance_id = self.membership.instance_id().map(str::to_owned);
         let committer = match self.membership.identity() {
             Some(Identity {
@@ -456,15 +478,16 @@ impl GroupDriver {
         shared.state.lock().committer = committer;
     }
 
-    /// Tells the coordinator that this member goes. A static member does not: it is expected back.
-    pub(super) async fn leave(&self, shared: &Shared) {
+    /// Tells the coordinator that this member leaves. A static member of the classic protocol does
+    /// not, since it is expected back.
+    pub(super) async fn leave(&self, shared: &ConsumerShared) {
         if let Some(member_id) = self.membership.leaving_id() {
             leave(shared, &self.group, member_id).await;
         }
     }
 }
 
-async fn leave(shared: &Shared, group: &str, member_id: &str) {
+async fn leave(shared: &ConsumerShared, group: &str, member_id: &str) {
     let told = match shared.config.group_protocol {
         GroupProtocol::Classic => send_leave(shared, group, member_id).await,
         GroupProtocol::Consumer => group_heartbeat::leave(shared, group, member_id).await,
@@ -474,12 +497,14 @@ async fn leave(shared: &Shared, group: &str, member_id: &str) {
     }
 }
 
-/// The application may have gone over to an assignment of its own before this one came.
-fn assigned(shared: &Shared, partitions: Vec<TopicPartition>) {
+/// Starts newly assigned partitions, unless the application has switched to a manual assignment
+/// meanwhile.
+fn assigned(shared: &ConsumerShared, partitions: Vec<TopicPartition>) {
     let mut state = shared.state.lock();
     if state.topics.is_empty() {
         return;
     }
+
     for partition in &partitions {
         state.positions.start(partition.clone(), StartAt::Committed);
     }
@@ -490,13 +515,14 @@ fn assigned(shared: &Shared, partitions: Vec<TopicPartition>) {
 }
 
 async fn send_join(
-    shared: &Shared,
+    shared: &ConsumerShared,
     group: &str,
     join: Join,
     rebalance_timeout_ms: i32,
 ) -> Result<Joined, RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
+
     let protocols = join
         .protocols
         .iter()
@@ -514,6 +540,7 @@ async fn send_join(
         protocols: protocols.collect(),
         reason: None,
     };
+
     let version = connection.version_of(ApiKey::JoinGroup)?;
     // The coordinator answers when all members have joined, at the latest after the rebalance timeout.
     let patience =
@@ -551,7 +578,7 @@ fn joined(response: JoinGroupResponse<'static>) -> Joined {
     }
 }
 
-async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<String, i32> {
+async fn count_partitions(shared: &ConsumerShared, topics: Vec<String>) -> BTreeMap<String, i32> {
     let names: Vec<Arc<str>> = topics
         .iter()
         .map(|topic| Arc::from(topic.as_str()))
@@ -569,6 +596,7 @@ async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<Stri
         tracing::warn!(%error, "cannot refresh metadata; assigning partitions from the cached metadata");
         shared.cluster.metadata()
     });
+
     let count = |topic: String| {
         let partitions = metadata.topic(&topic)?.partitions.len() as i32;
         Some((topic, partitions))
@@ -577,12 +605,13 @@ async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<Stri
 }
 
 async fn send_sync(
-    shared: &Shared,
+    shared: &ConsumerShared,
     group: &str,
     sync: Sync,
 ) -> Result<(ErrorCode, Vec<u8>), RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
+
     let assignments =
         sync.assignments
             .iter()
@@ -599,18 +628,20 @@ async fn send_sync(
         protocol_name: Some(sync.protocol.into()),
         assignments: assignments.collect(),
     };
+
     let response = connection.call(&request).await?;
     coordinator.answered(response.error_code);
     Ok((response.error_code, response.assignment.into_owned()))
 }
 
 async fn send_heartbeat(
-    shared: &Shared,
+    shared: &ConsumerShared,
     group: &str,
     identity: Identity,
 ) -> Result<ErrorCode, RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
+
     let request = HeartbeatRequest {
         group_id: group.into(),
         generation_id: identity.generation,
@@ -622,11 +653,16 @@ async fn send_heartbeat(
     Ok(code)
 }
 
-async fn send_leave(shared: &Shared, group: &str, member_id: &str) -> Result<(), RequestError> {
+async fn send_leave(
+    shared: &ConsumerShared,
+    group: &str,
+    member_id: &str,
+) -> Result<(), RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
+
     let version = connection.version_of(ApiKey::LeaveGroup)?;
-    let is_batched = version >= 3;
+    let is_batched = version >= FIRST_LEAVE_VERSION_WITH_MEMBERS;
     let member = MemberIdentity {
         member_id: member_id.into(),
         ..MemberIdentity::default()

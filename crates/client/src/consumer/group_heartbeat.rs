@@ -9,20 +9,25 @@ use klamm_protocol::messages::consumer_group_heartbeat_response::Assignment;
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 
-use super::Shared;
+use super::ConsumerShared;
 use super::group::assigned::{Beat, Beaten};
 use crate::cluster::Metadata;
 use crate::{RequestError, TopicPartition};
 
-/// The epoch with which a member leaves for good.
+/// The epoch with which a member leaves permanently.
 const LEAVING_EPOCH: i32 = -1;
 /// The epoch with which a static member leaves for a while.
 const AWAY_EPOCH: i32 = -2;
-/// The last version in which the coordinator names a member that has no name yet.
+/// The last version in which the coordinator gives an id to a member that has none.
 const NAMES_MEMBERS_UNTIL: i16 = 0;
 
-/// Sends a heartbeat. A broker that does not know this protocol has answered all there is to say.
-pub(super) async fn send(shared: &Shared, group: &str, beat: Beat) -> Result<Beaten, RequestError> {
+/// Sends a heartbeat. A broker that does not know this protocol counts as answering
+/// `UNSUPPORTED_VERSION`.
+pub(super) async fn send(
+    shared: &ConsumerShared,
+    group: &str,
+    beat: Beat,
+) -> Result<Beaten, RequestError> {
     match try_send(shared, group, beat).await {
         Err(RequestError::Unsupported { .. }) => Ok(Beaten {
             code: ErrorCode::UNSUPPORTED_VERSION,
@@ -32,7 +37,11 @@ pub(super) async fn send(shared: &Shared, group: &str, beat: Beat) -> Result<Bea
     }
 }
 
-async fn try_send(shared: &Shared, group: &str, beat: Beat) -> Result<Beaten, RequestError> {
+async fn try_send(
+    shared: &ConsumerShared,
+    group: &str,
+    beat: Beat,
+) -> Result<Beaten, RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
     let newest = connection.version_of(ApiKey::ConsumerGroupHeartbeat)?;
@@ -41,6 +50,7 @@ async fn try_send(shared: &Shared, group: &str, beat: Beat) -> Result<Beaten, Re
     } else {
         newest
     };
+
     let request = request(shared, group, &beat);
     let response = connection.call_version(&request, version).await?;
     coordinator.answered(response.error_code);
@@ -48,7 +58,7 @@ async fn try_send(shared: &Shared, group: &str, beat: Beat) -> Result<Beaten, Re
 }
 
 fn request<'b>(
-    shared: &'b Shared,
+    shared: &'b ConsumerShared,
     group: &'b str,
     beat: &'b Beat,
 ) -> ConsumerGroupHeartbeatRequest<'b> {
@@ -79,7 +89,7 @@ fn request<'b>(
     }
 }
 
-/// A topic whose id is not known any more is gone, and so are its partitions.
+/// Groups partitions by topic id. A topic whose id is no longer known is deleted, and is left out.
 fn with_ids(metadata: &Metadata, owned: &[TopicPartition]) -> Vec<TopicPartitions> {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
     for partition in owned {
@@ -100,16 +110,15 @@ fn with_ids(metadata: &Metadata, owned: &[TopicPartition]) -> Vec<TopicPartition
 }
 
 async fn beaten(
-    shared: &Shared,
+    shared: &ConsumerShared,
     response: ConsumerGroupHeartbeatResponse<'static>,
 ) -> Result<Beaten, RequestError> {
-    if let Some(reason) = response
-        .error_message
-        .as_deref()
-        .filter(|_| response.error_code.is_error())
+    if response.error_code.is_error()
+        && let Some(reason) = response.error_message.as_deref()
     {
         tracing::debug!("heartbeat refused: {reason}");
     }
+
     let mut answer = Beaten {
         code: response.error_code,
         member_id: response.member_id.map(Cow::into_owned),
@@ -117,25 +126,28 @@ async fn beaten(
         interval_ms: response.heartbeat_interval_ms.into(),
         assigned: None,
     };
+
     if let Some(assignment) = response.assignment {
         answer.assigned = named(shared, &assignment).await?;
         if answer.assigned.is_none() {
-            // The topic is newer than what is known here. Asked once more, the coordinator says it again.
+            // The topic is newer than the metadata. The retry makes the coordinator repeat the
+            // assignment.
             answer.code = ErrorCode::UNKNOWN_TOPIC_ID;
         }
     }
     Ok(answer)
 }
 
-/// The assigned partitions by name; `None` if a topic cannot be found.
+/// Returns the assigned partitions by name; `None` if a topic cannot be found.
 async fn named(
-    shared: &Shared,
+    shared: &ConsumerShared,
     assignment: &Assignment,
 ) -> Result<Option<Vec<TopicPartition>>, RequestError> {
     let known = names_of(&shared.cluster.metadata(), assignment);
     if known.is_some() {
         return Ok(known);
     }
+
     let topics: Vec<Arc<str>> = shared
         .state
         .lock()
@@ -161,14 +173,15 @@ fn names_of(metadata: &Metadata, assignment: &Assignment) -> Option<Vec<TopicPar
     Some(named)
 }
 
-/// Tells the coordinator that a member goes. A static one is expected back.
+/// Tells the coordinator that a member leaves. A static member is expected back.
 pub(super) async fn leave(
-    shared: &Shared,
+    shared: &ConsumerShared,
     group: &str,
     member_id: &str,
 ) -> Result<(), RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
+
     let instance_id = shared.config.group_instance_id.as_deref();
     let request = ConsumerGroupHeartbeatRequest {
         group_id: group.into(),

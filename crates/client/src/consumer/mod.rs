@@ -65,8 +65,8 @@ pub enum Event {
     Revoked(Vec<TopicPartition>),
     /// These partitions were given to others already, after this consumer was silent for too long.
     Lost(Vec<TopicPartition>),
-    /// Everything there is was delivered (only with `enable.partition.eof`). After a change of the leader
-    /// this waits until the new one knows which records were acknowledged.
+    /// All records of the partition were delivered (only with `enable.partition.eof`). After a
+    /// change of the leader this waits until the new one knows which records were acknowledged.
     EndOfPartition {
         /// The partition.
         partition: TopicPartition,
@@ -105,7 +105,7 @@ pub enum ConsumeError {
         /// The broker's answer.
         code: ErrorCode,
     },
-    /// The group does not take this consumer. It waits for another subscription.
+    /// The group refuses this consumer, which waits for another subscription.
     #[error("group `{group}`: {}", group_refusal(*code))]
     Group {
         /// The group.
@@ -128,7 +128,7 @@ pub enum ConsumeError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Something was to be looked up and could not be.
+    /// A look-up failed.
     #[error(transparent)]
     Request(#[from] RequestError),
 }
@@ -151,7 +151,7 @@ fn partition_or_topic(partition: &TopicPartition) -> String {
     }
 }
 
-/// How far the application is with giving partitions up.
+/// The application's progress with a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Revocation {
     None,
@@ -159,19 +159,20 @@ enum Revocation {
     Announced,
     /// The application has it and may be committing.
     Taken,
-    /// The application has come back.
+    /// The application has polled again.
     Done,
 }
 
-struct State {
+/// The state that the application's calls and the driver change under one lock.
+struct ConsumerState {
     positions: Positions,
     /// See [`Consumer::limit_decompressed_bytes`].
     decompressed_bytes_max: Option<usize>,
-    /// What the group is to be told: the topics subscribed to.
+    /// The subscribed topics; empty with a manual assignment.
     topics: Vec<String>,
     /// The pattern that `topics` follows.
     pattern: Option<Pattern>,
-    /// The group is to be left first: the application has given up what it had from it.
+    /// The consumer must leave the group first, since the application has given up its partitions.
     has_unsubscribed: bool,
     /// Rebalances and errors. They are delivered before any record, so no record precedes its `Assigned`.
     notices: VecDeque<Result<Event, ConsumeError>>,
@@ -194,20 +195,20 @@ struct State {
     polls_briefly: bool,
 }
 
-impl State {
-    /// Takes away what the group gave. False if the application has gone over to an assignment of its own
-    /// meanwhile.
+impl ConsumerState {
+    /// Removes partitions that the group gave. Returns false if the application has switched to a
+    /// manual assignment meanwhile.
     fn remove_group_partitions(&mut self, partitions: &[TopicPartition]) -> bool {
         let is_subscribed = !self.topics.is_empty();
         if is_subscribed {
-            partitions
-                .iter()
-                .for_each(|partition| self.positions.remove(partition));
+            for partition in partitions {
+                self.positions.remove(partition);
+            }
         }
         is_subscribed
     }
 
-    /// Whether partitions are gone that the application still takes for its own.
+    /// Returns whether partitions are gone that the application still takes for its own.
     fn has_unreported_loss(&self) -> bool {
         self.notices.iter().any(|notice| match notice {
             Ok(Event::Lost(_)) => true,
@@ -232,13 +233,15 @@ impl State {
 
     fn remove_all(&mut self) {
         let all: Vec<_> = self.positions.partitions().cloned().collect();
-        all.iter()
-            .for_each(|partition| self.positions.remove(partition));
+        for partition in &all {
+            self.positions.remove(partition);
+        }
     }
 }
 
-struct Shared {
-    state: Mutex<State>,
+/// The parts that a consumer shares with its driver.
+struct ConsumerShared {
+    state: Mutex<ConsumerState>,
     cluster: Arc<Cluster>,
     config: ConsumerConfig,
     /// Held by the commit whose turn it is.
@@ -250,9 +253,10 @@ struct Shared {
     is_closing: AtomicBool,
 }
 
-impl Shared {
-    /// The application asks for more, so it is done with earlier records and with a revocation.
-    fn note_poll(&self, state: &mut State) {
+impl ConsumerShared {
+    /// Notes that the application asks for more, so it is done with earlier records and with a
+    /// revocation.
+    fn note_poll(&self, state: &mut ConsumerState) {
         state.last_poll_ms = now_ms();
         state.positions.note_processed();
         let is_done = state.revocation == Revocation::Taken;
@@ -264,8 +268,8 @@ impl Shared {
         }
     }
 
-    /// Tells the application of an error that retrying will not cure. Every retry has it again, so it is left
-    /// out while an earlier error waits.
+    /// Tells the application of an error that a retry will not fix. Every retry has it again, so it
+    /// is left out while an earlier error waits.
     fn report_lasting(&self, error: ConsumeError) {
         let mut state = self.state.lock();
         if state.notices.iter().all(Result::is_ok) {
@@ -295,12 +299,13 @@ impl Shared {
 
 /// A consumer. Fetches ahead in the background; [`Consumer::next`] hands out what has come.
 pub struct Consumer {
-    shared: Arc<Shared>,
+    shared: Arc<ConsumerShared>,
     driver: Option<JoinHandle<()>>,
 }
 
 impl Consumer {
-    /// A consumer for the cluster that `config` names. Must be called within a tokio runtime.
+    /// Returns a consumer for the cluster that `config` names. Must be called within a tokio
+    /// runtime.
     ///
     /// # Errors
     /// Settings contradict each other, or a file that they name cannot be read.
@@ -324,13 +329,14 @@ impl Consumer {
         network: Arc<dyn Network>,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
+
         let positions = Positions::new(limits(&config));
         let committer = Committer {
             instance_id: config.group_instance_id.clone(),
             ..Committer::none()
         };
-        let shared = Arc::new(Shared {
-            state: Mutex::new(State {
+        let shared = Arc::new(ConsumerShared {
+            state: Mutex::new(ConsumerState {
                 positions,
                 decompressed_bytes_max: None,
                 topics: Vec::new(),
@@ -354,6 +360,7 @@ impl Consumer {
             ready: Notify::new(),
             is_closing: AtomicBool::new(false),
         });
+
         let driver = tokio::spawn(driver::run(Arc::clone(&shared)));
         Ok(Self {
             shared,
@@ -361,8 +368,8 @@ impl Consumer {
         })
     }
 
-    /// Reads these topics as a member of the group: the group says which of their partitions. Takes the place
-    /// of an earlier subscription or assignment. No topics at all are the same as [`Consumer::unsubscribe`].
+    /// Reads these topics as a member of the group, which assigns their partitions. Replaces an
+    /// earlier subscription or assignment. An empty list is the same as [`Consumer::unsubscribe`].
     ///
     /// ```
     /// # use klamm_client::*;
@@ -388,6 +395,7 @@ impl Consumer {
             self.unsubscribe();
             return Ok(());
         }
+
         // librdkafka takes such a name for a regular expression. Here it would silently match nothing.
         if let Some(topic) = topics.iter().find(|topic| topic.starts_with('^')) {
             tracing::warn!(
@@ -398,9 +406,11 @@ impl Consumer {
                 code: ErrorCode::INVALID_TOPIC_EXCEPTION,
             });
         }
+
         let mut state = self.shared.state.lock();
         state.begin_subscription();
-        (state.topics, state.pattern) = (topics, None);
+        state.topics = topics;
+        state.pattern = None;
         drop(state);
         self.shared.wake.notify_one();
         Ok(())
@@ -415,8 +425,8 @@ impl Consumer {
         self.shared.wake.notify_one();
     }
 
-    /// Reads exactly these partitions, without joining a group. Takes the place of an earlier
-    /// assignment or subscription; partitions named again begin again.
+    /// Reads exactly these partitions, without joining a group. Replaces an earlier assignment or
+    /// subscription. A partition that was already assigned also moves to its new start.
     ///
     /// ```
     /// # use klamm_client::*;
@@ -433,6 +443,7 @@ impl Consumer {
         if !has_group && wanted.values().any(|start| *start == StartAt::Committed) {
             return Err(ConsumeError::NoGroup);
         }
+
         let mut state = self.shared.state.lock();
         state.unsubscribe();
         let gone: Vec<_> = state
@@ -441,8 +452,10 @@ impl Consumer {
             .filter(|partition| !wanted.contains_key(partition))
             .cloned()
             .collect();
-        gone.iter()
-            .for_each(|partition| state.positions.remove(partition));
+        for partition in &gone {
+            state.positions.remove(partition);
+        }
+
         for (partition, start) in wanted {
             state.positions.start(partition, start);
         }
@@ -451,7 +464,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Waits for the next event. After an error the consumer goes on with what is not concerned.
+    /// Waits for the next event. After an error the consumer continues with the partitions that the
+    /// error does not concern.
     ///
     /// Cancel safe: nothing is lost when the future is dropped.
     ///
@@ -480,7 +494,7 @@ impl Consumer {
         }
     }
 
-    /// The next event if there is one now.
+    /// Returns the next event if there is one now.
     pub fn try_next(&mut self) -> Option<Result<Event, ConsumeError>> {
         let _polling = self.begin_poll();
         self.take()
@@ -493,6 +507,7 @@ impl Consumer {
         Polling(Arc::clone(&self.shared))
     }
 
+    /// Returns the next notice, or else the next delivery from the buffer.
     fn take(&self) -> Option<Result<Event, ConsumeError>> {
         let mut state = self.shared.state.lock();
         if let Some(notice) = state.notices.pop_front() {
@@ -504,12 +519,14 @@ impl Consumer {
             }
             return Some(notice);
         }
+
         if state.has_ended {
             return Some(Err(self.shared.runtime_ended()));
         }
         if state.revocation != Revocation::None {
             return None;
         }
+
         let delivery = state.positions.next();
         if delivery.is_none() {
             // The position may have passed transaction markers, which no later call would mark as processed
@@ -519,11 +536,13 @@ impl Consumer {
         if state.positions.take_has_work() {
             self.shared.wake.notify_one();
         }
+
         let bytes_max = state.decompressed_bytes_max;
         let delivery = delivery?;
         let version = delivery
             .partition_of_records()
             .and_then(|partition| state.positions.version(partition));
+
         // Decompression is slow, and must not hold up the driver.
         drop(state);
         let mut event = self.deliver(delivery, bytes_max);
@@ -571,7 +590,7 @@ impl Consumer {
         self.shared.state.lock().decompressed_bytes_max = Some(bytes_max);
     }
 
-    /// Goes on reading an assigned partition elsewhere.
+    /// Moves the position of an assigned partition.
     ///
     /// ```
     /// # use klamm_client::*;
@@ -606,7 +625,7 @@ impl Consumer {
         self.set_paused(partitions, true)
     }
 
-    /// Goes on delivering these partitions.
+    /// Resumes delivering these partitions.
     pub fn resume(&self, partitions: &[TopicPartition]) -> Result<(), ConsumeError> {
         self.set_paused(partitions, false)?;
         self.shared.ready.notify_waiters();
@@ -631,7 +650,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// The assigned partitions.
+    /// Returns the assigned partitions.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.shared
             .state
@@ -642,19 +661,20 @@ impl Consumer {
             .collect()
     }
 
-    /// The consumer's group and its place in it, for
-    /// [`Producer::send_offsets_to_transaction`](crate::Producer::send_offsets_to_transaction). `None`
-    /// without a group.
+    /// Returns the consumer's group and its identity in it, for
+    /// [`Producer::send_offsets_to_transaction`](crate::Producer::send_offsets_to_transaction).
+    /// `None` without a group.
     ///
-    /// A consumer that has lost its partitions returns a place that coordinators refuse, until
-    /// [`Consumer::next`] has reported the loss: another member may have processed the same records.
+    /// A consumer that has lost its partitions returns an identity that coordinators refuse, until
+    /// [`Consumer::next`] has reported the loss: another member may have processed the same
+    /// records.
     pub fn group_metadata(&self) -> Option<GroupMetadata> {
-        let group = self.place_in_group()?;
+        let group = self.identity_in_group()?;
         readers::note(&self.shared, &group);
         Some(group)
     }
 
-    fn place_in_group(&self) -> Option<GroupMetadata> {
+    fn identity_in_group(&self) -> Option<GroupMetadata> {
         let group_id = self.shared.config.group_id.clone()?;
         let state = self.shared.state.lock();
         if !state.topics.is_empty()
@@ -668,6 +688,7 @@ impl Consumer {
                 instance_id: None,
             });
         }
+
         let Committer {
             member_id,
             instance_id,
@@ -682,8 +703,9 @@ impl Consumer {
         })
     }
 
-    /// Returns these offsets with the consumer's place in its group and the topics that it has read, for
-    /// [`Producer::send_consumed_offsets`](crate::Producer::send_consumed_offsets). `None` without a group.
+    /// Returns these offsets with the consumer's identity in its group and the topics that it has
+    /// read, for [`Producer::send_consumed_offsets`](crate::Producer::send_consumed_offsets).
+    /// `None` without a group.
     pub fn consumed(
         &self,
         offsets: BTreeMap<TopicPartition, GroupOffset>,
@@ -697,16 +719,16 @@ impl Consumer {
         Some(ConsumedOffsets {
             offsets,
             read_from,
-            group: self.place_in_group()?,
+            group: self.identity_in_group()?,
         })
     }
 
-    /// The offset of the record to be delivered next, once it is known.
+    /// Returns the offset of the next record to be delivered, once it is known.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.shared.state.lock().positions.position(partition)
     }
 
-    /// The high watermark as the last fetch told it.
+    /// Returns the high watermark from the last fetch.
     pub fn high_watermark(&self, partition: &TopicPartition) -> Option<i64> {
         self.shared.state.lock().positions.high_watermark(partition)
     }
@@ -726,7 +748,7 @@ impl Consumer {
         commit::commit_positions(&self.shared, commit::Done::Delivered).await
     }
 
-    /// Commits these offsets, each that of the record to be read next.
+    /// Commits these offsets. Each is that of the next record to read.
     ///
     /// # Errors
     /// Among others, `UNKNOWN_TOPIC_ID` if a partition's last records came from a topic that was deleted and
@@ -738,7 +760,7 @@ impl Consumer {
         commit::commit_offsets(&self.shared, offsets).await
     }
 
-    /// The group's committed offsets of these partitions.
+    /// Returns the group's committed offsets of these partitions.
     pub async fn committed(
         &self,
         partitions: &[TopicPartition],
@@ -749,7 +771,7 @@ impl Consumer {
             .await
     }
 
-    /// A topic with its partitions.
+    /// Returns a topic with its partitions.
     pub async fn topic(&self, topic: &str) -> Result<Arc<Topic>, AdminError> {
         let described = self
             .admin()
@@ -757,6 +779,7 @@ impl Consumer {
             .await?
             .into_iter()
             .next();
+
         let missing = crate::Refusal {
             code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             message: None,
@@ -778,8 +801,9 @@ impl Consumer {
             .await
     }
 
-    /// Makes this consumer use the coordinators of another consumer of the same cluster. When a request of
-    /// either fails, both move on, so that neither stays with a broker that is cut off from its cluster.
+    /// Makes this consumer use the coordinators of another consumer of the same cluster. When a
+    /// request of either fails, both look the coordinator up again, so that neither stays with a
+    /// broker that is cut off from its cluster.
     pub fn share_coordinators(&self, other: &Self) {
         self.shared
             .cluster
@@ -790,14 +814,14 @@ impl Consumer {
         &self.shared.cluster
     }
 
-    /// An admin client over the same connections.
+    /// Returns an admin client that uses the same connections.
     pub fn admin(&self) -> Admin {
         Admin::over(Arc::clone(&self.shared.cluster))
     }
 }
 
 /// The application is waiting for an event, until this is dropped.
-struct Polling(Arc<Shared>);
+struct Polling(Arc<ConsumerShared>);
 
 impl Drop for Polling {
     fn drop(&mut self) {

@@ -1,9 +1,9 @@
-//! The numbers and the health of a consumer, for other tasks than the one that reads it.
+//! The metrics and the health of a consumer, for other tasks than the one that reads it.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use super::{Consumer, Shared};
+use super::{Consumer, ConsumerShared};
 use crate::RequestError;
 use crate::clock::now_ms;
 use crate::metrics::ConsumerMetrics;
@@ -11,7 +11,7 @@ use crate::metrics::ConsumerMetrics;
 /// Watches a [`Consumer`] from another task, such as a health check. It goes on working after
 /// [`Consumer::into_partitions`], and does not keep the consumer alive.
 #[derive(Clone)]
-pub struct ConsumerMonitor(Weak<Shared>);
+pub struct ConsumerMonitor(Weak<ConsumerShared>);
 
 impl Consumer {
     /// Returns the latest failure of a broker's address that has not answered since. The client retries by
@@ -20,12 +20,12 @@ impl Consumer {
         self.shared.cluster.last_error()
     }
 
-    /// Returns the consumer's numbers as they are now.
+    /// Returns the consumer's current metrics.
     pub fn metrics(&self) -> ConsumerMetrics {
         self.shared.metrics()
     }
 
-    /// Returns a handle with which other tasks get the same.
+    /// Returns a handle with which other tasks get the metrics and the last error.
     pub fn monitor(&self) -> ConsumerMonitor {
         ConsumerMonitor(Arc::downgrade(&self.shared))
     }
@@ -47,7 +47,7 @@ impl ConsumerMonitor {
     }
 }
 
-impl Shared {
+impl ConsumerShared {
     fn metrics(&self) -> ConsumerMetrics {
         let state = self.state.lock();
         ConsumerMetrics {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use super::driver::Event;
-use super::{ConsumeError, Consumer, Shared};
+use super::{ConsumeError, Consumer, ConsumerShared};
 use crate::clock::now_ms;
 use crate::cluster::{Metadata, Topics};
 
@@ -26,6 +26,7 @@ impl Consumer {
         if self.shared.config.group_id.is_none() {
             return Err(ConsumeError::NoGroup);
         }
+
         let mut state = self.shared.state.lock();
         state.begin_subscription();
         state.pattern = Some(Pattern {
@@ -49,7 +50,11 @@ impl Pattern {
 }
 
 /// Lists the topics if that is due. Returns when it will be due if it is not.
-pub(super) fn act(shared: &Arc<Shared>, events: &mut JoinSet<Event>, now: i64) -> Option<i64> {
+pub(super) fn act(
+    shared: &Arc<ConsumerShared>,
+    events: &mut JoinSet<Event>,
+    now: i64,
+) -> Option<i64> {
     let mut state = shared.state.lock();
     let due_ms = &mut state.pattern.as_mut()?.due_ms;
     if due_ms.take_if(|due_ms| *due_ms <= now).is_some() {
@@ -60,18 +65,20 @@ pub(super) fn act(shared: &Arc<Shared>, events: &mut JoinSet<Event>, now: i64) -
 }
 
 /// Subscribes to the matching topics. `metadata` is `None` if they could not be listed.
-pub(super) fn listed(shared: &Shared, metadata: Option<&Metadata>) {
+pub(super) fn listed(shared: &ConsumerShared, metadata: Option<&Metadata>) {
     let mut state = shared.state.lock();
     let config = &shared.config.client;
     let Some(pattern) = &mut state.pattern else {
         return;
     };
+
     let pause_ms = if metadata.is_some() {
         config.metadata_max_age_ms
     } else {
         0
     };
     pattern.due_ms = Some(now_ms().saturating_add(pause_ms.max(config.retry_backoff_ms as i64)));
+
     let Some(topics) = metadata.map(|metadata| pattern.topics(metadata)) else {
         return;
     };

@@ -52,7 +52,7 @@ pub enum StartAt {
     Offset(i64),
 }
 
-/// One thing in the buffer.
+/// One entry of the buffer.
 #[derive(Debug, Clone)]
 pub(super) struct Fetched {
     pub(super) partition: TopicPartition,
@@ -75,20 +75,20 @@ pub(super) enum Content {
     Skip { next_offset: i64, leader_epoch: i32 },
     /// The end of the partition.
     End { offset: i64 },
-    /// From here on nothing is read before a seek.
+    /// An error. The partition is not read any further before a seek.
     Failed(ConsumeError),
-    /// From here on there is nothing: another start is to be looked up.
+    /// The fetch offset is out of range, so another start is to be looked up.
     Restart(OffsetSpec),
 }
 
-/// What one answer holds of a partition.
+/// The data of one partition in one answer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PartitionData {
     pub(super) contents: Vec<Content>,
     /// What is wrong with the batch behind the contents.
     pub(super) corrupt: Option<CorruptBatch>,
     pub(super) high_watermark: i64,
-    /// Where reading ends for us: the high watermark, or the last stable offset.
+    /// The end for this consumer: the high watermark, or the last stable offset.
     pub(super) end_offset: i64,
     /// The epoch of the leader that answered, or a later one.
     pub(super) leader_epoch: i32,
@@ -132,12 +132,12 @@ pub(super) struct Fetchable {
     pub(super) partition: TopicPartition,
     pub(super) version: u64,
     pub(super) offset: i64,
-    /// The epoch of the leader that wrote what is before the offset; −1 when nobody has said. A leader of an
-    /// earlier one may not have it.
+    /// The epoch of the leader that wrote the batch before the offset; −1 if it is unknown. A
+    /// leader of an earlier epoch may lack that batch.
     pub(super) fetched_epoch: i32,
 }
 
-/// What could be fetched.
+/// The partitions that are due for a fetch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Fetchables {
     pub(super) ready: Vec<Fetchable>,
@@ -146,6 +146,7 @@ pub(super) struct Fetchables {
     pub(super) full: Vec<TopicPartition>,
 }
 
+/// The step that a partition has reached on its way to being fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     NeedsCommitted,
@@ -154,7 +155,7 @@ enum Step {
 }
 
 #[derive(Debug)]
-struct State {
+struct PartitionState {
     step: Step,
     /// New with each seek and assignment, and never used twice by one consumer.
     version: u64,
@@ -190,7 +191,7 @@ const UNKNOWN: i64 = -1;
 /// The leader epoch of a position that no batch or look-up has given one.
 const NO_EPOCH: i32 = -1;
 
-impl State {
+impl PartitionState {
     fn new(start: StartAt, version: u64, stored: Option<i64>) -> Self {
         let mut state = Self {
             step: Step::NeedsCommitted,
@@ -225,8 +226,11 @@ impl State {
 
     fn start_from(&mut self, offset: i64, epoch: i32) {
         self.step = Step::Ready;
-        (self.leader_epoch, self.fetched_epoch) = (epoch, epoch);
-        (self.position, self.fetch_offset) = (offset, offset);
+        self.leader_epoch = epoch;
+        self.fetched_epoch = epoch;
+        self.position = offset;
+        self.fetch_offset = offset;
+
         let has_stored = self.is_store_manual && self.processed != UNKNOWN;
         self.processed = if has_stored {
             self.processed.min(offset)
@@ -246,16 +250,16 @@ pub(super) struct Limits {
     pub(super) reset: AutoOffsetReset,
     /// Whether ends of partitions are told.
     pub(super) tells_ends: bool,
-    /// With so much of a partition in the buffer it is not fetched.
+    /// A partition with this many bytes in the buffer is not fetched.
     pub(super) partition_bytes_max: usize,
-    /// With so much in the buffer nothing is fetched.
+    /// With this many bytes in the buffer nothing is fetched.
     pub(super) bytes_max: usize,
 }
 
 /// The assigned partitions.
 #[derive(Debug)]
 pub(super) struct Positions {
-    states: BTreeMap<TopicPartition, State>,
+    states: BTreeMap<TopicPartition, PartitionState>,
     buffer: VecDeque<Fetched>,
     buffered_bytes: usize,
     fetched_bytes: u64,
@@ -291,7 +295,7 @@ impl Positions {
             .states
             .get(&partition)
             .map_or(UNKNOWN, |before| before.processed);
-        let mut state = State::new(
+        let mut state = PartitionState::new(
             start,
             self.next_version,
             self.is_store_manual.then_some(processed),
@@ -300,6 +304,7 @@ impl Positions {
             state.is_paused = before.is_paused;
             state.committed = before.committed;
         }
+
         self.drop_buffered(&partition);
         self.states.insert(partition, state);
     }
@@ -339,12 +344,13 @@ impl Positions {
         self.states.contains_key(partition)
     }
 
-    /// False if the partition is not assigned.
+    /// Returns false if the partition is not assigned.
     pub(super) fn set_paused(&mut self, partition: &TopicPartition, is_paused: bool) -> bool {
-        self.states
-            .get_mut(partition)
-            .map(|state| state.is_paused = is_paused)
-            .is_some()
+        let Some(state) = self.states.get_mut(partition) else {
+            return false;
+        };
+        state.is_paused = is_paused;
+        true
     }
 
     pub(super) fn position(&self, partition: &TopicPartition) -> Option<i64> {
@@ -367,7 +373,7 @@ impl Positions {
 
     /// Returns the lags and the bytes.
     pub(super) fn metrics(&self, now_ms: i64) -> ConsumerMetrics {
-        let lag = |state: &State| {
+        let lag = |state: &PartitionState| {
             // With a manual store the position runs ahead of workers that may hang.
             let done_to = if state.is_store_manual {
                 state.processed
@@ -376,6 +382,7 @@ impl Positions {
             };
             state.high_watermark.map(|end| (end - done_to).max(0))
         };
+
         let oldest_ms = self
             .states
             .values()
@@ -394,23 +401,24 @@ impl Positions {
         }
     }
 
-    /// Partitions whose committed offset is to be looked up now. They count as asked for.
+    /// Returns the partitions whose committed offset is to be looked up now, and blocks them until
+    /// the answer.
     pub(super) fn take_uncommitted(&mut self, now_ms: i64) -> Vec<CommittedLookup> {
-        let free = |state: &State| state.step == Step::NeedsCommitted && state.is_free(now_ms);
-        let waiting = self.states.iter_mut().filter(|(_, state)| free(state));
-        waiting
-            .map(|(partition, state)| {
+        let mut lookups = Vec::new();
+        for (partition, state) in &mut self.states {
+            if state.step == Step::NeedsCommitted && state.is_free(now_ms) {
                 state.is_blocked = true;
-                CommittedLookup {
+                lookups.push(CommittedLookup {
                     partition: partition.clone(),
                     version: state.version,
-                }
-            })
-            .collect()
+                });
+            }
+        }
+        lookups
     }
 
-    /// The answer to a look-up of committed offsets. Returns the partitions that have none and no policy to
-    /// fall back to; they wait for a seek.
+    /// Takes the answer to a look-up of committed offsets. Returns the partitions that have none
+    /// and no policy to fall back to; they wait for a seek.
     pub(super) fn committed(
         &mut self,
         asked: &[CommittedLookup],
@@ -426,6 +434,7 @@ impl Positions {
             else {
                 continue;
             };
+
             if let Some(offset) = offsets.get(partition) {
                 state.start_from(offset.offset, offset.leader_epoch.unwrap_or(NO_EPOCH));
                 state.committed = offset.offset;
@@ -440,11 +449,13 @@ impl Positions {
         stuck
     }
 
-    /// Offsets to be looked up now. They count as asked for.
+    /// Returns the offsets to be looked up now, and blocks their partitions until the answer.
     pub(super) fn take_lookups(&mut self, now_ms: i64) -> Vec<Lookup> {
         let mut lookups = Vec::new();
         for (partition, state) in &mut self.states {
-            if let (Step::NeedsOffset(spec), true) = (state.step, state.is_free(now_ms)) {
+            if let Step::NeedsOffset(spec) = state.step
+                && state.is_free(now_ms)
+            {
                 state.is_blocked = true;
                 lookups.push(Lookup {
                     partition: partition.clone(),
@@ -456,7 +467,7 @@ impl Positions {
         lookups
     }
 
-    /// The answer to a look-up.
+    /// Takes the answer to a look-up.
     pub(super) fn found(&mut self, lookup: &Lookup, listed: &ListedOffset) {
         let Some(state) = self
             .states
@@ -480,19 +491,21 @@ impl Positions {
             .get_mut(partition)
             .filter(|state| state.version == version)
         {
-            (state.is_blocked, state.retry_at_ms) = (false, at_ms);
+            state.is_blocked = false;
+            state.retry_at_ms = at_ms;
         }
     }
 
-    /// Partitions to fetch now, as long as the buffer is not full.
+    /// Returns the partitions to fetch now; none while the buffer is full.
     pub(super) fn fetchable(&self, now_ms: i64) -> Fetchables {
         let mut fetchables = Fetchables::default();
-        // What waits for paused partitions must not hold up the others.
+        // The buffered records of paused partitions must not hold up the others.
         let paused = self.states.values().filter(|state| state.is_paused);
         let waiting: usize = paused.map(|state| state.buffered_bytes).sum();
         if self.buffered_bytes - waiting >= self.limits.bytes_max {
             return fetchables;
         }
+
         for (partition, state) in &self.states {
             if state.step != Step::Ready || state.is_paused || !state.is_free(now_ms) {
                 continue;
@@ -501,7 +514,7 @@ impl Positions {
             if state.buffered_bytes >= self.limits.partition_bytes_max {
                 fetchables.full.push(partition);
             } else {
-                let State {
+                let PartitionState {
                     version,
                     fetch_offset: offset,
                     fetched_epoch,
@@ -518,29 +531,32 @@ impl Positions {
         fetchables
     }
 
-    /// The topic is another one of the same name: its leader epochs begin at 0 again.
+    /// Forgets the leader epochs of a topic that was created again, since they restart at 0.
     pub(super) fn forget_epochs(&mut self, topic: &str) {
         let of_topic = self
             .states
             .iter_mut()
             .filter(|(partition, _)| *partition.topic == *topic);
         for (_, state) in of_topic {
-            (state.leader_epoch, state.fetched_epoch) = (NO_EPOCH, NO_EPOCH);
+            state.leader_epoch = NO_EPOCH;
+            state.fetched_epoch = NO_EPOCH;
             state.end.forget();
         }
     }
 
-    /// A fetch of this partition is about to go out. False if it moved on in the meantime: then nobody would
-    /// take the answer.
+    /// Blocks a partition for the fetch that is about to be sent. Returns false if the partition
+    /// has moved meanwhile, since the answer would be dropped.
     pub(super) fn fetching(&mut self, partition: &TopicPartition, version: u64) -> bool {
-        let state = self
-            .states
-            .get_mut(partition)
-            .filter(|state| state.version == version);
-        state.map(|state| state.is_blocked = true).is_some()
+        match self.states.get_mut(partition) {
+            Some(state) if state.version == version => {
+                state.is_blocked = true;
+                true
+            }
+            _ => false,
+        }
     }
 
-    /// A fetch brought data.
+    /// Puts the data of a fetch into the buffer.
     pub(super) fn fetched(
         &mut self,
         partition: &TopicPartition,
@@ -554,9 +570,12 @@ impl Positions {
         else {
             return;
         };
-        (state.is_blocked, state.retry_at_ms) = (false, 0);
+
+        state.is_blocked = false;
+        state.retry_at_ms = 0;
         state.high_watermark = Some(data.high_watermark);
         state.topic_id = state.asked_topic_id;
+
         for content in data.contents {
             if let Content::Batch { range, .. } = &content {
                 state.buffered_bytes += range.len();
@@ -571,6 +590,7 @@ impl Positions {
                 content,
             });
         }
+
         if let Some(source) = data.corrupt {
             let error = ConsumeError::Corrupt {
                 partition: partition.clone(),
@@ -580,18 +600,19 @@ impl Positions {
             self.failed(partition, version, error);
             return;
         }
+
         state.end.note_fetched(data.end_offset, data.leader_epoch);
         self.tell_end(partition);
     }
 
-    /// A partition cannot be fetched any further: once what has been fetched is delivered, `error` is, and
-    /// the partition waits for a seek.
+    /// Stops fetching a partition. `error` is delivered behind the records that were fetched, and
+    /// the partition then waits for a seek.
     pub(super) fn failed(&mut self, partition: &TopicPartition, version: u64, error: ConsumeError) {
         self.end_with(partition, version, Content::Failed(error));
     }
 
-    /// The broker has no such offset: once what has been fetched is delivered, start over as
-    /// `auto.offset.reset` says. If it says nothing, that is an error.
+    /// Handles an offset that the broker does not have. Behind the records that were fetched, the
+    /// partition restarts as `auto.offset.reset` says. With `none` it delivers an error.
     pub(super) fn out_of_range(&mut self, partition: &TopicPartition, version: u64, now_ms: i64) {
         let error = || {
             Content::Failed(ConsumeError::NoOffset {
@@ -602,7 +623,7 @@ impl Positions {
         self.end_with(partition, version, content);
     }
 
-    /// Puts the last thing of a partition into the buffer. It is not fetched meanwhile.
+    /// Puts a partition's last entry into the buffer. The partition is not fetched meanwhile.
     fn end_with(&mut self, partition: &TopicPartition, version: u64, content: Content) {
         if let Some(state) = self
             .states
@@ -619,7 +640,8 @@ impl Positions {
         }
     }
 
-    /// What was delivered last cannot be read: the partition stands at `offset` and waits for a seek.
+    /// Moves a partition back to `offset`, because its last delivery cannot be read. It waits for a
+    /// seek.
     pub(super) fn halt(&mut self, partition: &TopicPartition, offset: i64) {
         self.start(partition.clone(), StartAt::Offset(offset));
         if let Some(state) = self.states.get_mut(partition) {
@@ -627,9 +649,13 @@ impl Positions {
         }
     }
 
-    /// The application asks for more: what it has been given is processed.
+    /// Marks everything delivered as processed, since the application asks for more.
     pub(super) fn note_processed(&mut self) {
-        for partition in self.unprocessed.drain(..).filter(|_| !self.is_store_manual) {
+        if self.is_store_manual {
+            self.unprocessed.clear();
+            return;
+        }
+        for partition in self.unprocessed.drain(..) {
             if let Some(state) = self.states.get_mut(&partition) {
                 state.processed = state.position;
             }
@@ -653,6 +679,7 @@ impl Positions {
             let Some(fetched) = self.buffer.remove(at) else {
                 break;
             };
+
             // A fetch returns whole batches, so the first may begin before the position.
             let from_offset = state.position;
             state.position = state.position.max(next_offset(&fetched.content));
@@ -660,6 +687,7 @@ impl Positions {
             if self.unprocessed.last() != Some(&fetched.partition) {
                 self.unprocessed.push(fetched.partition.clone());
             }
+
             match fetched.content {
                 Content::Skip { .. } => {}
                 Content::Rest(unread) => return Some(Delivery::Rest(unread)),
@@ -674,7 +702,8 @@ impl Positions {
                     return Some(Delivery::Failed(error));
                 }
                 Content::Restart(spec) => {
-                    (state.step, state.is_blocked) = (Step::NeedsOffset(spec), false);
+                    state.step = Step::NeedsOffset(spec);
+                    state.is_blocked = false;
                     self.has_work = true;
                 }
                 Content::Batch { frame, range, .. } => {
@@ -696,21 +725,24 @@ impl Positions {
         None
     }
 
-    /// Whether a delivery has made room for a fetch, or an offset to be looked up, since this was last asked.
+    /// Returns whether a delivery has made room for a fetch or needs a look-up, since the last
+    /// call.
     pub(super) fn take_has_work(&mut self) -> bool {
         std::mem::take(&mut self.has_work)
     }
 
-    /// What to commit: of everything delivered, or only of what has been processed for sure.
+    /// Returns the offsets to commit: behind all delivered records, or only behind the processed
+    /// ones.
     pub(super) fn to_commit(&self, only_processed: bool) -> BTreeMap<TopicPartition, GroupOffset> {
         let only_processed = only_processed || self.is_store_manual;
-        let offset = |state: &State| {
+        let offset = |state: &PartitionState| {
             if only_processed {
                 state.processed
             } else {
                 state.position
             }
         };
+
         let changed = self
             .states
             .iter()
@@ -729,7 +761,7 @@ impl Positions {
             .collect()
     }
 
-    /// These offsets have been committed.
+    /// Notes that this offset has been committed.
     pub(super) fn note_committed(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(state) = self.states.get_mut(partition) {
             state.committed = offset;
@@ -738,12 +770,12 @@ impl Positions {
 
     /// Makes the next commit repeat the offsets that have not moved.
     pub(super) fn forget_commits(&mut self) {
-        self.states
-            .values_mut()
-            .for_each(|state| state.committed = UNKNOWN);
+        for state in self.states.values_mut() {
+            state.committed = UNKNOWN;
+        }
     }
 
-    /// When a look-up or fetch that had to wait is due.
+    /// Returns when the next delayed look-up or fetch is due.
     pub(super) fn next_ms(&self, now_ms: i64) -> Option<i64> {
         let waiting = self
             .states
@@ -776,7 +808,7 @@ impl Positions {
     }
 }
 
-/// The offset behind a content; one before all others if it does not move the position.
+/// Returns the offset behind a content; `UNKNOWN` if it does not move the position.
 fn next_offset(content: &Content) -> i64 {
     match content {
         Content::Batch { next_offset, .. } | Content::Skip { next_offset, .. } => *next_offset,
@@ -786,7 +818,7 @@ fn next_offset(content: &Content) -> i64 {
     }
 }
 
-/// The epoch of the leader that wrote a content; `None` if it is not of the log.
+/// Returns the epoch of the leader that wrote a content; `None` if it is not from the log.
 fn leader_epoch(content: &Content) -> Option<i32> {
     match content {
         Content::Batch { leader_epoch, .. } | Content::Skip { leader_epoch, .. } => {

@@ -1,7 +1,8 @@
 //! Fetching from followers (KIP-392): sans-IO.
 //!
-//! A leader that hears the consumer's rack may name a replica in place of records. Only that replica's records
-//! are believed. After any error the leader is asked again, since a follower may merely lag.
+//! A leader that is told the consumer's rack may name a replica in place of records. From that
+//! replica only records are trusted. After any error the leader is asked again, since a follower
+//! may merely lag.
 
 use std::collections::BTreeMap;
 

@@ -9,22 +9,22 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::Shared;
+use super::ConsumerShared;
 use crate::TopicPartition;
 use crate::group::offsets::{GroupMetadata, GroupOffset};
 use crate::group::topic_ids::TopicIds;
 
-/// Each consumer stands here once, and the one that was asked last stands at the end.
+/// Each consumer is listed once. The one that last handed out its metadata is at the end.
 static READERS: Mutex<Vec<Reader>> = Mutex::new(Vec::new());
 
 struct Reader {
-    consumer: Weak<Shared>,
+    consumer: Weak<ConsumerShared>,
     group_id: String,
     /// It is empty for a consumer that assigns its partitions itself.
     member_id: String,
 }
 
-pub(super) fn note(consumer: &Arc<Shared>, group: &GroupMetadata) {
+pub(super) fn note(consumer: &Arc<ConsumerShared>, group: &GroupMetadata) {
     let consumer = Arc::downgrade(consumer);
     let mut readers = READERS.lock();
     readers
@@ -49,6 +49,7 @@ pub(crate) fn topics_read(
         .filter(|reader| reader.group_id == group.group_id && reader.member_id == group.member_id)
         .filter_map(|reader| reader.consumer.upgrade())
         .collect();
+
     let mut topics = TopicIds::new();
     // Consumers that are no members share the empty id. If two have a partition, the later one counts.
     for consumer in consumers {

@@ -24,7 +24,7 @@ pub struct Records {
     header: BatchHeader,
     /// Records before this are not wanted: a fetch returns whole batches.
     from_offset: i64,
-    /// Where only some of the records are this consumer's: their first and last offsets, in order.
+    /// If only some of the records are this consumer's: their first and last offsets, in order.
     only: Option<Arc<[(i64, i64)]>>,
     /// The version that the partition's position had when `Consumer::next` delivered the batch.
     pub(super) version: Option<u64>,
@@ -61,8 +61,8 @@ pub enum CorruptBatch {
 }
 
 impl Records {
-    /// The batch at `range` of a response's frame. If it exceeds a given `bytes_max`, the error comes from its
-    /// iterator.
+    /// Reads the batch at `range` of a response's frame. If it exceeds a given `bytes_max`, the
+    /// error comes from its iterator.
     pub(crate) fn read(
         partition: TopicPartition,
         frame: &Arc<Vec<u8>>,
@@ -80,6 +80,7 @@ impl Records {
                 return Self::read(partition, &rewritten, whole, from_offset, bytes_max);
             }
         };
+
         let body = match batch.decompress(limits) {
             Ok(Cow::Borrowed(_)) => Body::Received(
                 Arc::clone(frame),
@@ -89,6 +90,7 @@ impl Records {
             Err(RecordError::BatchTooLarge { max }) if bytes_max.is_some() => Body::TooLarge(max),
             Err(error) => return Err(error.into()),
         };
+
         Ok(Self {
             partition,
             body,
@@ -99,7 +101,7 @@ impl Records {
         })
     }
 
-    /// The same, with the records in these ranges only.
+    /// Returns the batch with only the records in these ranges.
     pub(super) fn only(self, ranges: Arc<[(i64, i64)]>) -> Self {
         Self {
             only: Some(ranges),
@@ -121,12 +123,12 @@ impl Records {
         self.body().len()
     }
 
-    /// The partition.
+    /// Returns the partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
 
-    /// The records, in order.
+    /// Returns the records, in order.
     pub fn iter(&self) -> Iter<'_> {
         let exceeded = if let Body::TooLarge(max) = self.body {
             Some(max)
@@ -138,6 +140,7 @@ impl Records {
         } else {
             self.header.count
         };
+
         let records = RecordIter::new(
             &BatchHeader {
                 count,
@@ -153,17 +156,17 @@ impl Records {
         }
     }
 
-    /// The offset behind the last record.
+    /// Returns the offset behind the last record.
     pub fn next_offset(&self) -> i64 {
         self.header.next_offset()
     }
 
-    /// The batch's header: timestamps, producer, codec.
+    /// Returns the batch's header: timestamps, producer, codec.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// Size of the batch in bytes as it was received.
+    /// Returns the size of the batch in bytes as it was received.
     pub fn size(&self) -> usize {
         self.header.size()
     }
@@ -187,7 +190,7 @@ impl Records {
     }
 }
 
-/// Messages of the formats before v2, which old logs still hold, as a batch of v2.
+/// Rewrites messages of the formats before v2, which old logs still hold, as a v2 batch.
 fn rewrite(batch: &AnyBatch<'_>, limits: DecompressLimits) -> Result<Vec<u8>, CorruptBatch> {
     let mut records = batch.records(limits)?;
     let mut builder: Option<BatchBuilder> = None;
@@ -206,6 +209,7 @@ fn rewrite(batch: &AnyBatch<'_>, limits: DecompressLimits) -> Result<Vec<u8>, Co
             },
         );
     }
+
     Ok(builder
         .unwrap_or_else(|| BatchBuilder::new(batch.last_offset()))
         .build())

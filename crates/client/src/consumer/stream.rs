@@ -14,7 +14,7 @@ use futures_core::{FusedStream, Stream};
 use super::positions::{Delivery, Positions};
 use super::records::Unread;
 use super::{
-    CommitError, ConsumeError, Consumer, ConsumerRecord, Event, Records, Revocation, Shared,
+    CommitError, ConsumeError, Consumer, ConsumerRecord, ConsumerShared, Event, Records, Revocation,
 };
 use crate::{ErrorCode, GroupOffset};
 
@@ -24,7 +24,7 @@ type Received = Result<ConsumerRecord, ConsumeError>;
 #[must_use = "a stream does nothing until it is polled"]
 pub struct RecordStream<C> {
     consumer: C,
-    shared: Arc<Shared>,
+    shared: Arc<ConsumerShared>,
     waiting: Option<BoxFuture<'static, Received>>,
 }
 
@@ -99,6 +99,7 @@ impl Consumer {
                 partition: Some(partition),
             });
         }
+
         let offset = GroupOffset {
             leader_epoch: record.leader_epoch(),
             ..GroupOffset::new(record.offset() + 1)
@@ -107,7 +108,7 @@ impl Consumer {
     }
 }
 
-impl Shared {
+impl ConsumerShared {
     async fn wait_for_record(self: Arc<Self>) -> Received {
         // A stream keeps this future while the application is busy elsewhere. So only looking again, and not
         // waiting, counts for `max.poll.interval.ms`.
@@ -123,7 +124,8 @@ impl Shared {
 
     fn take_record(&self) -> Option<Received> {
         let mut state = self.state.lock();
-        // All records of a batch but the first take this way, which looks their partition up once and reads no clock.
+        // The fast path for all records of a batch but the first. It looks their partition up once
+        // and reads no clock.
         let is_quiet = state.notices.is_empty() && state.revocation == Revocation::None;
         if is_quiet
             && !state.has_ended
@@ -134,9 +136,12 @@ impl Shared {
             state.has_polled_untimed = true;
             return Some(Ok(record));
         }
+
         self.note_poll(&mut state);
         while let Some(notice) = state.notices.pop_front() {
             match notice {
+                // This interface does not report rebalances, so a revocation is done as soon as it
+                // is seen.
                 Ok(Event::Revoked(_)) if state.revocation == Revocation::Announced => {
                     state.revocation = Revocation::Done;
                     self.wake.notify_one();
@@ -146,12 +151,14 @@ impl Shared {
                 Err(error) => return Some(Err(error)),
             }
         }
+
         if state.has_ended {
             return Some(Err(self.runtime_ended()));
         }
         if state.revocation != Revocation::None {
             return None;
         }
+
         let bytes_max = state.decompressed_bytes_max;
         let received = next_record(&mut state.positions, bytes_max);
         if state.positions.take_has_work() {
@@ -223,6 +230,7 @@ impl<C: Unpin> Stream for RecordStream<C> {
                 ready!(waiting.as_mut().poll(cx))
             }
         };
+
         *waiting = None;
         budget.made_progress();
         Poll::Ready(Some(received))

@@ -11,7 +11,8 @@ use super::ConsumeError;
 use crate::TopicPartition;
 use crate::cluster::Metadata;
 
-/// The pause between look-ups grows from the first to the second with the time that topics have been unknown.
+/// The pause between look-ups grows from the minimum to the maximum with the time that topics have
+/// been unknown.
 const PAUSE_MIN_MS: i64 = 500;
 const PAUSE_MAX_MS: i64 = 10_000;
 /// A topic that is being created is missing for a moment.
@@ -53,6 +54,7 @@ impl UnknownTopics {
     pub(super) fn looked_up(&mut self, metadata: &Metadata, now_ms: i64) -> Vec<ConsumeError> {
         self.unknown
             .retain(|topic, _| metadata.topic(topic).is_none());
+
         let mut refusals = Vec::new();
         for topic in self
             .subscription
@@ -69,6 +71,7 @@ impl UnknownTopics {
             else {
                 continue;
             };
+
             if metadata.topic_refusal(topic).is_some() {
                 refusals.push(ConsumeError::Partition {
                     partition: TopicPartition::new(topic, -1),
@@ -82,6 +85,7 @@ impl UnknownTopics {
                 unknown.told = Some(code);
             }
         }
+
         let latest_ms = self.unknown.values().map(|unknown| unknown.since_ms).max();
         self.due_ms = latest_ms
             .map(|since_ms| now_ms + (now_ms - since_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS));

@@ -1,4 +1,5 @@
-//! What consumers, producers and the admin client all know of groups: committed offsets and subscriptions.
+//! The parts of groups that consumers, producers and the admin client share: committed offsets and
+//! subscriptions.
 
 pub(crate) mod offsets;
 pub(crate) mod subscription;

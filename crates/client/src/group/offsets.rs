@@ -26,12 +26,12 @@ pub struct GroupOffset {
     pub offset: i64,
     /// The leader epoch of the record before it, if known.
     pub leader_epoch: Option<i32>,
-    /// Whatever the committer wants to keep with it.
+    /// A text that the committer stores with it.
     pub metadata: String,
 }
 
 impl GroupOffset {
-    /// An offset and nothing else.
+    /// Returns an offset without a leader epoch and metadata.
     pub fn new(offset: i64) -> Self {
         Self {
             offset,
@@ -41,7 +41,8 @@ impl GroupOffset {
     }
 }
 
-/// A consumer's group and its place in it, as the group's coordinator wants to hear it with offsets.
+/// A consumer's group and its identity in it, which the coordinator checks when offsets are
+/// committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMetadata {
     /// `group.id`.
@@ -55,7 +56,7 @@ pub struct GroupMetadata {
 }
 
 impl GroupMetadata {
-    /// A group of which nobody is a member.
+    /// Returns the metadata of a client that is no member of the group.
     pub fn new(group_id: &str) -> Self {
         Self {
             group_id: group_id.to_owned(),
@@ -92,7 +93,7 @@ impl OffsetsError {
     }
 }
 
-/// In whose name offsets are committed.
+/// The identity that offsets are committed with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Committer {
     pub(crate) member_id: String,
@@ -104,7 +105,7 @@ pub(crate) struct Committer {
 }
 
 impl Committer {
-    /// Nobody: for groups without members.
+    /// Returns the identity of a client that is no member, for groups without members.
     pub(crate) fn none() -> Self {
         Self {
             member_id: String::new(),
@@ -134,8 +135,10 @@ impl Committer {
 const FIRST_VERSION_WITH_IDS: i16 = 10;
 /// Since version 8 OffsetFetch asks for several groups.
 const FIRST_VERSION_WITH_GROUPS: i16 = 8;
+/// Since version 7 OffsetFetch can ask for stable offsets only.
+const FIRST_VERSION_WITH_STABLE: i16 = 7;
 
-/// The version to use: the newest, or the last by name if some topic's id is not known.
+/// Returns the version to use: the newest, or the last by name if some topic's id is not known.
 fn version(connection: &Connection, api: ApiKey, ids_known: bool) -> Result<i16, RequestError> {
     let newest = connection.version_of(api)?;
     Ok(if ids_known {
@@ -156,7 +159,7 @@ fn topic_id(metadata: &Metadata, name: &str) -> Uuid {
     metadata.topic(name).map_or(Uuid::ZERO, |topic| topic.id)
 }
 
-/// A topic's name, which an answer gives as such or by its id.
+/// Returns a topic's name, which an answer gives as such or by its id.
 fn topic_name(metadata: &Metadata, name: &str, id: Uuid) -> Option<Arc<str>> {
     if name.is_empty() {
         metadata.topic_name(id).cloned()
@@ -172,9 +175,9 @@ pub(crate) struct Fetched {
     pub(crate) topic_ids: TopicIds,
 }
 
-/// Fetches committed offsets; of all partitions that have one if none are named. Waits out open transactions
-/// (KIP-447) by answering UNSTABLE_OFFSET_COMMIT, which is retriable. A member of the classic
-/// protocol has no epoch, and asks as nobody.
+/// Fetches committed offsets; of all partitions that have one if none are named. While a
+/// transaction is open the coordinator answers UNSTABLE_OFFSET_COMMIT (KIP-447), which is
+/// retriable. A member of the classic protocol has no epoch, and passes no `member`.
 pub(crate) async fn fetch(
     cluster: &Cluster,
     group: &str,
@@ -188,12 +191,14 @@ pub(crate) async fn fetch(
     let version = version(&connection, ApiKey::OffsetFetch, known)?;
     let request = fetch_request(&metadata, version, group, member, partitions);
     let response = connection.call_version(&request, version).await?;
+
     let offsets = committed(&metadata, response);
     coordinator.answered(offsets.as_ref().err().copied().unwrap_or(ErrorCode::NONE));
     if offsets == Err(ErrorCode::UNKNOWN_TOPIC_ID) {
         topic_ids::refresh(cluster, &names_of(partitions.unwrap_or_default().iter())).await;
     }
     let offsets = offsets.map_err(OffsetsError::Refused)?;
+
     let by_id = offsets.keys().filter(|_| version >= FIRST_VERSION_WITH_IDS);
     let topic_ids = by_id
         .map(|partition| (partition.clone(), topic_id(&metadata, &partition.topic)))
@@ -219,6 +224,7 @@ fn fetch_request<'r>(
             .map(|(name, list)| (name, indexes(list)))
             .collect::<Vec<_>>()
     });
+
     if version < FIRST_VERSION_WITH_GROUPS {
         let topic = |(name, partition_indexes): (Arc<str>, Vec<i32>)| OffsetFetchRequestTopic {
             name: name.to_string().into(),
@@ -227,10 +233,11 @@ fn fetch_request<'r>(
         return OffsetFetchRequest {
             group_id: group.into(),
             topics: topics.map(|topics| topics.into_iter().map(topic).collect()),
-            require_stable: version >= 7,
+            require_stable: version >= FIRST_VERSION_WITH_STABLE,
             ..OffsetFetchRequest::default()
         };
     }
+
     let topic = |(name, partition_indexes): (Arc<str>, Vec<i32>)| OffsetFetchRequestTopics {
         topic_id: topic_id(metadata, &name),
         name: name.to_string().into(),
@@ -255,30 +262,41 @@ fn committed(
 ) -> Result<BTreeMap<TopicPartition, GroupOffset>, ErrorCode> {
     response.error_code.check()?;
     let mut offsets = BTreeMap::new();
+
+    // Before version 8 the response has topics, and since then groups with topics.
     for topic in response.topics {
         let name: Arc<str> = Arc::from(&*topic.name);
-        for p in topic.partitions {
-            p.error_code.check()?;
-            let offset = group_offset(p.committed_offset, p.committed_leader_epoch, p.metadata);
+        for answer in topic.partitions {
+            answer.error_code.check()?;
+            let offset = group_offset(
+                answer.committed_offset,
+                answer.committed_leader_epoch,
+                answer.metadata,
+            );
             let partition = TopicPartition {
                 topic: Arc::clone(&name),
-                partition: p.partition_index,
+                partition: answer.partition_index,
             };
             offsets.extend(offset.map(|offset| (partition, offset)));
         }
     }
+
     for group in response.groups {
         group.error_code.check()?;
         for topic in group.topics {
             let Some(name) = topic_name(metadata, &topic.name, topic.topic_id) else {
                 continue;
             };
-            for p in topic.partitions {
-                p.error_code.check()?;
-                let offset = group_offset(p.committed_offset, p.committed_leader_epoch, p.metadata);
+            for answer in topic.partitions {
+                answer.error_code.check()?;
+                let offset = group_offset(
+                    answer.committed_offset,
+                    answer.committed_leader_epoch,
+                    answer.metadata,
+                );
                 let partition = TopicPartition {
                     topic: Arc::clone(&name),
-                    partition: p.partition_index,
+                    partition: answer.partition_index,
                 };
                 offsets.extend(offset.map(|offset| (partition, offset)));
             }
@@ -333,6 +351,8 @@ pub(crate) async fn commit(
     };
     let version = version(connection, ApiKey::OffsetCommit, ids.knows_ids(offsets))?;
     let is_by_id = version >= FIRST_VERSION_WITH_IDS;
+
+    // A commit by name cannot be refused for a former topic, so the ids are checked first.
     let mut replaced = if is_by_id {
         TopicIds::new()
     } else {
@@ -350,29 +370,32 @@ pub(crate) async fn commit(
             replaced,
         });
     }
+
     let response = connection
         .call_version(&commit_request(group, committer, &topics), version)
         .await?;
+
     let mut codes = Vec::new();
     for answered in response.topics {
-        let is_it = |topic: &&TopicOffsets<'_>| {
+        let is_answered = |topic: &&TopicOffsets<'_>| {
             if is_by_id {
                 topic.id == answered.topic_id
             } else {
                 *topic.name == *answered.name
             }
         };
-        let Some(topic) = topics.iter().find(is_it) else {
+        let Some(topic) = topics.iter().find(is_answered) else {
             continue;
         };
-        for p in answered.partitions {
+        for answer in answered.partitions {
             let partition = TopicPartition {
                 topic: Arc::clone(&topic.name),
-                partition: p.partition_index,
+                partition: answer.partition_index,
             };
-            codes.push((partition, p.error_code));
+            codes.push((partition, answer.error_code));
         }
     }
+
     let unknown = codes
         .iter()
         .filter(|(_, code)| *code == ErrorCode::UNKNOWN_TOPIC_ID);
@@ -387,6 +410,7 @@ pub(crate) async fn commit(
         );
         topic_ids::refresh(cluster, &cached).await;
     }
+
     // Most refusals concern the whole group and come with every partition.
     let all_refused = codes.iter().all(|(_, code)| code.is_error());
     let code = codes

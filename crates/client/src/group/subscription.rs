@@ -16,7 +16,7 @@ use crate::topic_partition::by_topic;
 /// The protocol type of consumers in JoinGroup.
 pub(crate) const PROTOCOL_TYPE: &str = "consumer";
 
-/// Writes what a member tells the leader about itself.
+/// Writes a member's subscription for the leader.
 pub(crate) fn encode_subscription(
     assignor: Assignor,
     topics: &[String],
@@ -35,6 +35,7 @@ pub(crate) fn encode_subscription(
     let user_data = assignor
         .is_cooperative()
         .then(|| generation.to_be_bytes().to_vec().into());
+
     let subscription = ConsumerProtocolSubscription {
         topics: topics.iter().map(|topic| topic.as_str().into()).collect(),
         user_data,
@@ -45,7 +46,7 @@ pub(crate) fn encode_subscription(
     encode(&subscription)
 }
 
-/// Reads what a member tells about itself. The member's id and instance stand elsewhere.
+/// Reads a member's subscription. The member id and instance id are not part of it.
 pub(crate) fn decode_subscription(bytes: &[u8]) -> Result<Member, DecodeError> {
     let subscription: ConsumerProtocolSubscription<'_> = decode(bytes)?;
     let owned = subscription.owned_partitions.iter().flat_map(|topic| {
@@ -78,7 +79,7 @@ fn generation_of(subscription: &ConsumerProtocolSubscription<'_>) -> i32 {
     }
 }
 
-/// Writes what the leader gives to a member.
+/// Writes the assignment of a member.
 pub(crate) fn encode_assignment(partitions: &[TopicPartition]) -> Result<Vec<u8>, EncodeError> {
     let topics = by_topic(partitions.iter().map(|partition| (partition, ())))
         .into_iter()
@@ -95,7 +96,7 @@ pub(crate) fn encode_assignment(partitions: &[TopicPartition]) -> Result<Vec<u8>
     })
 }
 
-/// Reads what the leader gave. No bytes are no partitions.
+/// Reads the assignment of a member. Empty bytes mean no partitions.
 pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>, DecodeError> {
     if bytes.is_empty() {
         return Ok(Vec::new());

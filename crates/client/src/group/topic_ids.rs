@@ -67,6 +67,7 @@ impl CommitTopics<'_> {
                 .or_default()
                 .push((partition.partition, offset));
         }
+
         topics
             .into_iter()
             .map(|((name, id), partitions)| TopicOffsets {
@@ -90,6 +91,7 @@ impl CommitTopics<'_> {
         let response = coordinator
             .call(&metadata_request(Topics::Named(&names), false))
             .await?;
+
         let now = Metadata::default().updated(&response, false, 0);
         let other_id = |(partition, id): (&TopicPartition, &Uuid)| {
             let current = now.topic(&partition.topic)?.id;

@@ -82,12 +82,14 @@ impl Dispatcher {
             patience = stop => patience.unwrap_or(usual_patience),
             () = self.dispatch() => usual_patience,
         };
+
         let began = Instant::now();
         // The commit needs some of the time, also if a worker hangs.
         let drain_patience = patience / 4 * 3;
         let left = self
             .drain(&Vec::from_iter(self.feeds.keys().cloned()), drain_patience)
             .await;
+
         let commits = self.consumer.config().group_id.is_some();
         match self
             .consumer
@@ -114,7 +116,11 @@ impl Dispatcher {
                 () = self.news.progress.notified() => self.resume(),
                 event = self.consumer.next() => match event {
                     Ok(Event::Records(records)) => self.feed(records),
-                    Ok(Event::Assigned(partitions)) => partitions.iter().for_each(|partition| self.open(partition)),
+                    Ok(Event::Assigned(partitions)) => {
+                        for partition in &partitions {
+                            self.open(partition);
+                        }
+                    }
                     Ok(Event::Revoked(partitions)) => self.revoke(&partitions).await,
                     Ok(Event::Lost(partitions)) => self.remove(&partitions),
                     Ok(Event::EndOfPartition { .. }) => {}
@@ -143,6 +149,7 @@ impl Dispatcher {
             buffer_bytes / 2,
             Arc::clone(&self.news),
         );
+
         let feed = Feed {
             lane: Arc::clone(&lane),
             fed: None,
@@ -159,6 +166,7 @@ impl Dispatcher {
         let Some(version) = self.consumer.position_version(&partition) else {
             return;
         };
+
         let next_offset = records.next_offset();
         let batch = Unread::new(records.detached());
         let first_offset = batch
@@ -166,6 +174,7 @@ impl Dispatcher {
             .ok()
             .and_then(Unread::offset)
             .unwrap_or(next_offset);
+
         // Offsets begin again in a truncated log or a new topic. Earlier acknowledgements say nothing of them.
         let continues = |fed: Fed| fed.version == version && fed.next_offset <= first_offset;
         if !self
@@ -178,6 +187,7 @@ impl Dispatcher {
         let Some(feed) = self.feeds.get_mut(&partition) else {
             return;
         };
+
         feed.fed = Some(Fed {
             version,
             next_offset,
@@ -192,6 +202,7 @@ impl Dispatcher {
                 self.news.report(Error::new(ErrorKind::Corrupt, message));
             }
         }
+
         let buffer_bytes = self.options.buffer_bytes;
         if feed
             .lane
@@ -202,7 +213,8 @@ impl Dispatcher {
                 .consumer
                 .pause(std::slice::from_ref(&partition))
                 .is_ok();
-            // The stream may have made room before the pause, when nobody was to be woken.
+            // The stream may have made room before the pause, and that wake-up found nothing to
+            // resume.
             self.resume();
         }
     }
@@ -238,7 +250,8 @@ impl Dispatcher {
         }
     }
 
-    /// The group cannot notice a worker that hangs, since the dispatcher goes on polling.
+    /// Reports records that are not acknowledged within `max.poll.interval.ms`. The group cannot
+    /// notice a worker that hangs, since the dispatcher goes on polling.
     fn report_stalls(&mut self) {
         let limit = self.poll_interval();
         for (partition, feed) in &mut self.feeds {
@@ -252,6 +265,7 @@ impl Dispatcher {
                     is_reported: false,
                 });
             }
+
             let Some(stall) = feed
                 .stall
                 .as_mut()
@@ -273,7 +287,8 @@ impl Dispatcher {
         Duration::from_millis(self.consumer.config().max_poll_interval_ms as u64)
     }
 
-    /// The partitions stay this member's until the consumer is read again.
+    /// Drains and commits revoked partitions. They stay this member's until the consumer is read
+    /// again.
     async fn revoke(&mut self, partitions: &[TopicPartition]) {
         self.drain(
             partitions,
@@ -287,9 +302,9 @@ impl Dispatcher {
     }
 
     fn remove(&mut self, partitions: &[TopicPartition]) {
-        partitions
-            .iter()
-            .for_each(|partition| drop(self.feeds.remove(partition)));
+        for partition in partitions {
+            self.feeds.remove(partition);
+        }
         self.resume();
     }
 
@@ -304,7 +319,10 @@ impl Dispatcher {
                 .filter_map(|partition| self.feeds.get(partition))
                 .map(|feed| &feed.lane)
         };
-        lanes().for_each(|lane| lane.change(Window::end));
+        for lane in lanes() {
+            lane.change(Window::end);
+        }
+
         let drained = async {
             while !lanes().all(|lane| lane.read(Window::is_drained)) {
                 self.news.progress.notified().await;
@@ -317,6 +335,7 @@ impl Dispatcher {
                 tracing::warn!(%partition, offset, "not acknowledged within {patience:?}; records will be delivered again");
             }
         }
+
         self.store();
         lanes().map(|lane| lane.read(Window::unacknowledged)).sum()
     }

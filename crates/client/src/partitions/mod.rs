@@ -107,7 +107,8 @@ pub struct Partitions {
 }
 
 impl Consumer {
-    /// Goes on with a stream for each partition. Subscribe or assign first. Must be called within a tokio runtime.
+    /// Turns the consumer into a stream for each partition. Subscribe or assign first. Must be
+    /// called within a tokio runtime.
     ///
     /// With `enable.auto.commit=false`, offsets are committed only at a revocation and when closing.
     pub fn into_partitions(self, options: PartitionOptions) -> Partitions {

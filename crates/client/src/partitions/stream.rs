@@ -48,7 +48,8 @@ impl Lane {
         read(&self.state.lock().window)
     }
 
-    /// Changes the window, and wakes those whom that may concern.
+    /// Changes the window. Wakes the reader, and the dispatcher if the window has drained or has
+    /// room again.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Window) -> T) -> T {
         let mut state = self.state.lock();
         let had_room = self.has_room(&state.window);
@@ -57,7 +58,10 @@ impl Lane {
             state.window.is_drained() || (!had_room && self.has_room(&state.window));
         let reader = state.reader.take();
         drop(state);
-        reader.into_iter().for_each(Waker::wake);
+
+        if let Some(reader) = reader {
+            reader.wake();
+        }
         if concerns_dispatcher {
             self.news.progress.notify_one();
         }
@@ -143,7 +147,8 @@ impl fmt::Debug for PartitionStream {
     }
 }
 
-/// The right to mark one record as processed. It holds none of the record's bytes but an ordered key.
+/// The right to mark one record as processed. It holds none of the record's bytes, except its key
+/// if keys are ordered.
 ///
 /// Dropping it, as a panic or `?` does, stops the partition: no commit passes the record, and
 /// [`Partitions::next`](super::Partitions::next) returns an error.

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::consumer::{ConsumerRecord, Unread};
 
-/// What a batch takes in memory beside its records.
+/// The memory that a batch takes beside its records.
 const BATCH_OVERHEAD_BYTES: usize = 256;
 
 #[derive(Debug)]
@@ -37,12 +37,14 @@ pub(super) struct Window {
     is_ending: bool,
 }
 
+/// A batch that is not done.
 #[derive(Debug)]
 struct Held {
     last_offset: i64,
     bytes: usize,
 }
 
+/// A record in the window.
 #[derive(Debug)]
 struct Slot {
     offset: i64,
@@ -77,9 +79,13 @@ impl Window {
 
     /// Adds a batch behind the others.
     pub(super) fn push(&mut self, batch: Unread) {
-        let Some(last_offset) = batch.last_offset().filter(|_| !self.is_ending) else {
+        if self.is_ending {
+            return;
+        }
+        let Some(last_offset) = batch.last_offset() else {
             return;
         };
+
         let bytes = batch.batch().body_size() + BATCH_OVERHEAD_BYTES;
         self.held.push_back(Held { last_offset, bytes });
         self.held_bytes += bytes;
@@ -114,6 +120,7 @@ impl Window {
                 offset: record.offset(),
                 is_done: false,
             });
+
             let Some(key) = self.ordered_key(&record) else {
                 return Some(record);
             };
@@ -142,10 +149,15 @@ impl Window {
         self.outstanding -= 1;
         if let Some(key) = key {
             match self.busy_keys.get_mut(key).and_then(VecDeque::pop_front) {
-                Some(next) => drop(self.ready.insert(next.offset(), next)),
-                None => drop(self.busy_keys.remove(key)),
+                Some(next) => {
+                    self.ready.insert(next.offset(), next);
+                }
+                None => {
+                    self.busy_keys.remove(key);
+                }
             }
         }
+
         if let Ok(index) = self.slots.binary_search_by_key(&offset, |slot| slot.offset) {
             self.slots[index].is_done = true;
         }
@@ -166,16 +178,17 @@ impl Window {
         self.abandon();
     }
 
-    /// Hands out only what lies before a record that was handed out already.
+    /// Ends the window. From now on it hands out only the records before the last one that was
+    /// handed out.
     pub(super) fn end(&mut self) {
         self.is_ending = true;
         self.queued.clear();
         let last = self.last_handed_out;
         let is_needed = |record: &ConsumerRecord| Some(record.offset()) < last;
         self.ready.retain(|_, record| is_needed(record));
-        self.busy_keys
-            .values_mut()
-            .for_each(|waiting| waiting.retain(is_needed));
+        for waiting in self.busy_keys.values_mut() {
+            waiting.retain(is_needed);
+        }
     }
 
     /// Hands out nothing more.
@@ -190,12 +203,14 @@ impl Window {
         self.is_ending
     }
 
-    /// Whether it has ended, and no acknowledgement is to come. A waiting record has one of its key before it.
+    /// Returns whether it has ended, and no acknowledgement is to come. Waiting records need no
+    /// check, since each has an outstanding or ready record of its key before it.
     pub(super) fn is_drained(&self) -> bool {
         self.is_ending && self.outstanding == 0 && self.ready.is_empty()
     }
 
-    /// Whether every record that it was given is acknowledged. An ending window may have dropped some.
+    /// Returns whether every record that it was given is acknowledged. An ending window may have
+    /// dropped some.
     pub(super) fn is_caught_up(&self) -> bool {
         !self.is_ending && self.held.is_empty()
     }

@@ -1,18 +1,18 @@
 //! Records waiting to be sent, and every decision about them: sans-IO.
 //!
-//! `append` puts a record into its partition's open batch. `drain` hands out, for each node that can take a
-//! request, at most one batch of each partition it leads. `settle` takes a batch back with what the broker
-//! said and decides: done, once more, or given up.
+//! `append` puts a record into its partition's open batch. `drain` hands out, for each node that
+//! can take a request, at most one batch of each partition it leads. `settle` takes a batch back
+//! with the broker's answer, and acknowledges it, retries it or gives it up.
 //!
 //! Invariants:
 //! - A partition's batches are handed out in the order of their ordinals; a batch to be retried goes in front
 //!   again.
 //! - With idempotence a retry is handed out only while nothing else of its partition is in flight.
 //! - A batch that was handed out keeps its sequence until the broker has said that it is not in the log.
-//! - A batch that a topic does not take for its size goes on as two, with the same numbers, until one record
-//!   is left.
-//! - `buffered_bytes` is the sum over all batches that are not settled, and never above `buffer.memory` but
-//!   for a single batch.
+//! - A batch that is too large for its topic is split in two, with the same sequence numbers,
+//!   until one record is left.
+//! - `buffered_bytes` is the sum over all batches that are not settled. Only a single batch can
+//!   take it above `buffer.memory`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -80,13 +80,13 @@ pub(crate) struct Drained {
     pub(crate) next_ms: Option<i64>,
     /// Something is due whose partition has no known leader.
     pub(crate) leader_unknown: bool,
-    /// Something is due and no producer identity is at hand.
+    /// A batch is due and the producer has no id.
     pub(crate) needs_identity: bool,
     /// Some batches were given up: there is room again.
     pub(crate) freed: bool,
 }
 
-/// What came back for a batch.
+/// The broker's answer for a batch, or its absence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Answer {
     Acknowledged(BatchAck),
@@ -100,7 +100,7 @@ pub(crate) enum Answer {
     },
 }
 
-/// What became of a batch.
+/// The result of settling a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Settled {
     Acknowledged,
@@ -151,17 +151,17 @@ pub(crate) struct Accumulator {
     /// A record has found `buffer.memory` full. No batch lingers then, since only sending makes room.
     waiting_for_room: bool,
     identity: Option<ProducerIdentity>,
-    /// Where a transactional producer is; `None` for others.
+    /// The phase of a transactional producer; `None` for other producers.
     phase: Option<Phase>,
     seed: u64,
     is_closed: bool,
-    /// All but the bytes in the buffer and the errors of connections.
+    /// The metrics, except the buffered bytes and the connection errors.
     counts: ProducerMetrics,
     /// Why the last connection to a leader failed, for batches that expire unsent.
     pub(crate) obstacle: Option<String>,
     /// The first failure of a batch since the producer took it last.
     pub(crate) first_failure: Option<DeliveryError>,
-    /// Returns the partition of a key among so many.
+    /// Returns the partition of a key, given the number of partitions.
     pub(crate) partitioner: fn(&[u8], i32) -> i32,
 }
 
@@ -189,12 +189,13 @@ impl Accumulator {
         }
     }
 
-    /// Tells how many partitions a topic has. The number falls only with a new `id`: a topic cannot lose
+    /// Sets a topic's partition count. The count falls only with a new `id`: a topic cannot lose
     /// partitions, but a broker that lags behind may name fewer.
     pub(crate) fn set_partition_count(&mut self, topic: &str, id: Uuid, count: i32) {
         if count <= 0 {
             return;
         }
+
         let seed = self
             .seed
             .wrapping_add((self.topics.len() as u64).wrapping_mul(SEED_STEP));
@@ -210,11 +211,14 @@ impl Accumulator {
                 sticky: StickyPartition::new(seed, count),
                 nearby: Vec::new(),
             });
+
         let is_new_topic = std::mem::replace(&mut entry.id, id) != id;
         if is_new_topic && count < entry.partition_count {
-            (entry.partition_count, entry.sticky) = (count, StickyPartition::new(seed, count));
+            entry.partition_count = count;
+            entry.sticky = StickyPartition::new(seed, count);
         }
         entry.partition_count = entry.partition_count.max(count);
+
         while entry.queues.len() < count as usize {
             entry.queues.push(self.queues.len());
             self.queues.push(Queue::default());
@@ -228,7 +232,7 @@ impl Accumulator {
         }
     }
 
-    /// The identity that partitions number their batches with.
+    /// Sets the identity that partitions number their batches with.
     pub(crate) fn set_identity(&mut self, identity: ProducerIdentity) {
         self.identity = Some(identity);
     }
@@ -237,12 +241,13 @@ impl Accumulator {
         self.identity
     }
 
-    /// All partitions number their batches from 0 again, with this identity. No batch may be in flight.
+    /// Restarts the sequences of all partitions at 0, with this identity. No batch may be in
+    /// flight.
     pub(crate) fn begin_epoch(&mut self, identity: ProducerIdentity) {
         self.identity = Some(identity);
-        self.queues
-            .iter_mut()
-            .for_each(|queue| queue.sequences = Sequences::default());
+        for queue in &mut self.queues {
+            queue.sequences = Sequences::default();
+        }
     }
 
     pub(crate) fn phase(&self) -> Option<&Phase> {
@@ -253,14 +258,14 @@ impl Accumulator {
         self.phase = Some(phase);
     }
 
-    /// The open transaction has something to commit.
+    /// Notes that the open transaction has something to commit.
     pub(crate) fn note_use(&mut self) {
         if let Some(Phase::Open { is_used }) = &mut self.phase {
             *is_used = true;
         }
     }
 
-    /// The open transaction can only be aborted, for this reason.
+    /// Fails the open transaction for this reason, so that it can only be aborted.
     pub(crate) fn fail_transaction(&mut self, reason: &str) {
         if let Some(phase) = &mut self.phase {
             phase.fail(reason);
@@ -274,14 +279,14 @@ impl Accumulator {
         }
     }
 
-    /// The topics records were sent to, by name.
+    /// Returns the sorted names of the topics that records were sent to.
     pub(crate) fn topics(&self) -> Vec<Arc<str>> {
         let mut topics: Vec<_> = self.topics.keys().cloned().collect();
         topics.sort_unstable();
         topics
     }
 
-    /// The topics that have a batch waiting, by name.
+    /// Returns the sorted names of the topics that have a batch waiting.
     pub(crate) fn waiting_topics(&self) -> Vec<Arc<str>> {
         let queues = self.active.iter().map(|index| &self.queues[*index]);
         let firsts = queues.filter_map(|queue| queue.closed.front().or(queue.open.as_ref()));
@@ -310,6 +315,7 @@ impl Accumulator {
             }
         }
         let bytes = self.check_size(record)?;
+
         let topic = self
             .topics
             .get_mut(topic)
@@ -326,11 +332,13 @@ impl Accumulator {
             return Err(AppendError::NoSuchPartition { count });
         }
         let index = topic.queues[partition as usize];
+
         // An empty buffer takes any record, so that one above `buffer.memory` does not wait for ever.
         if self.buffered_bytes > 0 && self.buffered_bytes + bytes > self.limits.buffer_memory {
             self.waiting_for_room = true;
             return Err(AppendError::Full);
         }
+
         if sticky {
             let choices = if topic.nearby.is_empty() {
                 count
@@ -345,6 +353,8 @@ impl Accumulator {
         Ok(self.append_to(index, name, partition, record, now_ms))
     }
 
+    /// Returns the most bytes that the record takes in a batch, or an error if no request can hold
+    /// it.
     fn check_size(&self, record: &NewRecord<'_>) -> Result<usize, AppendError> {
         let headers: usize = record
             .headers
@@ -356,6 +366,7 @@ impl Accumulator {
         let content =
             record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + headers;
         let size = content + RECORD_OVERHEAD_MAX;
+
         let max = self.limits.max_request_size;
         let in_batch = size + klamm_records::BatchHeader::SIZE;
         if in_batch > max {
@@ -386,6 +397,7 @@ impl Accumulator {
             queue.closed.extend(queue.open.take());
             wake_sender = true;
         }
+
         let batch = queue.open.get_or_insert_with(|| {
             let ordinal = self.next_ordinal;
             self.next_ordinal += 1;
@@ -397,6 +409,7 @@ impl Accumulator {
         let delivery = batch.append(record);
         self.buffered_bytes += batch.buffered_bytes - before;
         wake_sender |= batch.buffered_bytes >= self.limits.batch_size;
+
         if !queue.is_active {
             queue.is_active = true;
             self.active.push_back(index);
@@ -419,7 +432,7 @@ impl Accumulator {
         self.flush_below
     }
 
-    /// Whether all batches below the mark are settled.
+    /// Returns whether all batches below the mark are settled.
     pub(crate) fn is_flushed(&self, mark: u64) -> bool {
         self.incomplete
             .keys()
@@ -440,6 +453,7 @@ impl Accumulator {
             self.drop_waiting(&DeliveryError::Aborted);
             drained.freed = true;
         }
+
         let mut sizes: BTreeMap<i32, usize> = BTreeMap::new();
         let mut served = Vec::new();
         for _ in 0..self.active.len() {
@@ -457,14 +471,16 @@ impl Accumulator {
             }
             self.requeue(index, &mut drained);
         }
-        // Behind those that got nothing, so that each has its turn.
-        served
-            .into_iter()
-            .for_each(|index| self.requeue(index, &mut drained));
+
+        // Queues that were served go behind the others, so that each has its turn.
+        for index in served {
+            self.requeue(index, &mut drained);
+        }
         drained
     }
 
-    /// Keeps a queue that still holds something in turn, and sees that its expiry is not slept through.
+    /// Puts a queue that still holds a batch back into `active`, and wakes the sender by the time
+    /// that batch expires.
     fn requeue(&mut self, index: usize, drained: &mut Drained) {
         let queue = &mut self.queues[index];
         let oldest = queue.closed.front().or(queue.open.as_ref());
@@ -478,13 +494,14 @@ impl Accumulator {
         }
     }
 
-    /// When the queue's first batch may go, as far as time is concerned; `None` while something else must
-    /// happen.
+    /// Returns the time at which the queue's first batch is due. `None` if the queue is empty or
+    /// must wait for its in-flight batches.
     fn due_ms(&mut self, index: usize) -> Option<i64> {
         let is_room_needed = self.waiting_for_room;
         let limits = self.limits;
         let flush_below = self.flush_below;
         let queue = &mut self.queues[index];
+
         let is_retry = queue.closed.front().is_some_and(|batch| batch.attempts > 0);
         // The batches behind a failed one come back as out of order. Waiting for them restores the queue's order
         // before anything is sent again.
@@ -501,6 +518,7 @@ impl Accumulator {
         if queue.in_flight >= in_flight_max {
             return None;
         }
+
         if let Some(batch) = queue.closed.front() {
             return Some(batch.retry_at_ms);
         }
@@ -515,7 +533,7 @@ impl Accumulator {
         })
     }
 
-    /// Hands out the queue's first batch if its leader can take it. Says whether it did.
+    /// Hands out the queue's first batch if its leader can take it. Returns whether it did.
     fn drain_queue(
         &mut self,
         index: usize,
@@ -532,11 +550,14 @@ impl Accumulator {
             drained.leader_unknown = true;
             return false;
         };
+
+        // A request's first batch always fits, so that no batch waits for ever.
         let size = sizes.entry(node).or_default();
         let fits = *size == 0 || *size + first.size() <= self.limits.max_request_size;
         if !fits || !can_take(node) {
             return false;
         }
+
         let first_size = first.size();
         // The sequence is given last, when the batch is sure to leave. One that expires unsent then leaves no hole.
         if self.limits.idempotent && !self.number_first(index) {
@@ -544,6 +565,7 @@ impl Accumulator {
             return false;
         }
         *size += first_size;
+
         let queue = &mut self.queues[index];
         let batch = queue.closed.pop_front().or_else(|| queue.open.take());
         let Some(mut batch) = batch else { return false };
@@ -567,12 +589,12 @@ impl Accumulator {
             if queue.sequences.start_over().is_none() {
                 self.identity = None;
             }
-            // The first is not in the log, so none behind it is.
-            queue
-                .closed
-                .iter_mut()
-                .for_each(|batch| batch.sequence = None);
+            // The first batch is not in the log, so none behind it is.
+            for batch in &mut queue.closed {
+                batch.sequence = None;
+            }
         }
+
         let Some(identity) = self.identity else {
             return false;
         };
@@ -585,7 +607,7 @@ impl Accumulator {
         first.sequence.is_some()
     }
 
-    /// Gives up what has waited for longer than the delivery timeout.
+    /// Gives up the queue's batches that have waited for longer than the delivery timeout.
     fn expire(&mut self, index: usize, now_ms: i64, drained: &mut Drained) {
         let timeout_ms = self.limits.delivery_timeout_ms;
         let overdue = |batch: &mut Batch| batch.created_ms + timeout_ms <= now_ms;
@@ -601,22 +623,22 @@ impl Accumulator {
                 }
             });
             let Some(batch) = batch else { return };
+
             drained.freed = true;
             self.give_up_timed_out(&batch, now_ms);
         }
     }
 
     fn give_up_timed_out(&mut self, batch: &Batch, now_ms: i64) {
+        let last = match &self.obstacle {
+            Some(obstacle) if batch.attempts == 0 => obstacle,
+            _ => &batch.last_failure,
+        };
         let error = DeliveryError::TimedOut {
             topic: Arc::clone(&batch.topic),
             partition: batch.partition,
             after_ms: now_ms - batch.created_ms,
-            last: self
-                .obstacle
-                .as_ref()
-                .filter(|_| batch.attempts == 0)
-                .unwrap_or(&batch.last_failure)
-                .clone(),
+            last: last.clone(),
         };
         self.give_up(batch, error);
     }
@@ -627,6 +649,7 @@ impl Accumulator {
         }
         self.fail_transaction(&error.to_string());
         self.counts.failed_records += batch.count as u64;
+
         // The transaction has failed before the batch counts as flushed, so no commit can pass over it.
         self.release(batch);
         if error != DeliveryError::Aborted {
@@ -676,11 +699,13 @@ impl Accumulator {
         self.counts.delivered_batches += 1;
         self.counts.batch_latency_total +=
             Duration::from_millis((now_ms - batch.created_ms).max(0) as u64);
+
         if let Some(sequence) = batch.sequence {
             let queue = &mut self.queues[batch.queue];
             queue.sequences.acknowledged(sequence);
             queue.known_producer_id = Some(sequence.identity.id);
         }
+
         self.release(batch);
         batch.acknowledge(ack);
         Settled::Acknowledged
@@ -693,11 +718,14 @@ impl Accumulator {
         message: Option<String>,
         now_ms: i64,
     ) -> Settled {
-        if let Some(sequence) = batch.sequence.filter(|_| self.is_not_in_log(&batch, code)) {
+        if let Some(sequence) = batch.sequence
+            && self.is_not_in_log(&batch, code)
+        {
             self.queues[batch.queue].sequences.given_up(sequence);
             batch.sequence = None;
             return self.retry_or_time_out(batch, code.to_string(), now_ms);
         }
+
         if code.is_retriable() || self.waits_for_earlier(&batch, code) {
             return self.retry_or_time_out(batch, code.to_string(), now_ms);
         }
@@ -707,6 +735,7 @@ impl Accumulator {
             self.take_parts(&batch, parts);
             return Settled::Retried;
         }
+
         let topic = Arc::clone(&batch.topic);
         let partition = batch.partition;
         self.give_up(
@@ -721,18 +750,19 @@ impl Accumulator {
         Settled::GivenUp
     }
 
-    /// Whether the broker's answer to a numbered batch says that it never took it, so that it may have
-    /// another number.
+    /// Returns whether the broker's answer proves that it never appended this numbered batch. The
+    /// batch may then get another sequence.
     fn is_not_in_log(&self, batch: &Batch, code: ErrorCode) -> bool {
         if self.phase.is_some() {
-            // Its epochs are the coordinator's: nobody else raises them.
+            // Only the coordinator raises the epoch of a transactional producer.
             return false;
         }
+
         let sequences = &self.queues[batch.queue].sequences;
         match code {
             // The broker has forgotten this producer: a new epoch starts clean.
             ErrorCode::UNKNOWN_PRODUCER_ID => true,
-            // All before it are decided, and one of them is missing there.
+            // All earlier batches are settled, and one of them is missing from the log.
             ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
                 sequences.is_broken()
                     && batch
@@ -743,7 +773,8 @@ impl Accumulator {
         }
     }
 
-    /// An out-of-order answer to a batch behind one that has failed says nothing about the batch itself.
+    /// Returns whether an out-of-order answer is due to an earlier batch that has failed. Such an
+    /// answer says nothing about this batch.
     fn waits_for_earlier(&self, batch: &Batch, code: ErrorCode) -> bool {
         let sequences = &self.queues[batch.queue].sequences;
         let later = batch.sequence.is_some_and(|sequence| {
@@ -752,21 +783,23 @@ impl Accumulator {
         code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER && later
     }
 
-    /// Puts the halves of a batch where it stood, to go at once.
+    /// Queues the halves of a split batch in its place. They are due at once.
     fn take_parts(&mut self, batch: &Batch, mut parts: [Batch; 2]) {
         if let Some(sequence) = batch.sequence {
             let sequences = self.queues[batch.queue]
                 .sequences
                 .split(sequence, parts[0].count);
-            parts
-                .iter_mut()
-                .zip(sequences)
-                .for_each(|(part, sequence)| part.sequence = Some(sequence));
+            for (part, sequence) in parts.iter_mut().zip(sequences) {
+                part.sequence = Some(sequence);
+            }
         }
+
         *self.incomplete.entry(batch.ordinal).or_default() += 1;
         self.buffered_bytes -= batch.buffered_bytes;
         self.buffered_bytes += parts.iter().map(|part| part.buffered_bytes).sum::<usize>();
-        parts.into_iter().for_each(|part| self.put_back(part));
+        for part in parts {
+            self.put_back(part);
+        }
     }
 
     /// Puts a batch that was handed out back in its place.
@@ -790,6 +823,7 @@ impl Accumulator {
             self.give_up_timed_out(&batch, now_ms);
             return Settled::GivenUp;
         }
+
         self.counts.retried_batches += 1;
         batch.retry_at_ms = now_ms + self.backoff_ms(batch.attempts);
         self.put_back(batch);
@@ -804,7 +838,7 @@ impl Accumulator {
         doubled.min(self.limits.retry_backoff_max_ms)
     }
 
-    /// Gives up all that is waiting, because no producer id is to be had.
+    /// Gives up all waiting batches, because the cluster gives no producer id.
     pub(crate) fn give_up_waiting(&mut self, reason: &str) {
         self.drop_waiting(&DeliveryError::NoProducerId {
             reason: reason.to_owned(),
@@ -823,11 +857,13 @@ impl Accumulator {
             topic.partition_count as usize
         };
         let code = refusal.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+
         let mut waiting = Vec::new();
         for index in &topic.queues[first..] {
             let queue = &mut self.queues[*index];
             waiting.extend(queue.closed.drain(..).chain(queue.open.take()));
         }
+
         for batch in waiting {
             let topic = Arc::clone(&batch.topic);
             let partition = batch.partition;
@@ -863,10 +899,11 @@ impl Accumulator {
             self.fail_transaction("the producer has ended");
             self.first_failure.get_or_insert(DeliveryError::Closed);
         }
+
         // A batch fails its deliveries when it is dropped.
-        self.queues
-            .iter_mut()
-            .for_each(|queue| *queue = Queue::default());
+        for queue in &mut self.queues {
+            *queue = Queue::default();
+        }
         self.active.clear();
         self.incomplete.clear();
         self.buffered_bytes = 0;
@@ -892,6 +929,7 @@ impl Accumulator {
                 "queue {index} is forgotten"
             );
         }
+
         let queued: usize = self
             .queues
             .iter()

@@ -19,7 +19,7 @@ pub(crate) struct Batch {
     pub(crate) queue: usize,
     /// Rises over all batches of a producer; the order within a partition.
     pub(crate) ordinal: u64,
-    /// Of a batch that was split, which of the records it began with is the first of this part.
+    /// For a part of a split batch, the index of its first record in the original batch.
     pub(crate) part: u32,
     pub(crate) created_ms: i64,
     pub(crate) retry_at_ms: i64,
@@ -30,7 +30,7 @@ pub(crate) struct Batch {
     /// Bytes that count against `buffer.memory`.
     pub(crate) buffered_bytes: usize,
     pub(crate) count: i32,
-    /// What stood in the way last, for the message of a final failure.
+    /// The latest obstacle, for the message of a final failure.
     pub(crate) last_failure: String,
     pub(crate) outcome: Arc<BatchOutcome>,
     content: Content,
@@ -39,7 +39,7 @@ pub(crate) struct Batch {
 #[derive(Debug)]
 enum Content {
     Open(BatchBuilder),
-    /// `stamped` is the sequence that stands in `bytes`.
+    /// `stamped` is the sequence that is written in `bytes`.
     Sealed {
         bytes: Arc<Vec<u8>>,
         stamped: Option<Sequence>,
@@ -72,7 +72,7 @@ impl Batch {
         }
     }
 
-    /// Whether `record` fits below `batch_size`. The first record always does.
+    /// Returns whether `record` fits below `batch_size`. The first record always does.
     pub(crate) fn has_room(&self, record: &NewRecord<'_>, batch_size: usize) -> bool {
         match &self.content {
             Content::Open(builder) => builder.is_empty() || builder.size_with(record) <= batch_size,
@@ -96,7 +96,7 @@ impl Batch {
         }
     }
 
-    /// Bytes of the batch as far as they are known: before compression while it is open.
+    /// Returns the batch's size in bytes, before compression while it is open.
     pub(crate) fn size(&self) -> usize {
         match &self.content {
             Content::Open(builder) => builder.size(),
@@ -104,7 +104,7 @@ impl Batch {
         }
     }
 
-    /// Where the batch stands among those of its partition.
+    /// Returns the key that orders the batch among those of its partition.
     pub(crate) fn place(&self) -> (u64, u32) {
         (self.ordinal, self.part)
     }
@@ -118,6 +118,7 @@ impl Batch {
         };
         let sealed = klamm_records::Batch::parse(bytes).ok()?;
         let mut records = sealed.records(DecompressLimits::default()).ok()?;
+
         let mut parts = [self.part(0), self.part(at)];
         for index in 0.. {
             let Ok(Some(record)) = records.next_record() else {
@@ -134,6 +135,7 @@ impl Batch {
                 headers: &headers,
             }));
         }
+
         if parts[0].count + parts[1].count != self.count {
             return None;
         }
@@ -142,7 +144,7 @@ impl Batch {
         Some(parts)
     }
 
-    /// An empty batch for the records from this index on.
+    /// Returns an empty batch for the records from this index on.
     fn part(&self, from: u32) -> Self {
         let mut part = Self::new(
             Arc::clone(&self.topic),
@@ -151,7 +153,8 @@ impl Batch {
             self.ordinal,
             self.created_ms,
         );
-        (part.part, part.attempts) = (self.part + from, self.attempts);
+        part.part = self.part + from;
+        part.attempts = self.attempts;
         part.last_failure.clone_from(&self.last_failure);
         part
     }
@@ -167,6 +170,7 @@ impl Batch {
                 stamped: None,
             },
         );
+
         let (id, epoch, first) = numbers(sequence);
         let bytes = match content {
             Content::Open(builder) => builder
@@ -178,6 +182,7 @@ impl Batch {
             Content::Sealed { bytes, stamped } if stamped == sequence => bytes,
             Content::Sealed { bytes, .. } => Arc::new(stamp(Arc::unwrap_or_clone(bytes), sequence)),
         };
+
         self.content = Content::Sealed {
             bytes,
             stamped: sequence,
@@ -228,7 +233,7 @@ impl Drop for Batch {
     }
 }
 
-/// Writes other numbers into a batch's bytes, which `seal` has made.
+/// Writes another producer id, epoch and sequence into the bytes of a sealed batch.
 fn stamp(mut bytes: Vec<u8>, sequence: Option<Sequence>) -> Vec<u8> {
     if let Ok(mut header) = BatchHeader::parse(&bytes) {
         (
@@ -242,6 +247,7 @@ fn stamp(mut bytes: Vec<u8>, sequence: Option<Sequence>) -> Vec<u8> {
     bytes
 }
 
+/// Returns the producer id, the producer epoch and the base sequence for a batch's header.
 fn numbers(sequence: Option<Sequence>) -> (i64, i16, i32) {
     use klamm_records::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE};
     sequence.map_or(

@@ -25,7 +25,7 @@ pub struct Delivered {
 /// Why a record that was accepted by `send` is not, or not surely, in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DeliveryError {
-    /// The broker refused its batch for good.
+    /// The broker refused its batch with a permanent error.
     #[error("{topic}-{partition}: the broker answered {code}{}", detail(message))]
     Refused {
         /// The topic.
@@ -47,7 +47,7 @@ pub enum DeliveryError {
         partition: i32,
         /// Time since `send`.
         after_ms: i64,
-        /// What stood in the way last.
+        /// The latest obstacle.
         last: String,
     },
     /// The cluster gave the producer no id to write idempotently with.
@@ -103,7 +103,7 @@ pub(crate) struct BatchAck {
     pub(crate) log_append_time_ms: Option<i64>,
 }
 
-/// What the records of one batch wait for. Set once.
+/// The outcome that the records of one batch wait for. It is set once.
 #[derive(Debug, Default)]
 pub(crate) struct BatchOutcome {
     state: OnceLock<Decided>,
@@ -122,11 +122,11 @@ impl Drop for BatchOutcome {
     }
 }
 
-/// What a batch has come to.
+/// How a batch has ended.
 #[derive(Debug)]
 enum Decided {
     Settled(Result<BatchAck, DeliveryError>),
-    /// It travels on as two batches, the second of which begins with the record of this index.
+    /// The batch was split in two. The second part begins with the record at index `at`.
     Split {
         first: Arc<BatchOutcome>,
         second: Arc<BatchOutcome>,
@@ -140,7 +140,7 @@ impl BatchOutcome {
         self.decide(Decided::Settled(result));
     }
 
-    /// Has the records before `at` wait for the first outcome, and those from there on for the second.
+    /// Makes the records before `at` wait for the first outcome, and the others for the second.
     pub(crate) fn split(&self, at: u32, [first, second]: [Arc<Self>; 2]) {
         self.decide(Decided::Split { first, second, at });
     }
@@ -149,7 +149,8 @@ impl BatchOutcome {
         self.state.get().is_some()
     }
 
-    /// An abort is the program's own wish.
+    /// Returns the failure if no delivery has returned it. An abort is no failure, since the
+    /// program asked for it.
     fn unseen_failure(&self) -> Option<&DeliveryError> {
         let Decided::Settled(Err(error)) = self.state.get()? else {
             return None;
@@ -161,14 +162,16 @@ impl BatchOutcome {
     fn decide(&self, state: Decided) {
         if self.state.set(state).is_ok() {
             let wakers = std::mem::take(&mut *self.wakers.lock());
-            wakers.into_iter().for_each(Waker::wake);
+            for waker in wakers {
+                waker.wake();
+            }
         }
     }
 
     fn poll(&self, cx: &mut Context<'_>) -> Poll<&Decided> {
         if self.state.get().is_none() {
             let mut wakers = self.wakers.lock();
-            // Looked at again under the lock: `decide` takes the wakers after it has set the state.
+            // Checked again under the lock: `decide` takes the wakers after it has set the state.
             if self.state.get().is_none() {
                 if !wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
                     wakers.push(cx.waker().clone());
@@ -201,11 +204,12 @@ impl Delivery {
         }
     }
 
-    /// The outcome, if it is known already.
+    /// Returns the outcome if it is already known.
     pub fn try_get(&self) -> Option<Result<Delivered, DeliveryError>> {
         if let Decided::Settled(Ok(ack)) = self.outcome.state.get()? {
             return Some(Ok(self.locate(ack)));
         }
+
         let mut waiting = self.clone();
         loop {
             let outcome = Arc::clone(&waiting.outcome);
@@ -215,7 +219,8 @@ impl Delivery {
         }
     }
 
-    /// The result, or none where the record's batch was split: then this waits for the part that holds it.
+    /// Returns the result. If the batch was split, returns `None` and moves this delivery to the
+    /// part that holds its record.
     fn follow(&mut self, state: &Decided) -> Option<Result<Delivered, DeliveryError>> {
         match state {
             Decided::Settled(Ok(ack)) => return Some(Ok(self.locate(ack))),

@@ -3,7 +3,7 @@
 use super::Producer;
 
 impl Producer {
-    /// Stops sending for good, so that unsent records cannot land behind those of a successor.
+    /// Stops sending permanently, so that unsent records cannot land behind those of a successor.
     ///
     /// Pending deliveries fail, and so does every later send.
     pub fn discard(&self) {

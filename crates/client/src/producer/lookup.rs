@@ -9,17 +9,17 @@ use std::time::Duration;
 use klamm_protocol::{ApiKey, ErrorClass, ErrorCode};
 use tokio::time::Instant;
 
-use super::{SendError, Shared};
+use super::{ProducerShared, SendError};
 use crate::cluster::{Metadata, Topic, Topics};
 use crate::error::RequestError;
 
-impl Shared {
+impl ProducerShared {
     /// Returns when a call that begins now has used up `max.block.ms`.
     pub(super) fn block_deadline(&self) -> Instant {
         Instant::now() + Duration::from_millis(self.config.max_block_ms)
     }
 
-    /// Makes the accumulator know a topic.
+    /// Looks up a topic and tells the accumulator of its partitions.
     pub(super) async fn look_up(&self, name: &str, deadline: Instant) -> Result<(), SendError> {
         if self.is_closing.load(Ordering::Acquire) {
             return Err(SendError::Closed);
@@ -50,6 +50,7 @@ impl Shared {
             lookups.insert(name.to_owned(), self.runtime.spawn(lookup));
             return Ok(());
         };
+
         let Poll::Ready(ended) = Pin::new(running).poll(&mut Context::from_waker(Waker::noop()))
         else {
             return Ok(());
@@ -58,7 +59,8 @@ impl Shared {
         ended.unwrap_or(Err(SendError::Closed))
     }
 
-    /// A caller that waits for a topic gets the failure itself, so a later one must not get it again.
+    /// Stops a topic's background look-up. A caller that waits for the topic gets the failure
+    /// itself, so a later caller must not get it again.
     pub(super) fn stop_background_lookup(&self, name: &str) {
         if let Some(running) = self.lookups.lock().remove(name) {
             running.abort();
@@ -69,11 +71,9 @@ impl Shared {
     pub(super) fn note_topic(&self, topic: &Topic, metadata: &Metadata) {
         let mut accumulator = self.accumulator.lock();
         accumulator.set_partition_count(&topic.name, topic.id, topic.partitions.len() as i32);
-        if let Some(rack) = self
-            .config
-            .client
-            .rack()
-            .filter(|_| self.config.is_rack_aware())
+
+        if let Some(rack) = self.config.client.rack()
+            && self.config.is_rack_aware()
         {
             let rack_of = |leader: Option<i32>| metadata.brokers.get(&leader?)?.rack.as_deref();
             let nearby = topic
@@ -99,6 +99,7 @@ impl Shared {
             topic: topic.to_owned(),
             source,
         };
+
         let attempts = cluster.retrying(deadline, is_worth_waiting, || async {
             if let Some(known) = cluster.metadata().topic(topic) {
                 return Ok(Arc::clone(known));
@@ -107,6 +108,7 @@ impl Shared {
                 .refresh(Topics::Named(&names), true)
                 .await
                 .map_err(failed)?;
+
             let code = metadata
                 .topic_error(topic)
                 .unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -116,6 +118,7 @@ impl Shared {
             };
             metadata.topic(topic).cloned().ok_or_else(unknown)
         });
+
         let after_ms = self
             .config
             .max_block_ms
@@ -133,7 +136,8 @@ impl Shared {
     }
 }
 
-/// A topic may be about to be created; one we may not see, or that cannot exist, is not.
+/// Returns whether the topic may still appear. An unknown topic may be about to be created, but an
+/// unauthorized or invalid one is not.
 fn is_worth_waiting(error: &SendError) -> bool {
     match error {
         SendError::UnknownTopic { code, .. } => {

@@ -65,7 +65,7 @@ pub struct ProducerRecord<'a> {
 }
 
 impl<'a> ProducerRecord<'a> {
-    /// A record without key, value and headers.
+    /// Returns a record without key, value and headers.
     pub fn new(topic: &'a str) -> Self {
         Self {
             topic,
@@ -73,7 +73,7 @@ impl<'a> ProducerRecord<'a> {
         }
     }
 
-    /// With this key.
+    /// Sets the key.
     #[must_use]
     pub fn key(self, key: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         Self {
@@ -82,7 +82,7 @@ impl<'a> ProducerRecord<'a> {
         }
     }
 
-    /// With this value.
+    /// Sets the value.
     #[must_use]
     pub fn value(self, value: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         Self {
@@ -91,7 +91,7 @@ impl<'a> ProducerRecord<'a> {
         }
     }
 
-    /// For this partition.
+    /// Sets the partition.
     #[must_use]
     pub fn partition(self, partition: i32) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl<'a> ProducerRecord<'a> {
         }
     }
 
-    /// With this timestamp, in milliseconds since 1970.
+    /// Sets the timestamp, in milliseconds since 1970.
     #[must_use]
     pub fn timestamp_ms(self, timestamp_ms: i64) -> Self {
         Self {
@@ -109,7 +109,7 @@ impl<'a> ProducerRecord<'a> {
         }
     }
 
-    /// With these headers.
+    /// Sets the headers.
     #[must_use]
     pub fn headers(self, headers: &'a [klamm_records::Header<'a>]) -> Self {
         Self { headers, ..self }
@@ -162,7 +162,7 @@ pub enum SendError {
     /// The producer has a `transactional.id`, and no transaction is open that could take the record.
     #[error("the record belongs to no transaction: {state}")]
     NoTransaction {
-        /// Where the producer is.
+        /// The producer's transactional state.
         state: &'static str,
     },
     /// The producer has been closed, or the runtime on which it was created has ended.
@@ -171,7 +171,7 @@ pub enum SendError {
 }
 
 /// What the application's side and the sending task share.
-struct Shared {
+struct ProducerShared {
     accumulator: Mutex<Accumulator>,
     /// `None` for a producer without a `transactional.id`.
     transactions: Option<Transactions>,
@@ -195,18 +195,19 @@ struct Shared {
 /// still sent as long as the runtime lives; [`Producer::close`] waits for that.
 #[derive(Clone)]
 pub struct Producer {
-    shared: Arc<Shared>,
+    shared: Arc<ProducerShared>,
     sender: Arc<SenderGuard>,
 }
 
 /// Tells the sender's task to finish when the last clone of the producer is dropped.
 struct SenderGuard {
-    shared: Arc<Shared>,
+    shared: Arc<ProducerShared>,
     task: Option<JoinHandle<()>>,
 }
 
 impl Producer {
-    /// A producer for the cluster that `config` names. Must be called within a tokio runtime.
+    /// Returns a producer for the cluster that `config` names. Must be called within a tokio
+    /// runtime.
     ///
     /// # Errors
     /// Settings contradict each other, or a file that they name cannot be read.
@@ -233,8 +234,9 @@ impl Producer {
         if config.is_rack_aware() && config.client.rack().is_none() {
             tracing::warn!("partitioner.rack.aware has no effect without client.rack");
         }
+
         let transactional_id = config.transactional_id.as_deref();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ProducerShared {
             transactions: transactional_id
                 .map(|id| Transactions::new(id, config.transaction_timeout_ms)),
             accumulator: Mutex::new(Accumulator::new(limits(&config), now_ms() as u64)),
@@ -247,6 +249,7 @@ impl Producer {
             lookups: Mutex::default(),
             runtime: Handle::current(),
         });
+
         let task = Some(tokio::spawn(sender::run(Arc::clone(&shared))));
         Ok(Self {
             sender: Arc::new(SenderGuard {
@@ -319,11 +322,13 @@ impl Producer {
             value: record.value,
             headers: record.headers,
         };
+
         let appended =
             self.shared
                 .accumulator
                 .lock()
                 .append(record.topic, record.partition, &new, now);
+
         if matches!(
             &appended,
             Ok(Appended {
@@ -340,11 +345,13 @@ impl Producer {
         let deadline = self.shared.block_deadline();
         self.shared.stop_background_lookup(record.topic);
         let mut has_looked_up_again = false;
+
         loop {
             let settled = self.shared.settled.notified();
             tokio::pin!(settled);
             // Registered before the next attempt, so that no room is overlooked.
             settled.as_mut().enable();
+
             match self.append(record) {
                 Ok(delivery) => return Ok(delivery),
                 Err(AppendError::UnknownTopic) => {
@@ -365,7 +372,8 @@ impl Producer {
         }
     }
 
-    /// A topic with its partitions; waits for it, as `send` does, when it is about to be created.
+    /// Returns a topic with its partitions. Like `send`, waits for a topic that is about to be
+    /// created.
     pub async fn topic(&self, topic: &str) -> Result<Arc<Topic>, SendError> {
         self.shared
             .topic_until(topic, self.shared.block_deadline())
@@ -391,8 +399,9 @@ impl Producer {
         }
     }
 
-    /// Makes this producer send a transaction's offsets to the coordinator that the consumer is a member at.
-    /// When that fails, the consumer moves on too. Both must be clients of the same cluster.
+    /// Makes this producer send a transaction's offsets to the consumer's group coordinator. When a
+    /// request to it fails, the consumer looks it up again too. Both must be clients of the same
+    /// cluster.
     pub fn share_coordinators(&self, consumer: &Consumer) {
         self.shared.cluster.share_coordinators(consumer.cluster());
     }
@@ -403,19 +412,20 @@ impl Producer {
         self.shared.cluster.last_error()
     }
 
-    /// Returns the producer's numbers as they are now.
+    /// Returns the producer's current metrics.
     pub fn metrics(&self) -> ProducerMetrics {
         self.shared.metrics()
     }
 
-    /// Returns a function that gives the numbers until the producer has ended, and does not keep it alive.
+    /// Returns a function that gives the metrics until the producer has ended. It does not keep the
+    /// producer alive.
     #[cfg(feature = "metrics")]
     pub(crate) fn weak_metrics(&self) -> impl Fn() -> Option<ProducerMetrics> + Send + use<> {
         let shared = Arc::downgrade(&self.shared);
         move || Some(shared.upgrade()?.metrics())
     }
 
-    /// An admin client over the same connections.
+    /// Returns an admin client that uses the same connections.
     pub fn admin(&self) -> Admin {
         Admin::over(Arc::clone(&self.shared.cluster))
     }
@@ -460,7 +470,7 @@ impl Producer {
     pub async fn close(self) {
         self.flush().await;
         if let Some(task) = Arc::into_inner(self.sender).and_then(|mut sender| sender.task.take()) {
-            // It ends by itself; that it might have panicked is no news to the caller.
+            // The task ends by itself. If it has panicked, the deliveries have already failed.
             let _ = task.await;
         }
     }
@@ -493,6 +503,7 @@ impl Producer {
                 ))
             }
         };
+
         if let Some(task) = Arc::into_inner(self.sender).and_then(|mut sender| sender.task.take()) {
             task.abort();
             // The deliveries have their outcomes once the task is gone.
@@ -518,7 +529,7 @@ impl fmt::Debug for Producer {
     }
 }
 
-impl Shared {
+impl ProducerShared {
     fn metrics(&self) -> ProducerMetrics {
         let counts = self.accumulator.lock().metrics();
         ProducerMetrics {

@@ -4,7 +4,7 @@
 //! a key stay on one partition until a batch's worth of bytes went there and then move to another (KIP-794):
 //! large batches, evenly spread.
 
-/// The 32-bit murmur2 hash as the Java client computes it.
+/// Returns the 32-bit murmur2 hash as the Java client computes it.
 pub fn murmur2(data: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
@@ -18,17 +18,19 @@ pub fn murmur2(data: &[u8]) -> i32 {
         k = (k ^ (k >> R)).wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ k;
     }
+
     for (index, byte) in rest.iter().enumerate() {
         hash ^= u32::from(*byte) << (8 * index);
     }
     if !rest.is_empty() {
         hash = hash.wrapping_mul(M);
     }
+
     hash = (hash ^ (hash >> 13)).wrapping_mul(M);
     (hash ^ (hash >> 15)) as i32
 }
 
-/// The partition of a key among `partition_count` (> 0) partitions.
+/// Returns the partition of a key among `partition_count` (> 0) partitions.
 pub fn partition_for_key(key: &[u8], partition_count: i32) -> i32 {
     (murmur2(key) & i32::MAX) % partition_count
 }
@@ -82,6 +84,7 @@ impl StickyPartition {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
+
         let others = (partition_count - 1).max(1) as u64;
         let step = 1 + (self.random % others) as i32;
         self.current = (self.current + step) % partition_count;

@@ -1,24 +1,24 @@
 //! The states of a transactional producer: sans-IO.
 
-/// What may be done next.
+/// The state of a transactional producer, which decides what it may do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// The producer has no epoch yet.
     Uninitialized,
     /// No transaction is open.
     Ready,
-    /// Records are accepted. `is_used` once there was anything.
+    /// Records are accepted. `is_used` is set by the first record or offset.
     Open { is_used: bool },
-    /// Something of the transaction failed: it can only be aborted.
+    /// A part of the transaction failed, so it can only be aborted.
     Failed { reason: String },
-    /// The end was asked for, and it is not known whether the coordinator has heard of it.
+    /// A commit or abort has begun, and the coordinator may or may not have received it.
     Ending { is_commit: bool },
     /// Another producer has taken the transactional id over.
     Fenced,
 }
 
 impl Phase {
-    /// What is wrong with calling something that needs another phase.
+    /// Returns the phase in words, for the error of a call that needs another phase.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Uninitialized => "init_transactions has not been called",
@@ -40,7 +40,8 @@ impl Phase {
         }
     }
 
-    /// Whether what still waits to be sent has no transaction to go into.
+    /// Returns whether waiting batches must be dropped, because they have no transaction to go
+    /// into.
     pub(crate) fn drops_waiting(&self) -> bool {
         matches!(
             self,

@@ -22,7 +22,7 @@ use klamm_protocol::{ApiKey, ErrorCode, Records, Uuid};
 use klamm_records::Compression;
 use tokio::task::JoinSet;
 
-use super::Shared;
+use super::ProducerShared;
 use super::accumulator::{Accumulator, Answer, Drained, Settled};
 use super::batch::Batch;
 use super::delivery::{BatchAck, no_id_reason};
@@ -91,21 +91,22 @@ impl Node {
 }
 
 struct Sender {
-    shared: Arc<Shared>,
+    shared: Arc<ProducerShared>,
     nodes: BTreeMap<i32, Node>,
     events: JoinSet<Event>,
     requests: InFlight<Event>,
     wants_refresh: bool,
     is_refreshing: bool,
     refresh_not_before_ms: i64,
-    /// When all its topics were last looked up. Other answers in the cluster's metadata may not cover them.
+    /// When all the producer's topics were last looked up. Other answers in the cluster's metadata
+    /// may not cover them.
     refreshed_at_ms: i64,
     is_identifying: bool,
     checker: Checker,
 }
 
 /// Closes the accumulator when the task ends in any way, also with its runtime, so that nothing waits for it.
-struct Ending(Arc<Shared>);
+struct Ending(Arc<ProducerShared>);
 
 impl Drop for Ending {
     fn drop(&mut self) {
@@ -115,7 +116,7 @@ impl Drop for Ending {
 }
 
 /// Runs until the producer is closed and everything is settled.
-pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> {
+pub(super) fn run(shared: Arc<ProducerShared>) -> impl Future<Output = ()> {
     // Made outside of the future, which may be dropped before its first poll.
     let ending = Ending(Arc::clone(&shared));
     async move {
@@ -124,7 +125,7 @@ pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> {
     }
 }
 
-async fn send_all(shared: Arc<Shared>) {
+async fn send_all(shared: Arc<ProducerShared>) {
     let mut sender = Sender {
         shared,
         nodes: BTreeMap::new(),
@@ -137,6 +138,7 @@ async fn send_all(shared: Arc<Shared>) {
         is_identifying: false,
         checker: Checker::default(),
     };
+
     while !sender.is_done() {
         let now = now_ms();
         let round = sender.drain(now);
@@ -175,6 +177,7 @@ impl Sender {
             }
             state.is_some_and(|node| node.is_ready(in_flight_max))
         };
+
         let mut accumulator = self.shared.accumulator.lock();
         // Records were appended and batches were settled since the last round.
         self.check_invariants(&accumulator);
@@ -198,12 +201,13 @@ impl Sender {
         });
     }
 
-    /// Carries out what the drain asked for and says when to look again.
+    /// Carries out what the drain asked for. Returns when to drain again.
     async fn act(&mut self, round: Round, now: i64) -> Option<i64> {
         let Round {
             drained,
             unconnected,
         } = round;
+
         if drained.freed {
             self.shared.settled.notify_waiters();
         }
@@ -213,10 +217,12 @@ impl Sender {
         if drained.needs_identity {
             self.identify();
         }
+
         let is_stale = now - self.refreshed_at_ms >= self.shared.config.client.metadata_max_age_ms;
         self.wants_refresh |= drained.leader_unknown || (is_stale && !self.is_refreshing);
         self.wants_refresh |= self.shared.wants_refresh.swap(false, Ordering::Relaxed);
         let refresh_at = self.refresh(now);
+
         if !drained.by_node.is_empty() && drained.next_ms.is_some() {
             // A drain takes one batch of each partition. The next need not wait for this one's response.
             self.shared.wake.notify_one();
@@ -230,7 +236,7 @@ impl Sender {
     async fn wait(&mut self, wake_at: Option<i64>, now: i64) {
         let pause_ms = wake_at.map_or(u64::from(u32::MAX), |at| (at - now).max(0) as u64);
         let shared = Arc::clone(&self.shared);
-        // In this order, and not in a random one: what has happened is handled first, and runs can be
+        // The order is fixed, not random: finished work is handled first, and simulated runs can be
         // repeated.
         tokio::select! {
             biased;
@@ -242,7 +248,11 @@ impl Sender {
                     self.handle(event);
                 }
             }
-            ended = self.requests.ended() => ended.into_iter().for_each(|event| self.handle(event)),
+            ended = self.requests.ended() => {
+                for event in ended {
+                    self.handle(event);
+                }
+            }
             () = shared.wake.notified() => {}
             () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
         }
@@ -253,6 +263,7 @@ impl Sender {
         if node.is_connecting {
             return;
         }
+
         node.is_connecting = true;
         // Without answers, a closed connection is the only sign that a broker no longer leads.
         self.wants_refresh |= self.shared.config.acks == Acks::None;
@@ -273,7 +284,8 @@ impl Sender {
         }
     }
 
-    /// Begins a refresh if one is wanted and due. Says when it will be due if it is not.
+    /// Begins a metadata refresh if one is wanted and due. If it is not due yet, returns when it
+    /// will be.
     fn refresh(&mut self, now: i64) -> Option<i64> {
         if !self.wants_refresh || self.is_refreshing {
             return None;
@@ -281,7 +293,9 @@ impl Sender {
         if now < self.refresh_not_before_ms {
             return Some(self.refresh_not_before_ms);
         }
-        (self.wants_refresh, self.is_refreshing) = (false, true);
+
+        self.wants_refresh = false;
+        self.is_refreshing = true;
         self.refresh_not_before_ms = now + self.shared.config.client.retry_backoff_ms as i64;
         let shared = Arc::clone(&self.shared);
         self.events
@@ -294,9 +308,10 @@ impl Sender {
         batches.sort_by(|left, right| left.topic.cmp(&right.topic));
         let codec = self.shared.config.codec();
         let is_transactional = self.shared.transactions.is_some();
-        batches
-            .iter_mut()
-            .for_each(|batch| batch.seal(codec, is_transactional));
+        for batch in &mut batches {
+            batch.seal(codec, is_transactional);
+        }
+
         let Some(connection) = self.nodes.get(&id).and_then(|node| node.connection.clone()) else {
             return;
         };
@@ -309,6 +324,7 @@ impl Sender {
             Ok(()) => self.enqueue(&connection, &batches, &metadata).await,
             Err(error) => return self.not_announced(batches, &error),
         };
+
         self.nodes.entry(id).or_default().in_flight += 1;
         let expects_answers = self.shared.config.acks != Acks::None;
         // The future keeps the metadata that the request was made from, since the response names topics by id.
@@ -325,7 +341,8 @@ impl Sender {
         });
     }
 
-    /// What has no place in the transaction is given up, and the transaction with it.
+    /// Gives up batches whose partitions could not be added to the transaction, and fails the
+    /// transaction.
     fn not_announced(&self, batches: Vec<Batch>, error: &TransactionError) {
         let mut accumulator = self.shared.accumulator.lock();
         accumulator.fail_transaction(&error.to_string());
@@ -350,6 +367,7 @@ impl Sender {
             .topic_data
             .iter()
             .all(|topic| !topic.topic_id.is_zero());
+
         let newest = connection.version_of(ApiKey::Produce)?;
         if self.shared.config.compression == Compression::Zstd && newest < FIRST_VERSION_WITH_ZSTD {
             // Such a broker cannot read the batch, and has no error code that says so.
@@ -358,12 +376,13 @@ impl Sender {
                 api: ApiKey::Produce,
             });
         }
-        let adds = self
+
+        let adds_partitions = self
             .shared
             .transactions
             .as_ref()
             .is_none_or(Transactions::adds_partitions);
-        let newest = if adds {
+        let newest = if adds_partitions {
             newest
         } else {
             newest.min(FIRST_VERSION_THAT_ADDS - 1)
@@ -373,6 +392,7 @@ impl Sender {
         } else {
             newest.min(FIRST_VERSION_WITH_IDS - 1)
         };
+
         let response_within = (self.shared.config.acks != Acks::None).then(|| connection.timeout());
         connection
             .enqueue_with(&request, version, response_within, buffers(batches))
@@ -393,6 +413,7 @@ impl Sender {
                     }),
                 });
         }
+
         let topic_data = topics
             .into_iter()
             .map(|(name, partition_data)| TopicProduceData {
@@ -481,6 +502,7 @@ impl Sender {
         if answers.is_err() {
             self.wants_refresh = true;
         }
+
         let mut answers = answers.map_err(|error| self.answer_without_response(&error));
         let now = now_ms();
         for batch in batches {
@@ -497,7 +519,7 @@ impl Sender {
 
     /// Returns what a failed request means for each of its batches.
     fn answer_without_response(&self, error: &RequestError) -> Answer {
-        // These requests were not sent, and no retry makes the broker newer.
+        // An unsupported or unencodable request was not sent, and no retry makes the broker newer.
         if !matches!(
             error,
             RequestError::Unsupported { .. } | RequestError::Encode { .. }
@@ -506,6 +528,7 @@ impl Sender {
                 reason: error.to_string(),
             };
         }
+
         let needed = if self.shared.config.compression == Compression::Zstd {
             "; zstd needs Kafka 2.1"
         } else {
@@ -563,12 +586,13 @@ fn buffers(batches: &[Batch]) -> Buffers {
 }
 
 /// Looks up all topics that records were sent to. A deleted one is created again only if a batch waits for it.
-async fn refresh_topics(shared: &Shared) -> Result<Arc<Metadata>, RequestError> {
+async fn refresh_topics(shared: &ProducerShared) -> Result<Arc<Metadata>, RequestError> {
     let topics = shared.accumulator.lock().topics();
     let metadata = shared
         .cluster
         .refresh(Topics::Named(&topics), false)
         .await?;
+
     let mut missing = shared.accumulator.lock().waiting_topics();
     missing.retain(|topic| metadata.topic(topic).is_none());
     if missing.is_empty() {
@@ -578,13 +602,14 @@ async fn refresh_topics(shared: &Shared) -> Result<Arc<Metadata>, RequestError> 
     }
 }
 
-/// Asks for a producer id until there is one or a final refusal.
+/// Asks for a producer id until the cluster gives one or refuses permanently.
 async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdentity, RequestError> {
     let request = InitProducerIdRequest {
         transactional_id: None,
         transaction_timeout_ms: i32::MAX,
         ..InitProducerIdRequest::default()
     };
+
     let deadline = cluster.api_deadline();
     cluster
         .retrying(deadline, RequestError::is_retriable, || async {
@@ -615,6 +640,7 @@ async fn answers(
     if !expected {
         return Ok(None);
     }
+
     let response = response.decode::<ProduceRequest<'_>>()?;
     let mut answers = HashMap::new();
     for topic in response.responses {
@@ -638,6 +664,7 @@ fn partition_answer(response: PartitionProduceResponse<'_>) -> PartitionAnswer {
         response.current_leader.leader_id,
         response.current_leader.leader_epoch,
     );
+
     let answer = if response.error_code.is_error() {
         let record_errors = response.record_errors.into_iter();
         let first = record_errors

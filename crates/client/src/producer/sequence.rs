@@ -1,10 +1,10 @@
 //! Sequence numbers of an idempotent producer on one partition: sans-IO.
 //!
-//! The broker takes batches of a producer only in the order of their sequence numbers, and knows the last
-//! five again. So a batch keeps its number through all retries, and the numbers of a partition may have no
-//! hole. A batch that is given up leaves one; then the partition starts over at 0 under the next epoch, once
-//! it is known of every numbered batch whether it is in the log: one that is, under another number, would be
-//! there twice.
+//! The broker accepts a producer's batches only in the order of their sequence numbers, and
+//! recognizes the last five as duplicates. So a batch keeps its number through all retries, and a
+//! partition's numbers may have no hole. A batch that is given up leaves a hole. The partition then
+//! starts over at 0 under the next epoch, but only once it is known of every numbered batch whether
+//! it is in the log. A batch in the log would be there twice if it got another number.
 //!
 //! Invariants:
 //! - `outstanding` holds the first numbers of all batches numbered but not yet acknowledged, in order.
@@ -19,7 +19,7 @@ pub(crate) struct ProducerIdentity {
     pub(crate) epoch: i16,
 }
 
-/// What a numbered batch carries.
+/// The producer identity and the base sequence of a numbered batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sequence {
     pub(crate) identity: ProducerIdentity,
@@ -48,7 +48,7 @@ impl Sequences {
         Some(Sequence { identity, first })
     }
 
-    /// The batch comes as two, the first of `count` records: each takes its share of the numbers.
+    /// Divides a batch's numbers between its two parts, of which the first has `count` records.
     pub(crate) fn split(&mut self, sequence: Sequence, count: i32) -> [Sequence; 2] {
         let second = Sequence {
             first: klamm_records::increment_sequence(sequence.first, count),
@@ -58,31 +58,34 @@ impl Sequences {
             .outstanding
             .iter()
             .position(|first| *first == sequence.first);
-        if let Some(at) = at.filter(|_| self.identity == Some(sequence.identity)) {
+        if let Some(at) = at
+            && self.identity == Some(sequence.identity)
+        {
             self.outstanding.insert(at + 1, second.first);
         }
         [sequence, second]
     }
 
-    /// The batch is in the log.
+    /// Notes that the batch is in the log.
     pub(crate) fn acknowledged(&mut self, sequence: Sequence) {
         self.forget(sequence);
     }
 
-    /// The batch will not come under these numbers: they are a hole.
+    /// Notes that the batch will not be sent with these numbers, which leaves a hole.
     pub(crate) fn given_up(&mut self, sequence: Sequence) {
         if self.forget(sequence) {
             self.broken = true;
         }
     }
 
-    /// Whether no earlier batch is undecided, so that an error about its number is about itself.
+    /// Returns whether no earlier batch is undecided. Only then is a sequence error about this
+    /// batch.
     pub(crate) fn is_first_outstanding(&self, sequence: Sequence) -> bool {
         self.identity == Some(sequence.identity)
             && self.outstanding.front() == Some(&sequence.first)
     }
 
-    /// Whether the partition must start over before it can number a batch.
+    /// Returns whether the partition must start over before it can number a batch.
     pub(crate) fn is_broken(&self) -> bool {
         self.broken
     }
@@ -103,15 +106,16 @@ impl Sequences {
         self.identity
     }
 
+    /// Removes the batch from `outstanding`. Returns whether it was there.
     fn forget(&mut self, sequence: Sequence) -> bool {
-        let ours = self.identity == Some(sequence.identity);
+        if self.identity != Some(sequence.identity) {
+            return false;
+        }
         let at = self
             .outstanding
             .iter()
             .position(|first| *first == sequence.first);
-        at.filter(|_| ours)
-            .and_then(|at| self.outstanding.remove(at))
-            .is_some()
+        at.and_then(|at| self.outstanding.remove(at)).is_some()
     }
 }
 

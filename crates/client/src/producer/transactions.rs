@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::phase::Phase;
 use super::sequence::ProducerIdentity;
-use super::{Producer, Shared};
+use super::{Producer, ProducerShared};
 use crate::cluster::CoordinatorType;
 use crate::consumer::readers;
 use crate::erased::erased;
@@ -38,7 +38,7 @@ const END_TXN_ANNOUNCED_MAX: i16 = 4;
 const TXN_OFFSET_COMMIT_ANNOUNCED_MAX: i16 = 4;
 /// The last version that names topics by name.
 const TXN_OFFSET_COMMIT_NAMES_MAX: i16 = 5;
-/// From this version on a producer can go on with the next epoch.
+/// From this version on, a producer can continue with the next epoch of its id.
 const INIT_PRODUCER_ID_GOES_ON_SINCE: i16 = 3;
 
 /// A producer that has no id yet sends this one.
@@ -49,8 +49,8 @@ const ADDS_PARTITIONS_SINCE: i16 = 2;
 /// Why a call about a transaction failed, and what can be done about it.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TransactionError {
-    /// Another producer with the same `transactional.id` has taken over, or the transaction took too long for
-    /// a cluster that lets nobody go on after that. This producer can only be closed.
+    /// Another producer with the same `transactional.id` has taken over, or the transaction timed
+    /// out on a cluster that fences its producer for that. This producer can only be closed.
     #[error("this producer is fenced: its transactional id has a newer producer")]
     Fenced,
     /// The transaction cannot be committed. Abort it; its work can be done again in a new one.
@@ -59,18 +59,18 @@ pub enum TransactionError {
         /// What failed.
         reason: String,
     },
-    /// The call does not fit to where the producer is.
+    /// The call is not allowed in the producer's current state.
     #[error("{call} is not possible: {state}")]
     NotNow {
         /// The call.
         call: &'static str,
-        /// Where the producer is.
+        /// The producer's state.
         state: &'static str,
     },
     /// The producer has no `transactional.id`.
     #[error("transactions need the setting transactional.id")]
     NotTransactional,
-    /// The cluster refuses, and will go on to do so.
+    /// The cluster refuses, and a retry would not help.
     #[error("the coordinator answered {code}")]
     Refused {
         /// Its answer.
@@ -81,7 +81,7 @@ pub enum TransactionError {
     Request(#[from] RequestError),
 }
 
-/// What a transactional producer knows beside its records.
+/// The state of a transactional producer, apart from its records and its phase.
 pub(super) struct Transactions {
     id: String,
     timeout_ms: i32,
@@ -109,13 +109,14 @@ impl Transactions {
         &self.id
     }
 
-    /// Whether a produce request may have a version by which the cluster adds its partitions.
+    /// Returns whether a produce request may have a version by which the cluster adds its
+    /// partitions.
     pub(super) fn adds_partitions(&self) -> bool {
         self.adds_partitions.load(Ordering::Relaxed)
     }
 }
 
-/// What an attempt came to.
+/// Why one attempt of a call failed.
 #[derive(Debug)]
 enum CallError {
     Request(RequestError),
@@ -158,8 +159,8 @@ impl From<CallError> for TransactionError {
 erased!(
     /// The calls of a transaction that wait for the cluster.
     impl Producer {
-        /// Takes the `transactional.id` over: whoever had it is fenced, and its open transaction is aborted.
-        /// To be called once, before the first transaction.
+        /// Takes the `transactional.id` over. Its former producer is fenced, and that producer's
+        /// open transaction is aborted. Call this once, before the first transaction.
         ///
         /// ```
         /// # use klamm_client::*;
@@ -178,9 +179,10 @@ erased!(
             Ok(())
         }
 
-        /// Commits a group's offsets as part of the transaction: each is that of the record to be read next.
-        /// `group` is what [`Consumer::group_metadata`](crate::Consumer::group_metadata) says, so that a
-        /// consumer that has lost its partitions commits nothing.
+        /// Commits a group's offsets as part of the transaction. Each offset is that of the next
+        /// record to read. `group` comes from
+        /// [`Consumer::group_metadata`](crate::Consumer::group_metadata), so that a consumer that
+        /// has lost its partitions commits nothing.
         ///
         /// # Errors
         /// [`TransactionError::MustAbort`] also if that consumer has read from a topic that was then deleted and
@@ -217,8 +219,8 @@ erased!(
                 .await
         }
 
-        /// Waits for all records and commits the transaction. After [`TransactionError::Request`] it is open
-        /// whether the transaction is committed: call it again.
+        /// Waits for all records and commits the transaction. After [`TransactionError::Request`]
+        /// it is unknown whether the transaction is committed: call this again.
         ///
         /// ```
         /// # use klamm_client::*;
@@ -233,10 +235,12 @@ erased!(
         pub async fn commit_transaction(&self) -> Result<(), TransactionError> {
             let transactions = self.shared.transactions()?;
             let _turn = transactions.turn.lock().await;
+
             // A commit that failed or was cancelled has left this phase, and only repeats EndTxn.
             while self.shared.phase() != (Phase::Ending { is_commit: true }) {
                 self.shared.expect_open("commit_transaction")?;
                 self.flush().await;
+
                 // Another task may have sent more records meanwhile. They belong to this transaction.
                 let mut accumulator = self.shared.accumulator.lock();
                 match accumulator.phase() {
@@ -250,6 +254,7 @@ erased!(
                     _ => {}
                 }
             }
+
             let reason = match self.shared.end_transaction(true).await {
                 Err(TransactionError::MustAbort { reason }) => reason,
                 Err(TransactionError::Refused {
@@ -264,8 +269,8 @@ erased!(
             Err(TransactionError::MustAbort { reason })
         }
 
-        /// Aborts the transaction. Records that were not sent yet never are; readers of committed records see
-        /// none of the others.
+        /// Aborts the transaction. Unsent records are dropped, and readers of committed records see
+        /// none of the sent ones.
         ///
         /// ```
         /// # use klamm_client::*;
@@ -283,6 +288,7 @@ erased!(
             if is_unused {
                 return self.shared.finish();
             }
+
             let may_abort = |phase: &Phase| {
                 matches!(
                     phase,
@@ -294,6 +300,7 @@ erased!(
                 may_abort,
                 Phase::Ending { is_commit: false },
             )?;
+
             // Batches in flight must be answered first, or they could land behind the abort's marker.
             self.flush().await;
             self.shared.end_transaction(false).await
@@ -302,8 +309,9 @@ erased!(
 );
 
 impl Producer {
-    /// Sends offsets that were read from these topics. Returns the partitions whose topics were created again, with
-    /// the new ids. Unless there is none, the caller must abort, or send all the partitions' offsets again.
+    /// Sends offsets that were read from these topics. Returns the partitions whose topics were
+    /// created again, with the new ids. If there are any, the caller must abort, or send all the
+    /// partitions' offsets again.
     #[doc(hidden)]
     pub async fn send_offsets_by_id(
         &self,
@@ -330,7 +338,7 @@ impl Producer {
 }
 
 /// The phase, which lives beside the records that depend on it.
-impl Shared {
+impl ProducerShared {
     fn transactions(&self) -> Result<&Transactions, TransactionError> {
         self.transactions
             .as_ref()
@@ -387,7 +395,7 @@ impl Shared {
         self.accumulator.lock().note_use();
     }
 
-    /// The producer is ready for its next transaction.
+    /// Makes the producer ready for its next transaction.
     fn finish(&self) -> Result<(), TransactionError> {
         if let Some(transactions) = &self.transactions {
             transactions.announced.lock().clear();
@@ -396,7 +404,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Batches are numbered from 0 on with a new epoch.
+    /// Takes a new epoch, in which batches are numbered from 0.
     fn begin_epoch(&self, identity: ProducerIdentity) {
         self.accumulator.lock().begin_epoch(identity);
         let _ = self.finish();
@@ -408,9 +416,9 @@ impl Shared {
 }
 
 /// The calls.
-impl Shared {
-    /// Calls the coordinator of the transactional id, looking it up again as long as answers say that it is
-    /// worth it.
+impl ProducerShared {
+    /// Calls the transaction coordinator, and retries after retriable errors until `max.block.ms`
+    /// has passed. `check` extracts the error code from a response.
     async fn ask<R: Request>(
         &self,
         request: &R,
@@ -443,6 +451,7 @@ impl Shared {
             .await;
         let coordinator = coordinator.map_err(CallError::Request)?;
         let connection = coordinator.connection().await.map_err(CallError::Request)?;
+
         let version = connection
             .version_of(R::KEY)
             .map_err(CallError::Request)?
@@ -451,13 +460,15 @@ impl Shared {
             .call_version(request, version)
             .await
             .map_err(CallError::Request)?;
+
         let code = check(&response);
         coordinator.answered(code);
         code.check().map_err(CallError::Refused)?;
         Ok(response)
     }
 
-    /// The next epoch of the transactional id; `current` is what a producer that goes on has.
+    /// Asks for the next epoch of the transactional id. `current` is the identity of a producer
+    /// that already has one.
     async fn init_producer_id(
         &self,
         current: Option<ProducerIdentity>,
@@ -472,6 +483,7 @@ impl Shared {
                 Ok((any, features))
             });
         let (any, features) = asked.await?;
+
         let level = features
             .finalized
             .get("transaction.version")
@@ -480,6 +492,7 @@ impl Shared {
         transactions
             .adds_partitions
             .store(level >= ADDS_PARTITIONS_SINCE, Ordering::Relaxed);
+
         let goes_on = any.version_of(ApiKey::InitProducerId)? >= INIT_PRODUCER_ID_GOES_ON_SINCE;
         let current = current.filter(|_| goes_on).unwrap_or(NO_IDENTITY);
         let request = InitProducerIdRequest {
@@ -507,6 +520,7 @@ impl Shared {
             producer_epoch: identity.epoch,
             committed,
         };
+
         if transactions.adds_partitions() {
             let response = self
                 .ask(&request, i16::MAX, |response| response.error_code)
@@ -518,6 +532,7 @@ impl Shared {
             self.begin_epoch(next);
             return Ok(());
         }
+
         let has_begun = !transactions.announced.lock().is_empty();
         if has_begun {
             self.ask(&request, END_TXN_ANNOUNCED_MAX, |response| {
@@ -529,7 +544,8 @@ impl Shared {
         if committed {
             return self.finish();
         }
-        // What was dropped has left holes in the numbers of its partitions.
+
+        // Dropped batches have left holes in their partitions' sequences, so a new epoch is needed.
         let next = self.init_producer_id(Some(identity)).await?;
         self.begin_epoch(next);
         Ok(())
@@ -547,6 +563,7 @@ impl Shared {
         else {
             return Ok(());
         };
+
         let new: Vec<TopicPartition> = {
             let announced = transactions.announced.lock();
             let new = partitions.filter(|partition| !announced.contains(partition));
@@ -556,6 +573,7 @@ impl Shared {
         if new.is_empty() {
             return Ok(());
         }
+
         let identity = self.identity();
         let topics = by_topic(new.iter().map(|partition| (partition, ()))).into_iter();
         let topics = topics.map(|(name, indexes)| AddPartitionsToTxnTopic {
@@ -569,17 +587,19 @@ impl Shared {
             v3_and_below_topics: topics.collect(),
             ..AddPartitionsToTxnRequest::default()
         };
+
         self.ask(&request, ADD_PARTITIONS_MAX, |response| {
             let topics = response.results_by_topic_v3_and_below.iter();
             let mut codes = topics
                 .flat_map(|topic| &topic.results_by_partition)
                 .map(|result| result.partition_error_code);
-            // One that fails keeps the others from being tried.
+            // A partition that fails keeps the others from being tried.
             let failed =
                 |code: &ErrorCode| code.is_error() && *code != ErrorCode::OPERATION_NOT_ATTEMPTED;
             codes.find(failed).unwrap_or(ErrorCode::NONE)
         })
         .await?;
+
         transactions
             .announced
             .lock()
@@ -597,6 +617,7 @@ impl Shared {
         let Some(partition) = replaced.keys().next() else {
             return Ok(());
         };
+
         let reason = format!(
             "topic `{}` was deleted and created again since it was read",
             partition.topic
@@ -616,6 +637,7 @@ impl Shared {
         if commit.offsets.is_empty() {
             return Ok(TopicIds::new());
         }
+
         self.note_use();
         let sent = self.commit_offsets(commit, group).await;
         sent.inspect_err(|error| self.accumulator.lock().fail_transaction(&error.to_string()))
@@ -640,6 +662,7 @@ impl Shared {
             // Offsets have begun the transaction too. No topic has this name, so it hides no partition.
             transactions.announced.lock().insert((Arc::from(""), -1));
         }
+
         let deadline = Instant::now() + Duration::from_millis(self.config.max_block_ms);
         let sent = self
             .cluster
@@ -667,6 +690,7 @@ impl Shared {
             .await
             .map_err(CallError::Request)?;
         let connection = coordinator.connection().await.map_err(CallError::Request)?;
+
         let ids = CommitTopics {
             read_from,
             metadata: self.cluster.metadata(),
@@ -681,6 +705,7 @@ impl Shared {
             .map_err(CallError::Request)?
             .min(version_max);
         let is_by_id = version > TXN_OFFSET_COMMIT_NAMES_MAX;
+
         let request = txn_offset_commit(
             transactions,
             identity,
@@ -691,6 +716,7 @@ impl Shared {
             .call_version(&request, version)
             .await
             .map_err(CallError::Request)?;
+
         let mut codes = response
             .topics
             .iter()
@@ -700,8 +726,9 @@ impl Shared {
             .find(|code| code.is_error())
             .unwrap_or(ErrorCode::NONE);
         coordinator.answered(code);
-        // A name that has its id after the request had it during the request too. The offsets count only with the
-        // transaction, so this check is not too late.
+
+        // A topic that still has its id after the request had it during the request too. The
+        // offsets count only when the transaction commits, so this check is not too late.
         let is_unknown = matches!(
             code,
             ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
@@ -715,6 +742,7 @@ impl Shared {
                 return Ok(replaced);
             }
         }
+
         if code == ErrorCode::UNKNOWN_TOPIC_ID {
             let cached = names_of(
                 offsets
@@ -723,6 +751,7 @@ impl Shared {
             );
             topic_ids::refresh(&self.cluster, &cached).await;
         }
+
         code.check()
             .map(|()| TopicIds::new())
             .map_err(CallError::Refused)

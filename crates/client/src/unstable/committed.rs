@@ -27,6 +27,7 @@ impl Committed {
             ..Fetch::new(vec![from], max_bytes, 0)
         };
         let fetched = fetch.send(leader, Vec::new()).await?;
+
         Ok(fetched.error_code.check().and_then(|()| {
             let answer = fetched
                 .partitions
@@ -61,6 +62,7 @@ impl Committed {
             if filter.is_aborted(&batch) || batch.header().attributes.is_control() {
                 continue;
             }
+
             let mut records = batch.records(DecompressLimits::default())?;
             while let Some(record) = records.next_record()? {
                 if record.offset >= self.from_offset {

@@ -9,7 +9,7 @@ use klamm_protocol::{ApiKey, ErrorCode};
 
 use crate::{BrokerConnection, RequestError};
 
-/// Whether the node has offered a version of this request that the client knows.
+/// Returns whether the node has offered a version of this request that the client knows.
 pub fn offers(node: &BrokerConnection, api: ApiKey) -> bool {
     node.0.version_of(api).is_ok()
 }

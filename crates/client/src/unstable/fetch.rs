@@ -123,6 +123,7 @@ impl<'a> Fetch<'a> {
             .response()
             .await?;
         let response = frame.decode::<FetchRequest<'_>>()?;
+
         let mut partitions = Vec::new();
         for topic in &response.responses {
             partitions.extend(topic.partitions.iter().map(|data| {
@@ -144,6 +145,7 @@ impl<'a> Fetch<'a> {
                 }
             }));
         }
+
         let error_code = response.error_code;
         let session_id = response.session_id;
         drop(response);
@@ -174,6 +176,7 @@ impl<'a> Fetch<'a> {
                     partitions: partitions.collect(),
                 }
             });
+
         FetchRequest {
             max_wait_ms: self.max_wait_ms,
             min_bytes: 1,
@@ -205,6 +208,7 @@ impl Fetched {
                 )
             })
             .collect();
+
         let mut ordered = Vec::with_capacity(fetch.partitions.len());
         for from in &fetch.partitions {
             let by_id = answers.get(&("", from.topic_id, from.name.partition));

@@ -19,6 +19,7 @@ pub fn nearby_replica(admin: &Admin, name: &TopicPartition) -> Option<Nearby> {
     let rack = admin.cluster.config().rack()?;
     let metadata = admin.cluster.metadata();
     let partition = metadata.partition(&name.topic, name.partition)?;
+
     let is_here = |id: &i32| {
         metadata
             .brokers

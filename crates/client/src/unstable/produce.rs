@@ -28,7 +28,7 @@ pub struct Write {
     pub bytes: Vec<u8>,
 }
 
-/// Writes that are on their way.
+/// Writes that are in flight.
 #[derive(Debug)]
 pub struct SentWrites {
     request: SentRequest,
@@ -59,6 +59,7 @@ pub async fn produce(
         timeout_ms,
         topic_data,
     };
+
     let response = leader.call(&request).await?;
     let answer = response
         .responses
@@ -107,6 +108,7 @@ pub async fn send_mirror_writes(
             }),
         }
     }
+
     let is_old_spelling = !offers(leader, ApiKey::MirrorWrite);
     let request = if is_old_spelling {
         leader
@@ -131,6 +133,7 @@ impl SentWrites {
         } else {
             frame.decode::<MirrorWriteRequest<'_>>()?
         };
+
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut outcomes: Vec<_> = results
             .map(|result| {

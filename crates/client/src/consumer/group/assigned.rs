@@ -5,11 +5,11 @@
 //! partitions are given up first. Once a heartbeat confirms that, the coordinator assigns the partitions that
 //! other members have released.
 //!
-//! The caller carries out the [`Action`]s that [`AssignedMembership::poll`] returns, in order, and reports
-//! what came of them.
+//! The caller carries out the [`Action`]s that [`AssignedMembership::poll`] returns, in order, and
+//! reports their results.
 //!
 //! Invariants:
-//! - At most one heartbeat and one look-up of the coordinator are on their way.
+//! - At most one heartbeat and one look-up of the coordinator are in flight.
 //! - A partition is in `owned` from the `Assigned` that names it until after it was given up or lost.
 //! - Nothing new is taken over while partitions are being given up.
 
@@ -21,14 +21,14 @@ use crate::TopicPartition;
 /// The epoch of a member that is about to join.
 const JOINING_EPOCH: i32 = 0;
 
-/// What a heartbeat says.
+/// The contents of a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Beat {
     /// Without a member id, the coordinator makes one.
     pub(crate) identity: Identity,
-    /// The subscription, where the coordinator does not know it yet.
+    /// The subscription, if the coordinator does not know it yet.
     pub(crate) topics: Option<Vec<String>>,
-    /// What the member has, where that has changed.
+    /// The member's partitions, if they have changed.
     pub(crate) owned: Option<Vec<TopicPartition>>,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Beaten {
     pub(crate) member_id: Option<String>,
     pub(crate) epoch: i32,
     pub(crate) interval_ms: i64,
-    /// What the member should have, if that has changed.
+    /// The partitions that the member should have, if they have changed.
     pub(crate) assigned: Option<Vec<TopicPartition>>,
 }
 
@@ -61,10 +61,12 @@ pub(crate) struct AssignedMembership {
     identity: Identity,
     phase: Phase,
     owned: Vec<TopicPartition>,
-    /// What the coordinator told last, until it is carried out.
+    /// The coordinator's latest assignment, until it is carried out.
     target: Option<Vec<TopicPartition>>,
     giving_up: Vec<TopicPartition>,
+    /// Whether the coordinator has been told the present `topics`.
     knows_topics: bool,
+    /// Whether the coordinator has been told the present `owned`.
     knows_owned: bool,
     has_coordinator: bool,
     is_finding: bool,
@@ -97,13 +99,14 @@ impl AssignedMembership {
         }
     }
 
-    /// Wants these topics from now on; none means to stand back from the group.
+    /// Subscribes to these topics. Without any, the member leaves the group.
     pub(crate) fn subscribe(&mut self, mut topics: Vec<String>) {
         topics.sort();
         topics.dedup();
         if topics == self.topics {
             return;
         }
+
         self.topics = topics;
         self.knows_topics = false;
         self.due_ms = 0;
@@ -124,7 +127,7 @@ impl AssignedMembership {
         }
     }
 
-    /// Who we are, while the group knows us.
+    /// Returns the member id and epoch; `None` while this is no member.
     pub(crate) fn identity(&self) -> Option<&Identity> {
         (self.identity.generation > JOINING_EPOCH).then_some(&self.identity)
     }
@@ -134,18 +137,19 @@ impl AssignedMembership {
         self.instance_id.as_deref()
     }
 
-    /// When [`AssignedMembership::poll`] has something to do even if nothing happens.
+    /// Returns when [`AssignedMembership::poll`] has something to do even if nothing happens.
     pub(crate) fn next_ms(&self) -> Option<i64> {
         let is_waiting = self.is_sent || self.is_finding || self.phase != Phase::Member;
         (!is_waiting).then_some(self.due_ms)
     }
 
-    /// What is to be done at `now_ms`.
+    /// Returns the actions that are due at `now_ms`.
     pub(crate) fn poll(&mut self, now_ms: i64) -> Vec<Action> {
         let mut actions = std::mem::take(&mut self.pending);
         if self.next_ms().is_none_or(|due_ms| now_ms < due_ms) {
             return actions;
         }
+
         if self.has_coordinator {
             self.is_sent = true;
             actions.push(Action::Beat(self.beat()));
@@ -185,7 +189,8 @@ impl AssignedMembership {
     }
 
     fn retry(&mut self, now_ms: i64) {
-        (self.knows_topics, self.knows_owned) = (false, false);
+        self.knows_topics = false;
+        self.knows_owned = false;
         self.due_ms = now_ms + self.retry_backoff_ms;
     }
 
@@ -193,17 +198,23 @@ impl AssignedMembership {
     pub(crate) fn answered(&mut self, answer: Beaten, now_ms: i64) {
         self.is_sent = false;
         if self.phase != Phase::Member {
-            // Nobody wants to be in the group any more.
-            let joined = answer.member_id.filter(|_| !answer.code.is_error());
-            self.pending.extend(joined.map(Action::Leave));
+            // The application has unsubscribed meanwhile, so a member that was just admitted leaves
+            // again.
+            if !answer.code.is_error()
+                && let Some(member_id) = answer.member_id
+            {
+                self.pending.push(Action::Leave(member_id));
+            }
             return;
         }
+
         if let Some(member_id) = answer.member_id {
             self.identity.member_id = member_id;
         }
         if answer.code.is_error() {
             return self.refused(answer.code, now_ms);
         }
+
         self.identity.generation = answer.epoch;
         let has_news = !self.knows_topics || !self.knows_owned;
         self.due_ms = if has_news {
@@ -217,7 +228,7 @@ impl AssignedMembership {
         self.reconcile();
     }
 
-    /// Gives up what is too much; when that is done, takes over what is new.
+    /// Gives up the partitions that the target lacks. When that is done, takes over the new ones.
     fn reconcile(&mut self) {
         if !self.giving_up.is_empty() {
             return;
@@ -225,6 +236,7 @@ impl AssignedMembership {
         let Some(target) = self.target.take() else {
             return;
         };
+
         self.giving_up = self
             .owned
             .iter()
@@ -236,6 +248,7 @@ impl AssignedMembership {
             self.target = Some(target);
             return;
         }
+
         let added: Vec<_> = target
             .iter()
             .filter(|partition| !self.owned.contains(partition))
@@ -245,12 +258,13 @@ impl AssignedMembership {
         if !added.is_empty() {
             self.pending.push(Action::Assigned(added));
         }
-        // The coordinator is told at once: others may wait for it.
+
+        // The coordinator is told at once, since other members may be waiting for the partitions.
         self.knows_owned = false;
         self.due_ms = 0;
     }
 
-    /// The caller has finished with what it was to give up.
+    /// Notes that the caller has finished with the partitions that it was to give up.
     pub(crate) fn gave_up(&mut self) {
         let given_up = std::mem::take(&mut self.giving_up);
         if !given_up.is_empty() {
@@ -259,7 +273,7 @@ impl AssignedMembership {
         }
     }
 
-    /// What an answer of the coordinator to a commit says about our membership.
+    /// Reacts to an error of a commit that concerns the membership.
     pub(crate) fn group_said(&mut self, code: ErrorCode, now_ms: i64) {
         if matches!(
             code,
@@ -271,7 +285,7 @@ impl AssignedMembership {
 
     fn refused(&mut self, code: ErrorCode, now_ms: i64) {
         match code {
-            // The group goes on without us: everything starts from the beginning.
+            // The group has removed this member, which joins again as a new one.
             ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH => {
                 self.start_over();
                 self.due_ms = now_ms;
@@ -285,7 +299,7 @@ impl AssignedMembership {
                 self.has_coordinator = false;
                 self.retry(now_ms);
             }
-            // The member that was here before has not been missed yet.
+            // The former member with this instance id has not timed out yet.
             ErrorCode::UNRELEASED_INSTANCE_ID => self.retry(now_ms),
             code if code.is_retriable() => self.retry(now_ms),
             code => self.fail(code),
@@ -301,7 +315,8 @@ impl AssignedMembership {
 
     fn start_over(&mut self) {
         self.identity.generation = JOINING_EPOCH;
-        (self.knows_topics, self.knows_owned) = (false, false);
+        self.knows_topics = false;
+        self.knows_owned = false;
         self.target = None;
         self.giving_up.clear();
         let lost = std::mem::take(&mut self.owned);

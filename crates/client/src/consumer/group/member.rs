@@ -5,7 +5,7 @@ use klamm_protocol::ErrorCode;
 use super::assigned::AssignedMembership;
 use super::membership::{Action, Identity, Membership};
 
-/// A member, as far as it is the same to the driver which protocol it speaks.
+/// A member of either protocol, with the calls that the driver makes on both.
 #[derive(Debug)]
 pub(crate) enum GroupMember {
     /// `group.protocol=classic`: an elected member assigns.
@@ -14,7 +14,7 @@ pub(crate) enum GroupMember {
     Consumer(AssignedMembership),
 }
 
-/// Calls the same method of whichever it is.
+/// Calls the same method on the member of either protocol.
 macro_rules! either {
     ($member:expr, $method:ident($($argument:expr),*)) => {
         match $member {
@@ -61,8 +61,8 @@ impl GroupMember {
         either!(self, group_said(code, now_ms));
     }
 
-    /// Whom the coordinator is told that leaves when the consumer is closed. A static member of the classic
-    /// protocol says nothing: it is expected back.
+    /// Returns the member id to leave with when the consumer is closed. `None` for a static member
+    /// of the classic protocol, which is expected back.
     pub(crate) fn leaving_id(&self) -> Option<&str> {
         match self {
             Self::Classic(member) => member
@@ -74,7 +74,7 @@ impl GroupMember {
         }
     }
 
-    /// The member that takes part in elections.
+    /// Returns the member if it uses the classic protocol.
     pub(crate) fn classic(&mut self) -> Option<&mut Membership> {
         match self {
             Self::Classic(member) => Some(member),
@@ -82,7 +82,7 @@ impl GroupMember {
         }
     }
 
-    /// The member that is assigned to.
+    /// Returns the member if it uses the consumer protocol.
     pub(crate) fn consumer(&mut self) -> Option<&mut AssignedMembership> {
         match self {
             Self::Classic(_) => None,

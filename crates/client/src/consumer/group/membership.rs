@@ -1,17 +1,18 @@
 //! One member's life in a classic group: sans-IO.
 //!
-//! Join, be given partitions, send heartbeats, join again when the group changes. With eager assignors a
-//! member gives everything up before it joins; with cooperative ones only it gives up what the new assignment
-//! takes away, and then joins again so that others can have it (KIP-429).
+//! A member joins, is given partitions, sends heartbeats, and joins again when the group changes.
+//! With eager assignors it gives up all partitions before it joins. If all its assignors are
+//! cooperative, it gives up only those that the new assignment takes away, and then joins again so
+//! that other members can have them (KIP-429).
 //!
-//! The caller carries out the [`Action`]s that [`Membership::poll`] returns, in order, and reports what came
-//! of them.
+//! The caller carries out the [`Action`]s that [`Membership::poll`] returns, in order, and reports
+//! their results.
 //!
 //! Invariants:
-//! - At most one join, sync or coordinator look-up is on its way, at most one count of partitions, and at
-//!   most one heartbeat.
+//! - At most one join, sync or coordinator look-up is in flight, at most one count of partitions,
+//!   and at most one heartbeat.
 //! - A partition is in `owned` from the `Assigned` that names it until after it was given up or lost.
-//! - Nothing is joined while partitions are being given up.
+//! - The member does not join while partitions are being given up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,11 +23,11 @@ use crate::TopicPartition;
 use crate::assignor::{Assignor, Member};
 use crate::group::subscription;
 
-/// What does not change in a membership.
+/// The settings of a membership.
 #[derive(Debug, Clone)]
 pub(crate) struct MembershipConfig {
     pub(crate) instance_id: Option<String>,
-    /// The most wanted first; never empty.
+    /// In order of preference; never empty.
     pub(crate) assignors: Vec<Assignor>,
     pub(crate) heartbeat_interval_ms: i64,
     pub(crate) retry_backoff_ms: i64,
@@ -56,7 +57,7 @@ pub(crate) enum Action {
     Assigned(Vec<TopicPartition>),
     /// Tell the coordinator that this member goes.
     Leave(String),
-    /// The group has refused this member for good. No action follows.
+    /// The group has refused this member permanently. No action follows.
     Failed(ErrorCode),
 }
 
@@ -133,7 +134,7 @@ pub(crate) struct Membership {
     leads: bool,
     has_coordinator: bool,
     is_finding: bool,
-    /// A join or sync is on its way, even if what has happened since makes its answer void.
+    /// A join or sync is in flight, even if later events have made its answer obsolete.
     is_request_sent: bool,
     /// See [`Membership::hold_join`].
     is_join_held: bool,
@@ -170,13 +171,14 @@ impl Membership {
         }
     }
 
-    /// Wants these topics from now on; none means to stand back from the group.
+    /// Subscribes to these topics. Without any, the member leaves the group.
     pub(crate) fn subscribe(&mut self, mut topics: Vec<String>) {
         topics.sort();
         topics.dedup();
         if topics == self.topics {
             return;
         }
+
         self.topics = topics;
         if self.topics.is_empty() {
             self.leave();
@@ -185,7 +187,8 @@ impl Membership {
         }
     }
 
-    /// The topics have changed: the leader, who has decided upon them, joins again.
+    /// Notes that the topics' partitions have changed. The leader, which made the assignment, joins
+    /// again.
     pub(crate) fn topics_changed(&mut self) {
         if self.phase == Phase::Stable && self.leads {
             self.rejoin();
@@ -197,7 +200,7 @@ impl Membership {
         (self.identity.generation != NO_GENERATION).then_some(&self.identity)
     }
 
-    /// The name the coordinator has given us, if any; needed to leave.
+    /// Returns the member id, if the coordinator has given one. Leaving needs it.
     pub(crate) fn member_id(&self) -> Option<&str> {
         Some(self.identity.member_id.as_str()).filter(|id| !id.is_empty())
     }
@@ -232,8 +235,8 @@ impl Membership {
                 .any(|action| matches!(action, Action::Lost(_)));
     }
 
-    /// When [`Membership::poll`] has something to do even if nothing happens; `None` while it waits for a
-    /// report.
+    /// Returns when [`Membership::poll`] has something to do even if nothing happens; `None` while
+    /// it waits for a report.
     pub(crate) fn next_ms(&self) -> Option<i64> {
         let is_due = (self.phase == Phase::Unjoined && !self.is_join_held)
             || matches!(
@@ -248,6 +251,7 @@ impl Membership {
             .then_some(self.not_before_ms);
         let heartbeat =
             (self.sends_heartbeats() && !self.is_heartbeat_sent).then_some(self.heartbeat_due_ms);
+
         let talking = if self.has_coordinator {
             request.into_iter().chain(heartbeat).min()
         } else {
@@ -256,10 +260,11 @@ impl Membership {
         find.into_iter().chain(talking).min()
     }
 
-    /// What is to be done at `now_ms`.
+    /// Returns the actions that are due at `now_ms`.
     pub(crate) fn poll(&mut self, now_ms: i64) -> Vec<Action> {
         let mut actions = std::mem::take(&mut self.pending);
         self.tell(&mut actions);
+
         if !self.needs_coordinator() || self.is_finding {
             return actions;
         }
@@ -270,17 +275,19 @@ impl Membership {
             }
             return actions;
         }
+
         if self.sends_heartbeats() && !self.is_heartbeat_sent && now_ms >= self.heartbeat_due_ms {
             self.is_heartbeat_sent = true;
             actions.push(Action::Heartbeat(self.identity.clone()));
         }
+
         if now_ms >= self.not_before_ms {
             actions.extend(self.request());
         }
         actions
     }
 
-    /// What the caller must know before anything is sent.
+    /// Adds the action that the phase asks of the caller before anything is sent, once.
     fn tell(&mut self, actions: &mut Vec<Action>) {
         match &mut self.phase {
             Phase::GivingUp {
@@ -295,20 +302,22 @@ impl Membership {
                 is_told: is_told @ false,
                 ..
             } if !self.is_counting => {
-                (*is_told, self.is_counting) = (true, true);
+                *is_told = true;
+                self.is_counting = true;
                 actions.push(Action::CountPartitions(topics_of(members)));
             }
             _ => {}
         }
     }
 
-    /// The join or sync that is due, once the one before is answered: a coordinator takes a second join for
-    /// that of another member, or for one that makes the first void, and does not say which of them an answer
-    /// is for.
+    /// Returns the join or sync that is due, once the previous one is answered. A coordinator takes
+    /// a second join either for another member's or as a replacement of the first, and does not say
+    /// which of them an answer is for.
     fn request(&mut self) -> Option<Action> {
         if self.is_request_sent {
             return None;
         }
+
         let request = match &mut self.phase {
             Phase::Unjoined if !self.is_join_held => {
                 self.phase = Phase::Joining;
@@ -329,6 +338,7 @@ impl Membership {
             // Topic names that fit into metadata fit into a subscription.
             bytes.ok().map(|bytes| (assignor.name(), bytes))
         };
+
         Join {
             member_id: self.identity.member_id.clone(),
             protocols: self
@@ -369,7 +379,7 @@ impl Membership {
         }
     }
 
-    /// A static member says nothing: it is expected back.
+    /// Leaves the group. A static member does not tell the coordinator, since it is expected back.
     fn leave(&mut self) {
         let is_static = self.config.instance_id.is_some();
         let member_id = std::mem::take(&mut self.identity.member_id);
@@ -408,6 +418,7 @@ impl Membership {
             self.is_heartbeat_sent = false;
             return;
         }
+
         self.is_request_sent = false;
         if matches!(self.phase, Phase::Joining | Phase::Syncing { .. }) {
             self.rejoin();
@@ -428,6 +439,7 @@ impl Membership {
         if answer.code.is_error() {
             return self.refused(answer.code, now_ms);
         }
+
         let Some(assignor) = self
             .config
             .assignors
@@ -437,6 +449,7 @@ impl Membership {
         else {
             return self.fail(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         };
+
         self.identity = Identity {
             member_id: answer.member_id,
             generation: answer.generation,
@@ -444,12 +457,13 @@ impl Membership {
         self.leads = answer.leader == self.identity.member_id;
         let members: Vec<Member> = answer.members.into_iter().map(member).collect();
         if answer.skip_assignment && self.leads && !self.is_counting {
-            // A leader that comes back finds the assignment made, and looks after the topics from now on
+            // A returning leader finds the assignment made, and watches the topics from now on
             // (KIP-814).
             self.is_counting = true;
             self.pending
                 .push(Action::CountPartitions(topics_of(&members)));
         }
+
         self.phase = if self.leads && !answer.skip_assignment {
             Phase::Assigning {
                 assignor,
@@ -461,8 +475,8 @@ impl Membership {
         };
     }
 
-    /// The subscription has changed since. What stays of such an answer is the name that the group knows us
-    /// by.
+    /// Handles the answer to a join whose subscription has changed since. Only its member id is
+    /// still of use.
     fn joined_too_late(&mut self, answer: Joined) {
         let is_named = !answer.code.is_error() || answer.code == ErrorCode::MEMBER_ID_REQUIRED;
         match self.phase {
@@ -486,10 +500,10 @@ impl Membership {
         }
     }
 
-    /// The numbers of partitions that were asked for; topics that do not exist are left out.
+    /// Takes the partition counts that were asked for. Topics that do not exist are left out.
     pub(crate) fn counted(&mut self, partition_counts: &BTreeMap<String, i32>) {
         self.is_counting = false;
-        // Those asked for before this assignment began may be of other topics.
+        // Counts that were asked for before this assignment began may be of other topics.
         let Phase::Assigning {
             assignor,
             members,
@@ -498,6 +512,7 @@ impl Membership {
         else {
             return;
         };
+
         let assignment = assignor.assign(members, partition_counts);
         let encoded = assignment.into_iter().filter_map(|(member, partitions)| {
             Some((member, subscription::encode_assignment(&partitions).ok()?))
@@ -517,6 +532,7 @@ impl Membership {
         let Ok(assigned) = subscription::decode_assignment(assignment) else {
             return self.fail(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         };
+
         self.heartbeat_due_ms = now_ms + self.config.heartbeat_interval_ms;
         let added: Vec<_> = assigned
             .iter()
@@ -529,8 +545,11 @@ impl Membership {
             .filter(|partition| !assigned.contains(partition))
             .cloned()
             .collect();
+
         self.owned.extend(added.iter().cloned());
         self.pending.push(Action::Assigned(added));
+        // Partitions are only taken away here under cooperative assignors. Giving them up leads to
+        // the next join.
         self.phase = if taken.is_empty() {
             Phase::Stable
         } else {
@@ -541,7 +560,7 @@ impl Membership {
         };
     }
 
-    /// The caller has finished with what it was to give up.
+    /// Notes that the caller has finished with the partitions that it was to give up.
     pub(crate) fn gave_up(&mut self) {
         if let Phase::GivingUp { partitions, .. } = &self.phase {
             self.owned
@@ -557,7 +576,7 @@ impl Membership {
         self.group_said(code, now_ms);
     }
 
-    /// What an answer of the coordinator says about our membership.
+    /// Reacts to an error of a heartbeat or a commit that concerns the membership.
     pub(crate) fn group_said(&mut self, code: ErrorCode, now_ms: i64) {
         if code.is_error() && self.sends_heartbeats() {
             self.refused(code, now_ms);
@@ -584,7 +603,7 @@ impl Membership {
         }
     }
 
-    /// The same again, a little later. A heartbeat has its own time.
+    /// Joins again after a backoff. A member that sends heartbeats just waits for the next one.
     fn retry(&mut self, now_ms: i64) {
         self.back_off(now_ms);
         if !self.sends_heartbeats() {
@@ -606,7 +625,7 @@ impl Membership {
     }
 }
 
-/// All topics that members read.
+/// Returns all topics that the members subscribe to.
 fn topics_of(members: &[Member]) -> Vec<String> {
     let topics: BTreeSet<_> = members
         .iter()
@@ -616,7 +635,8 @@ fn topics_of(members: &[Member]) -> Vec<String> {
     topics.into_iter().collect()
 }
 
-/// A member as its subscription describes it. One that cannot be read wants nothing.
+/// Returns a member as its subscription describes it. A subscription that cannot be read names no
+/// topics.
 fn member((id, instance_id, subscription): (String, Option<String>, Vec<u8>)) -> Member {
     let read = subscription::decode_subscription(&subscription).unwrap_or_default();
     Member {

@@ -31,8 +31,9 @@ impl Positions {
         }
     }
 
-    /// Whether the next record is of the only partition that has unprocessed ones.
-    /// [`Positions::next_record`] then does all that [`Positions::note_processed`] would do, if it returns one.
+    /// Returns whether the next record is of the only partition that has unprocessed ones.
+    /// [`Positions::next_record`] then does all that [`Positions::note_processed`] would do, if it
+    /// returns a record.
     pub(crate) fn continues_batch(&self) -> bool {
         let Some(Fetched {
             partition,
@@ -61,6 +62,7 @@ impl Positions {
             .get_mut(partition)
             .filter(|state| !state.is_paused)?;
         let record = unread.take(state.version)?;
+
         if !self.is_store_manual {
             state.processed = state.position;
         }
@@ -94,6 +96,7 @@ impl Positions {
         let Some(state) = self.states.get_mut(partition) else {
             return false;
         };
+
         let is_delivered =
             version.is_none_or(|version| version == state.version) && offset <= state.position;
         if is_delivered {
@@ -104,9 +107,9 @@ impl Positions {
 
     pub(crate) fn store_manually(&mut self) {
         self.is_store_manual = true;
-        self.states
-            .values_mut()
-            .for_each(|state| state.is_store_manual = true);
+        for state in self.states.values_mut() {
+            state.is_store_manual = true;
+        }
     }
 
     pub(crate) fn version(&self, partition: &TopicPartition) -> Option<u64> {

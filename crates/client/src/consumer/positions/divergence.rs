@@ -15,10 +15,10 @@ pub(crate) struct EpochEnd {
 }
 
 impl Positions {
-    /// The leader's log diverges from the one that was fetched. The buffered records are dropped, unless all
-    /// lie before `end`. If even the position is behind `end`, the records there take the place of those
-    /// that were delivered: go on at `end`, or tell the application if it wants to decide by itself
-    /// (`auto.offset.reset=none`).
+    /// Handles a leader's log that diverges from the one that was fetched. The buffered records are
+    /// dropped, unless all lie before `end`. If even the position is past `end`, the leader has
+    /// other records in place of some that were delivered. The partition then continues at `end`,
+    /// or reports an error with `auto.offset.reset=none`.
     pub(crate) fn diverged(
         &mut self,
         partition: &TopicPartition,
@@ -33,6 +33,7 @@ impl Positions {
         if !is_asked {
             return;
         }
+
         self.retry(partition, version, 0);
         let EpochEnd { epoch, end_offset } = end;
         match self.states.get_mut(partition) {
@@ -42,14 +43,17 @@ impl Positions {
             }
             _ => self.drop_buffered(partition),
         }
+
         let Some(state) = self.states.get_mut(partition) else {
             return;
         };
-        (state.fetch_offset, state.fetched_epoch) = (state.position, state.leader_epoch);
+        state.fetch_offset = state.position;
+        state.fetched_epoch = state.leader_epoch;
         state.end.forget();
         if state.position <= end_offset {
             return;
         }
+
         if self.limits.reset == AutoOffsetReset::None {
             return self.out_of_range(partition, version, now_ms);
         }

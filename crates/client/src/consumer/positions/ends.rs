@@ -1,4 +1,4 @@
-//! Decides when the end of a partition is told.
+//! Decides when the end of a partition is reported.
 //!
 //! A new leader may answer fetches with a high watermark below records that its predecessor has acknowledged,
 //! and only ListOffsets refuses to name such an end (KIP-207). So each leader has to confirm its end once,
@@ -41,7 +41,8 @@ pub(crate) struct EndCheck {
 }
 
 impl End {
-    /// The answers so far, and one that is under way, are about another log or another position.
+    /// Forgets the answers so far and one that is in flight, since they are about another log or
+    /// another position.
     pub(super) fn forget(&mut self) {
         *self = Self {
             round: self.round + 1,
@@ -65,13 +66,13 @@ impl End {
 impl Positions {
     /// Puts the end into the buffer if it is reached and certain.
     pub(super) fn tell_end(&mut self, partition: &TopicPartition) {
-        let Some(state) = self
-            .states
-            .get_mut(partition)
-            .filter(|_| self.limits.tells_ends)
-        else {
+        if !self.limits.tells_ends {
+            return;
+        }
+        let Some(state) = self.states.get_mut(partition) else {
             return;
         };
+
         let end = &mut state.end;
         let offset = state.fetch_offset;
         end.is_due = false;
@@ -81,10 +82,15 @@ impl Positions {
         else {
             return;
         };
+
         let least = match end.confirmed {
             Some(confirmed) if confirmed.leader_epoch == fetched.leader_epoch => confirmed.offset,
+            // A leader that has handed out a record of its own epoch need not confirm its end.
             _ if state.fetched_epoch >= fetched.leader_epoch => UNKNOWN,
-            _ => return end.is_due = true,
+            _ => {
+                end.is_due = true;
+                return;
+            }
         };
         if offset >= least {
             end.told = Some(offset);
@@ -100,14 +106,14 @@ impl Positions {
 
     /// Returns the checks to send now. They count as sent.
     pub(crate) fn take_end_checks(&mut self, now_ms: i64) -> Vec<EndCheck> {
+        if !self.limits.tells_ends {
+            return Vec::new();
+        }
+
         let mut checks = Vec::new();
-        for (partition, state) in self
-            .states
-            .iter_mut()
-            .take_while(|_| self.limits.tells_ends)
-        {
+        for (partition, state) in &mut self.states {
             let is_due = state.end.check_at_ms().is_some_and(|at_ms| at_ms <= now_ms);
-            if let Some(NamedEnd { leader_epoch, .. }) = state.end.fetched.filter(|_| is_due) {
+            if is_due && let Some(NamedEnd { leader_epoch, .. }) = state.end.fetched {
                 state.end.is_asking = true;
                 let version = state.version;
                 let round = state.end.round;
@@ -131,6 +137,7 @@ impl Positions {
         else {
             return;
         };
+
         state.end.is_asking = false;
         match offset {
             Some(offset) => {

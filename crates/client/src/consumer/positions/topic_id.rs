@@ -1,10 +1,11 @@
-//! A position is in one topic. One that is deleted and created again under its name is another.
+//! Ties each position to a topic id. A topic that is deleted and created again under the same name
+//! is another topic.
 
 use std::collections::BTreeMap;
 
 use klamm_protocol::Uuid;
 
-use super::{CommittedLookup, Positions, StartAt, State, UNKNOWN};
+use super::{CommittedLookup, PartitionState, Positions, StartAt, UNKNOWN};
 use crate::TopicPartition;
 use crate::config::AutoOffsetReset;
 use crate::consumer::ConsumeError;
@@ -36,11 +37,14 @@ impl Positions {
             .filter(|state| state.version == version)?;
         let former = before.topic_id;
         let delivered_from = before.delivered_from();
+
         self.start(partition.clone(), StartAt::Earliest);
         let state = self.states.get_mut(partition)?;
         // The former topic's offsets must not be committed for this one.
-        (state.processed, state.committed) = (UNKNOWN, UNKNOWN);
+        state.processed = UNKNOWN;
+        state.committed = UNKNOWN;
         state.former_topic_id = Some(delivered_from);
+
         let version = state.version;
         if self.limits.reset == AutoOffsetReset::None {
             self.failed(
@@ -80,13 +84,13 @@ impl Positions {
         &self,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
     ) -> TopicIds {
-        self.topics_of(offsets, State::delivered_from)
+        self.topics_of(offsets, PartitionState::delivered_from)
     }
 
     fn topics_of(
         &self,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
-        id: fn(&State) -> Uuid,
+        id: fn(&PartitionState) -> Uuid,
     ) -> TopicIds {
         let ids = offsets
             .keys()
@@ -95,7 +99,7 @@ impl Positions {
     }
 }
 
-impl State {
+impl PartitionState {
     fn delivered_from(&self) -> Uuid {
         self.former_topic_id.unwrap_or(self.topic_id)
     }

@@ -21,7 +21,7 @@ const RECORD_BYTES_MIN: usize = 7;
 pub struct ConsumerRecord {
     batch: Arc<Records>,
     span: Span,
-    /// Of the partition's position, which gets a new one with every seek and assignment.
+    /// The version of the partition's position, which changes with every seek and assignment.
     pub(crate) version: u64,
 }
 
@@ -135,6 +135,7 @@ impl Unread {
             .unwrap_or(0)
             .min(body.len() / RECORD_BYTES_MIN);
         let mut spans = Vec::with_capacity(count);
+
         let mut start = 0;
         for record in RecordIter::new(&batch.header, body) {
             let Record {
@@ -144,6 +145,7 @@ impl Unread {
             let end = start
                 + prefix.varint().map_err(|_| RecordError::Ended)? as usize
                 + prefix.position();
+
             if offset >= batch.from_offset {
                 let within_body = |part| range_within(body, part);
                 let key = key.map(within_body);

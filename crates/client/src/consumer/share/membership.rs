@@ -1,4 +1,4 @@
-//! Being a member of a share group: a task that heartbeats, and what the coordinator has said.
+//! Membership in a share group: a task that sends heartbeats, and the state from their answers.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::task::AbortHandle;
 
-use super::session::Place;
+use super::session::TopicIdPartition;
 use crate::cluster::Cluster;
 use crate::consumer::ConsumeError;
 use crate::{ConnectError, RequestError};
@@ -27,7 +27,7 @@ pub(super) struct Membership {
     cluster: Arc<Cluster>,
     group: String,
     member_id: String,
-    state: Mutex<State>,
+    state: Mutex<MemberState>,
     /// There is something to tell the coordinator.
     wake: Notify,
     /// The coordinator has said something new.
@@ -36,13 +36,13 @@ pub(super) struct Membership {
 }
 
 #[derive(Default)]
-struct State {
+struct MemberState {
     topics: Vec<String>,
     /// Whether the coordinator knows of `topics`.
     is_told: bool,
     epoch: i32,
     heartbeat_interval: Duration,
-    assigned: BTreeSet<Place>,
+    assigned: BTreeSet<TopicIdPartition>,
     error: Option<ConsumeError>,
     /// The task is gone, so no heartbeat will be sent any more.
     has_ended: bool,
@@ -70,7 +70,8 @@ impl Membership {
 
     pub(super) fn subscribe(&self, topics: Vec<String>) {
         let mut state = self.state.lock();
-        (state.topics, state.is_told) = (topics, false);
+        state.topics = topics;
+        state.is_told = false;
         drop(state);
         self.wake.notify_one();
     }
@@ -79,7 +80,7 @@ impl Membership {
         self.state.lock().topics.clone()
     }
 
-    pub(super) fn assigned(&self) -> BTreeSet<Place> {
+    pub(super) fn assigned(&self) -> BTreeSet<TopicIdPartition> {
         self.state.lock().assigned.clone()
     }
 
@@ -130,6 +131,7 @@ impl Membership {
     async fn heartbeat(&self) -> Result<ShareGroupHeartbeatResponse<'static>, RequestError> {
         let coordinator = self.cluster.group_coordinator(&self.group).await?;
         let connection = coordinator.connection().await?;
+
         let request = {
             let mut state = self.state.lock();
             let names = || {
@@ -149,6 +151,7 @@ impl Membership {
                 subscribed_topic_names: names,
             }
         };
+
         let answered = connection.call(&request).await;
         match &answered {
             Ok(response) => coordinator.answered(response.error_code),
@@ -166,13 +169,13 @@ impl Membership {
                     Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
                 if let Some(assignment) = response.assignment {
                     let topics = assignment.topic_partitions.iter();
-                    let places = topics.flat_map(|topic| {
+                    let partition_ids = topics.flat_map(|topic| {
                         topic
                             .partitions
                             .iter()
                             .map(|index| (topic.topic_id, *index))
                     });
-                    state.assigned = places.collect();
+                    state.assigned = partition_ids.collect();
                 }
                 state.heartbeat_interval
             }
@@ -202,6 +205,7 @@ impl Membership {
                 }
             }
         };
+
         drop(state);
         self.changed.notify_waiters();
         pause

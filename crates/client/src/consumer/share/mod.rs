@@ -1,9 +1,9 @@
 //! The share consumer (KIP-932): a member of a share group, which shares partitions with others and
 //! acknowledges each record.
 //!
-//! [`membership`] keeps the member in its group; [`session`] says what to ask each leader. Records are
-//! fetched when the application asks for them and not ahead, since they are this member's for a limited time
-//! only.
+//! [`membership`] keeps the member in its group; [`session`] builds the requests to each leader.
+//! Records are fetched only when the application asks for them, since they are this member's for a
+//! limited time.
 
 mod membership;
 mod records;
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use self::membership::Membership;
 pub use self::records::ShareRecords;
-use self::session::{Place, Session};
+use self::session::{Session, TopicIdPartition};
 use super::ConsumeError;
 use super::fetch::{FetchFailure, fetch_failure};
 use crate::close_error::CloseError;
@@ -41,7 +41,7 @@ pub enum Acknowledgement {
     Accept,
     /// It is given back, to be delivered again until the group's limit is reached.
     Release,
-    /// It cannot be processed by anybody.
+    /// No member can process it.
     Reject,
 }
 
@@ -55,25 +55,25 @@ impl Acknowledgement {
     }
 }
 
-/// Records that the application has and has not finished.
+/// The records that the application got last and has not finished.
 struct Delivered {
     node: i32,
-    place: Place,
+    partition_id: TopicIdPartition,
     records: ShareRecords,
     acknowledgements: BTreeMap<i64, Acknowledgement>,
 }
 
-/// What a leader has answered.
+/// A leader's response.
 enum Answer {
     Fetched(Result<Response, RequestError>),
     Acknowledged(Result<Response, RequestError>),
 }
 
-/// A member of a share group. Records are delivered to one member at a time, and again if they are not
-/// acknowledged in time; how often is for the group's settings to say.
+/// A member of a share group. Records are delivered to one member at a time, and again if they are
+/// not acknowledged in time. The group's settings limit how often.
 ///
-/// A clean end is [`ShareConsumer::close`]. Without it the records that are left go to others when the
-/// connection ends.
+/// End it with [`ShareConsumer::close`]. Otherwise the remaining records go to other members when
+/// the connection ends.
 pub struct ShareConsumer {
     cluster: Arc<Cluster>,
     config: ConsumerConfig,
@@ -81,7 +81,7 @@ pub struct ShareConsumer {
     membership: Arc<Membership>,
     sessions: BTreeMap<i32, Session>,
     answers: JoinSet<(i32, Answer)>,
-    buffered: VecDeque<(i32, Place, ShareRecords)>,
+    buffered: VecDeque<(i32, TopicIdPartition, ShareRecords)>,
     delivered: Option<Delivered>,
     errors: VecDeque<ConsumeError>,
     wants_refresh: bool,
@@ -89,8 +89,9 @@ pub struct ShareConsumer {
 }
 
 impl ShareConsumer {
-    /// A member of the group `group.id` of the cluster that `config` names. Where the group begins, and which
-    /// records of transactions it sees, are settings of the group. Must be called within a tokio runtime.
+    /// Returns a member of the group `group.id` of the cluster that `config` names. Where the group
+    /// begins, and which records of transactions it sees, are settings of the group. Must be called
+    /// within a tokio runtime.
     pub fn new(config: ConsumerConfig) -> Result<Self, ConfigError> {
         Self::with_network(config, Arc::new(TcpNetwork))
     }
@@ -114,6 +115,7 @@ impl ShareConsumer {
             .group_id
             .clone()
             .ok_or(ConfigError::Missing { name: "group.id" })?;
+
         let cluster = Cluster::with_network(config.client.clone(), network);
         Ok(Self {
             membership: Membership::start(Arc::clone(&cluster), group.clone(), member_id),
@@ -130,7 +132,7 @@ impl ShareConsumer {
         })
     }
 
-    /// Consumes these topics. Takes the place of an earlier subscription.
+    /// Consumes these topics. Replaces an earlier subscription.
     pub fn subscribe<S: AsRef<str>>(&self, topics: impl IntoIterator<Item = S>) {
         self.membership.subscribe(
             topics
@@ -140,18 +142,19 @@ impl ShareConsumer {
         );
     }
 
-    /// The partitions that the group gives to this member, as far as their topics are known.
+    /// Returns the partitions that the group gives to this member, as far as their topics are
+    /// known.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         let metadata = self.cluster.metadata();
         let assigned = self.membership.assigned();
         assigned
             .iter()
-            .filter_map(|place| partition_of(&metadata, *place))
+            .filter_map(|partition_id| partition_of(&metadata, *partition_id))
             .collect()
     }
 
-    /// Waits for the next records of a partition. Those of the call before are accepted by it, unless
-    /// [`ShareConsumer::acknowledge`] said otherwise.
+    /// Waits for the next records of a partition. This accepts the records of the previous call,
+    /// unless [`ShareConsumer::acknowledge`] said otherwise.
     ///
     /// Cancel safe: nothing is lost when the future is dropped.
     pub async fn next(&mut self) -> Result<ShareRecords, ConsumeError> {
@@ -160,11 +163,11 @@ impl ShareConsumer {
             if let Some(error) = self.errors.pop_front() {
                 return Err(error);
             }
-            if let Some((node, place, records)) = self.buffered.pop_front() {
+            if let Some((node, partition_id, records)) = self.buffered.pop_front() {
                 let acknowledgements = BTreeMap::new();
                 self.delivered = Some(Delivered {
                     node,
-                    place,
+                    partition_id,
                     records: records.clone(),
                     acknowledgements,
                 });
@@ -174,17 +177,17 @@ impl ShareConsumer {
         }
     }
 
-    /// Says what became of one of the records delivered last. It is told to the broker by the next call of
-    /// [`ShareConsumer::next`] or [`ShareConsumer::commit`]. False if the record is not among them.
+    /// Sets the acknowledgement of one of the records delivered last. The next call of
+    /// [`ShareConsumer::next`] or [`ShareConsumer::commit`] sends it. Returns false if the record
+    /// is not among them.
     pub fn acknowledge(&mut self, offset: i64, acknowledgement: Acknowledgement) -> bool {
-        let delivered = self
-            .delivered
-            .as_mut()
-            .filter(|delivered| delivered.records.has_acquired(offset));
-        delivered.is_some_and(|delivered| {
-            delivered.acknowledgements.insert(offset, acknowledgement);
-            true
-        })
+        match &mut self.delivered {
+            Some(delivered) if delivered.records.has_acquired(offset) => {
+                delivered.acknowledgements.insert(offset, acknowledgement);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Holds the records delivered last for another `share.record.lock.duration.ms`.
@@ -194,7 +197,7 @@ impl ShareConsumer {
     pub async fn renew(&mut self) -> Result<(), ConsumeError> {
         let Some(Delivered {
             node,
-            place,
+            partition_id,
             records,
             ..
         }) = &self.delivered
@@ -202,22 +205,24 @@ impl ShareConsumer {
             return Ok(());
         };
         let node = *node;
-        let place = *place;
+        let partition_id = *partition_id;
         let records = records.clone();
         let partition = records.partition().clone();
         let lost = ConsumeError::Partition {
             partition,
             code: ErrorCode::SHARE_SESSION_NOT_FOUND,
         };
+
         self.wait_for_answer(node).await;
         let session = self.sessions.entry(node).or_default();
-        let Some(request) = session.renew(place, records.renewed()) else {
+        let Some(request) = session.renew(partition_id, records.renewed()) else {
             return Err(lost);
         };
+
         let errors_before = self.errors.len();
         self.send_acknowledgements(node, request);
         self.wait_for_answer(node).await;
-        let is_lost = !self.sessions.entry(node).or_default().has(place);
+        let is_lost = !self.sessions.entry(node).or_default().has(partition_id);
         self.errors
             .remove(errors_before)
             .or(is_lost.then_some(lost))
@@ -239,13 +244,15 @@ impl ShareConsumer {
     /// Acknowledges what was delivered, and waits until that is stored.
     ///
     /// # Errors
-    /// The first one. Records whose time was over are delivered again. After `SHARE_SESSION_NOT_FOUND` they
-    /// may be: the session ended before the leader confirmed their acknowledgements.
+    /// The first error. Records whose locks have expired are delivered again. After
+    /// `SHARE_SESSION_NOT_FOUND` they may be too, since the session ended before the leader
+    /// confirmed their acknowledgements.
     pub async fn commit(&mut self) -> Result<(), ConsumeError> {
-        self.sessions
-            .values_mut()
-            .for_each(|session| session.unconfirmed = None);
+        for session in self.sessions.values_mut() {
+            session.unconfirmed = None;
+        }
         self.finish_delivered();
+
         let errors_before = self.errors.len();
         loop {
             let idle = self
@@ -255,8 +262,10 @@ impl ShareConsumer {
             let due: Vec<_> = idle
                 .filter_map(|(node, session)| Some((*node, session.acknowledge(false)?)))
                 .collect();
-            due.into_iter()
-                .for_each(|(node, request)| self.send_acknowledgements(node, request));
+            for (node, request) in due {
+                self.send_acknowledgements(node, request);
+            }
+
             let is_done = |session: &Session| !session.is_busy && !session.has_acknowledgements();
             if self.sessions.values().all(is_done) {
                 break;
@@ -266,16 +275,17 @@ impl ShareConsumer {
                 _ => break,
             }
         }
+
         let refused = self.errors.remove(errors_before);
         refused.or_else(|| self.unconfirmed()).map_or(Ok(()), Err)
     }
 
     fn unconfirmed(&self) -> Option<ConsumeError> {
-        let place = self
+        let partition_id = self
             .sessions
             .values()
             .find_map(|session| session.unconfirmed)?;
-        let partition = partition_of(&self.cluster.metadata(), place)?;
+        let partition = partition_of(&self.cluster.metadata(), partition_id)?;
         Some(ConsumeError::Partition {
             partition,
             code: ErrorCode::SHARE_SESSION_NOT_FOUND,
@@ -288,13 +298,16 @@ impl ShareConsumer {
     /// If something could not be acknowledged: it is delivered again, to another member.
     pub async fn close(mut self) -> Result<(), ConsumeError> {
         let committed = self.commit().await;
+
         let open = self.sessions.iter_mut();
         let last: Vec<_> = open
             .filter_map(|(node, session)| Some((*node, session.acknowledge(true)?)))
             .collect();
-        last.into_iter()
-            .for_each(|(node, request)| self.send_acknowledgements(node, request));
+        for (node, request) in last {
+            self.send_acknowledgements(node, request);
+        }
         while self.answers.join_next().await.is_some() {}
+
         self.membership.leave().await;
         committed
     }
@@ -314,7 +327,7 @@ impl ShareConsumer {
     fn finish_delivered(&mut self) {
         let Some(Delivered {
             node,
-            place,
+            partition_id,
             records,
             acknowledgements,
         }) = self.delivered.take()
@@ -322,11 +335,12 @@ impl ShareConsumer {
             return;
         };
         if let Some(session) = self.sessions.get_mut(&node) {
-            session.add(place, records.acknowledged(&acknowledgements));
+            session.add(partition_id, records.acknowledged(&acknowledgements));
         }
     }
 
-    /// Asks who is to be asked, and waits for something to happen.
+    /// Starts the fetches that are due, and waits for an answer, a change of the membership or the
+    /// next retry.
     async fn go_on(&mut self) {
         let membership = Arc::clone(&self.membership);
         let changed = membership.changed();
@@ -336,10 +350,12 @@ impl ShareConsumer {
             self.errors.push_back(error);
             return;
         }
+
         if Instant::now() >= self.retry_at {
             self.refresh().await;
             self.fetch();
         }
+
         let is_waiting = self.retry_at > Instant::now();
         tokio::select! {
             biased;
@@ -351,13 +367,14 @@ impl ShareConsumer {
 
     async fn refresh(&mut self) {
         let metadata = self.cluster.metadata();
-        let is_led = |place: &Place| leader(&metadata, *place).is_some();
+        let is_led = |partition_id: &TopicIdPartition| leader(&metadata, *partition_id).is_some();
         if !self.wants_refresh
             && !self.cluster.is_stale()
             && self.membership.assigned().iter().all(is_led)
         {
             return;
         }
+
         let topics: Vec<Arc<str>> = self
             .membership
             .topics()
@@ -371,15 +388,16 @@ impl ShareConsumer {
                     .membership
                     .assigned()
                     .iter()
-                    .any(|place| leader(&metadata, *place).is_none())
+                    .any(|partition_id| leader(&metadata, *partition_id).is_none())
                 {
                     self.try_later();
                 }
             }
             Err(error) => {
                 tracing::debug!(%error, "metadata not refreshed");
-                self.errors
-                    .extend((!error.is_retriable()).then(|| error.into()));
+                if !error.is_retriable() {
+                    self.errors.push_back(error.into());
+                }
                 self.try_later();
             }
         }
@@ -392,24 +410,28 @@ impl ShareConsumer {
 
     fn fetch(&mut self) {
         let metadata = self.cluster.metadata();
-        let mut wanted: BTreeMap<i32, BTreeSet<Place>> = self
+        // A leader with a session and no assigned partition is asked too, so that it forgets its
+        // partitions.
+        let mut wanted: BTreeMap<i32, BTreeSet<TopicIdPartition>> = self
             .sessions
             .keys()
             .map(|node| (*node, BTreeSet::new()))
             .collect();
-        for place in self.membership.assigned() {
-            if let Some(node) = leader(&metadata, place) {
-                wanted.entry(node).or_default().insert(place);
+        for partition_id in self.membership.assigned() {
+            if let Some(node) = leader(&metadata, partition_id) {
+                wanted.entry(node).or_default().insert(partition_id);
             }
         }
-        for (node, places) in wanted {
+
+        for (node, partition_ids) in wanted {
             let session = self.sessions.entry(node).or_default();
             if session.is_busy {
                 continue;
             }
-            let Some(fetch) = session.fetch(&places) else {
+            let Some(fetch) = session.fetch(&partition_ids) else {
                 continue;
             };
+
             let request = ShareFetchRequest {
                 group_id: Some(self.group.clone().into()),
                 member_id: Some(self.membership.member_id().to_owned().into()),
@@ -420,6 +442,7 @@ impl ShareConsumer {
                 batch_size: RECORDS_MAX,
                 ..fetch
             };
+
             let cluster = Arc::clone(&self.cluster);
             let wait_ms = self.config.fetch_max_wait_ms;
             self.answers.spawn(async move {
@@ -466,6 +489,7 @@ impl ShareConsumer {
             Answer::Acknowledged(Ok(response)) => self.take_in_outcomes(&response),
             Answer::Fetched(Err(error)) | Answer::Acknowledged(Err(error)) => Err(error),
         };
+
         let session = self.sessions.entry(node).or_default();
         session.is_busy = false;
         match code {
@@ -486,8 +510,9 @@ impl ShareConsumer {
             }
             Err(error) => {
                 tracing::debug!(%error, "share fetch failed");
-                self.errors
-                    .extend((!error.is_retriable()).then(|| error.into()));
+                if !error.is_retriable() {
+                    self.errors.push_back(error.into());
+                }
                 session.lost();
                 self.wants_refresh = true;
                 self.try_later();
@@ -495,7 +520,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Buffers what an answer holds. Returns its error code.
+    /// Buffers the records of a response. Returns its error code.
     fn take_in_records(
         &mut self,
         node: i32,
@@ -512,13 +537,14 @@ impl ShareConsumer {
                     source,
                 }
             })?;
+
         let metadata = self.cluster.metadata();
         for topic in &decoded.responses {
             for data in &topic.partitions {
-                let place = (topic.topic_id, data.partition_index);
-                if let Some(partition) = partition_of(&metadata, place) {
+                let partition_id = (topic.topic_id, data.partition_index);
+                if let Some(partition) = partition_of(&metadata, partition_id) {
                     self.note_refusal(&partition, data.acknowledge_error_code);
-                    self.take_in_partition(node, place, &partition, &frame, data);
+                    self.take_in_partition(node, partition_id, &partition, &frame, data);
                 }
             }
         }
@@ -528,7 +554,7 @@ impl ShareConsumer {
     fn take_in_partition(
         &mut self,
         node: i32,
-        place: Place,
+        partition_id: TopicIdPartition,
         partition: &TopicPartition,
         frame: &Arc<Vec<u8>>,
         data: &PartitionData<'_>,
@@ -553,16 +579,17 @@ impl ShareConsumer {
             }
             self.try_later();
         }
+
         if data.acquired_records.is_empty() {
             return;
         }
         match ShareRecords::read(partition, frame, data) {
             Ok(records) if records.is_empty() => {
-                // Only markers of transactions and what compaction has left.
+                // The range holds only transaction markers and gaps from compaction.
                 let session = self.sessions.entry(node).or_default();
-                session.add(place, records.acknowledged(&BTreeMap::new()));
+                session.add(partition_id, records.acknowledged(&BTreeMap::new()));
             }
-            Ok(records) => self.buffered.push_back((node, place, records)),
+            Ok(records) => self.buffered.push_back((node, partition_id, records)),
             Err(source) => {
                 let offset = data.acquired_records[0].first_offset;
                 self.errors.push_back(ConsumeError::Corrupt {
@@ -612,11 +639,14 @@ fn is_session_error(code: ErrorCode) -> bool {
     )
 }
 
-fn leader(metadata: &Metadata, (topic_id, partition): Place) -> Option<i32> {
+fn leader(metadata: &Metadata, (topic_id, partition): TopicIdPartition) -> Option<i32> {
     metadata.leader(metadata.topic_name(topic_id)?, partition)
 }
 
-fn partition_of(metadata: &Metadata, (topic_id, partition): Place) -> Option<TopicPartition> {
+fn partition_of(
+    metadata: &Metadata,
+    (topic_id, partition): TopicIdPartition,
+) -> Option<TopicPartition> {
     Some(TopicPartition {
         topic: metadata.topic_name(topic_id)?.clone(),
         partition,

@@ -17,7 +17,8 @@ const GAP: i8 = 0;
 /// Prolongs the lock of a record.
 const RENEW: i8 = 4;
 
-/// Records of one partition that are this member's until they are acknowledged or its time is over.
+/// Records of one partition that are this member's until they are acknowledged or their locks
+/// expire.
 #[derive(Debug, Clone)]
 pub struct ShareRecords {
     partition: TopicPartition,
@@ -43,6 +44,7 @@ impl ShareRecords {
             .iter()
             .map(|range| (range.first_offset, range.last_offset))
             .collect();
+
         let mut batches = Vec::new();
         let mut offsets = Vec::new();
         // All batches are kept at once, so they share the limit of one.
@@ -52,10 +54,12 @@ impl ShareRecords {
             if matches!(&batch, AnyBatch::V2(batch) if batch.header().attributes.is_control()) {
                 continue;
             }
+
             let range = range_within(frame, batch.bytes());
             let records = Records::read(partition.clone(), frame, range, 0, Some(room))?
                 .only(Arc::clone(&ranges));
             let decompressed = records.decompressed_bytes()?;
+
             let before = offsets.len();
             for record in &records {
                 offsets.push(record?.offset);
@@ -65,6 +69,7 @@ impl ShareRecords {
                 batches.push(records);
             }
         }
+
         Ok(Self {
             partition: partition.clone(),
             batches,
@@ -73,12 +78,12 @@ impl ShareRecords {
         })
     }
 
-    /// The partition.
+    /// Returns the partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
 
-    /// The records, in order.
+    /// Returns the records, in order.
     pub fn iter(&self) -> impl Iterator<Item = Result<Record<'_>, RecordError>> {
         self.batches.iter().flat_map(Records::iter)
     }
@@ -88,17 +93,17 @@ impl ShareRecords {
         &self.batches
     }
 
-    /// How many records there are.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.offsets.len()
     }
 
-    /// True if there are none.
+    /// Returns whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.offsets.is_empty()
     }
 
-    /// How often a record was delivered, this time included; 0 if it is not among these.
+    /// Returns how often a record was delivered, this time included; 0 if it is not among these.
     pub fn delivery_count(&self, offset: i64) -> i16 {
         let range = self
             .acquired
@@ -120,7 +125,8 @@ impl ShareRecords {
         self.acquired.iter().map(batch).collect()
     }
 
-    /// One acknowledgement for each acquired offset. What is not named is accepted.
+    /// Returns one acknowledgement for each acquired offset. Records that are not named are
+    /// accepted.
     pub(super) fn acknowledged(
         &self,
         named: &BTreeMap<i64, Acknowledgement>,
@@ -130,11 +136,12 @@ impl ShareRecords {
             None if self.has_acquired(offset) => Acknowledgement::Accept.code(),
             None => GAP,
         };
+
         let batch = |range: &AcquiredRecords| {
             let mut types: Vec<i8> = (range.first_offset..=range.last_offset)
                 .map(type_of)
                 .collect();
-            // One type stands for all.
+            // In the protocol, a single type applies to the whole range.
             if types.iter().all(|kind| *kind == types[0]) {
                 types.truncate(1);
             }

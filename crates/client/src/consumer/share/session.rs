@@ -11,34 +11,41 @@ use klamm_protocol::messages::share_fetch_request::{
 };
 use klamm_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 
-/// A partition of a topic that exists: another of the same name is another one.
-pub(super) type Place = (Uuid, i32);
+/// A partition by its topic's id, which tells it from that of a former topic of the same name.
+pub(super) type TopicIdPartition = (Uuid, i32);
+
+/// The session epoch of the request that closes a session.
+const FINAL_EPOCH: i32 = -1;
 
 /// One request at a time goes to a leader, since each has the session's next epoch.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     pub(super) is_busy: bool,
-    /// That of the next request; 0 opens a session.
+    /// The epoch of the next request; 0 opens a session.
     epoch: i32,
-    known: BTreeSet<Place>,
-    acknowledgements: BTreeMap<Place, Vec<AcknowledgementBatch>>,
+    known: BTreeSet<TopicIdPartition>,
+    acknowledgements: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>>,
     /// A partition whose acknowledgements are in the request in flight.
-    in_flight: Option<Place>,
+    in_flight: Option<TopicIdPartition>,
     /// A partition whose acknowledgements were lost with a session.
-    pub(super) unconfirmed: Option<Place>,
+    pub(super) unconfirmed: Option<TopicIdPartition>,
 }
 
 impl Session {
     /// Keeps acknowledgements for the next request. A session that is gone has given back its records
     /// already.
-    pub(super) fn add(&mut self, place: Place, batches: Vec<AcknowledgementBatch>) {
-        if self.known.contains(&place) {
+    pub(super) fn add(
+        &mut self,
+        partition_id: TopicIdPartition,
+        batches: Vec<AcknowledgementBatch>,
+    ) {
+        if self.known.contains(&partition_id) {
             self.acknowledgements
-                .entry(place)
+                .entry(partition_id)
                 .or_default()
                 .extend(batches);
         } else {
-            self.unconfirmed = Some(place);
+            self.unconfirmed = Some(partition_id);
         }
     }
 
@@ -46,23 +53,31 @@ impl Session {
         !self.acknowledgements.is_empty()
     }
 
-    /// The next fetch of these partitions; `None` if there is nothing to ask for.
-    pub(super) fn fetch(&mut self, wanted: &BTreeSet<Place>) -> Option<ShareFetchRequest<'static>> {
+    /// Returns the next fetch of these partitions; `None` if there is nothing to ask for.
+    pub(super) fn fetch(
+        &mut self,
+        wanted: &BTreeSet<TopicIdPartition>,
+    ) -> Option<ShareFetchRequest<'static>> {
         if wanted.is_empty() && self.known.is_empty() {
             return None;
         }
+
         let mut acknowledgements = self.take_acknowledgements();
+        // A partition that is no longer wanted stays in the session while it has acknowledgements
+        // to send.
         let gone = self
             .known
             .difference(wanted)
-            .filter(|place| !acknowledgements.contains_key(place));
-        let gone: Vec<Place> = gone.copied().collect();
+            .filter(|partition_id| !acknowledgements.contains_key(partition_id));
+        let gone: Vec<TopicIdPartition> = gone.copied().collect();
         let named = wanted
             .difference(&self.known)
             .chain(acknowledgements.keys());
-        let named: BTreeSet<Place> = named.copied().collect();
-        self.known.retain(|place| !gone.contains(place));
+        let named: BTreeSet<TopicIdPartition> = named.copied().collect();
+        self.known
+            .retain(|partition_id| !gone.contains(partition_id));
         self.known.extend(&named);
+
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (topic_id, partition_index) in named {
             let batches = acknowledgements
@@ -81,6 +96,7 @@ impl Session {
                 }),
             }
         }
+
         let forgotten = gone.into_iter().map(|(topic_id, index)| ForgottenTopic {
             topic_id,
             partitions: vec![index],
@@ -94,7 +110,8 @@ impl Session {
         })
     }
 
-    /// The acknowledgements alone; with `is_last` the session ends by it. `None` if there is nothing to say.
+    /// Returns a request with only the acknowledgements; `None` if there is nothing to send. With
+    /// `is_last` it closes the session.
     pub(super) fn acknowledge(
         &mut self,
         is_last: bool,
@@ -102,6 +119,7 @@ impl Session {
         if self.epoch == 0 || !(is_last || self.has_acknowledgements()) {
             return None;
         }
+
         let mut topics: Vec<AcknowledgeTopic> = Vec::new();
         for ((topic_id, partition_index), batches) in self.take_acknowledgements() {
             let batches =
@@ -124,8 +142,9 @@ impl Session {
                 }),
             }
         }
+
         self.is_busy = true;
-        let share_session_epoch = if is_last { -1 } else { self.epoch };
+        let share_session_epoch = if is_last { FINAL_EPOCH } else { self.epoch };
         Some(ShareAcknowledgeRequest {
             share_session_epoch,
             topics,
@@ -136,21 +155,21 @@ impl Session {
     /// Returns the request that renews locks; `None` if the session that held them is gone.
     pub(super) fn renew(
         &mut self,
-        place: Place,
+        partition_id: TopicIdPartition,
         batches: Vec<AcknowledgementBatch>,
     ) -> Option<ShareAcknowledgeRequest<'static>> {
-        self.add(place, batches);
+        self.add(partition_id, batches);
         Some(ShareAcknowledgeRequest {
             is_renew_ack: true,
             ..self.acknowledge(false)?
         })
     }
 
-    pub(super) fn has(&self, place: Place) -> bool {
-        self.known.contains(&place)
+    pub(super) fn has(&self, partition_id: TopicIdPartition) -> bool {
+        self.known.contains(&partition_id)
     }
 
-    fn take_acknowledgements(&mut self) -> BTreeMap<Place, Vec<AcknowledgementBatch>> {
+    fn take_acknowledgements(&mut self) -> BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> {
         self.in_flight = self.acknowledgements.keys().next().copied();
         std::mem::take(&mut self.acknowledgements)
     }
@@ -161,7 +180,7 @@ impl Session {
         self.in_flight = None;
     }
 
-    /// The leader does not know the session, or it cannot be told whether it does: the next request opens
+    /// Ends a session that the leader does not know, or may not know. The next request opens
     /// another.
     pub(super) fn lost(&mut self) {
         let waiting = self.acknowledgements.keys().next().copied();

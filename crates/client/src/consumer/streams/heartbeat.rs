@@ -24,6 +24,7 @@ pub(super) async fn run(link: Arc<Link>) {
         may_have_missed_tasks: false,
         has_warned: false,
     };
+
     let mut backoff = link.cluster.retry_backoff();
     while link.membership.lock().leaving.is_none() {
         if link.membership.lock().must_leave {
@@ -38,6 +39,7 @@ pub(super) async fn run(link: Arc<Link>) {
             link.wake.notified().await;
             continue;
         }
+
         let pause = match heartbeats.beat().await {
             Ok(pause) => {
                 backoff.reset();
@@ -67,6 +69,7 @@ impl Heartbeats {
             self.link.membership.lock().fence();
             return Ok(Duration::ZERO);
         }
+
         let answer = self.call().await?;
         if answer.error_code.is_error() {
             let refusal = Refusal {
@@ -78,11 +81,13 @@ impl Heartbeats {
                 refusal,
             });
         }
+
         let pause_ms = self.link.membership.lock().heard(&answer);
         if self.may_have_missed_tasks && answer.active_tasks.is_none() {
             self.look_up_tasks().await?;
         }
-        (self.may_have_missed_tasks, self.has_warned) = (false, false);
+        self.may_have_missed_tasks = false;
+        self.has_warned = false;
         Ok(Duration::from_millis(pause_ms))
     }
 
@@ -93,6 +98,7 @@ impl Heartbeats {
             membership,
             ..
         } = &*self.link;
+
         let coordinator = cluster.group_coordinator(&profile.group_id).await?;
         let connection = coordinator.connection().await?;
         let version = connection.version_of(ApiKey::StreamsGroupHeartbeat)?;
@@ -116,6 +122,7 @@ impl Heartbeats {
             .members
             .into_iter()
             .find(|member| member.id == profile.member_id);
+
         let mut membership = membership.lock();
         match member.filter(|member| Some(member.epoch) == membership.commit_epoch()) {
             Some(member) => membership.assign(member.tasks),
@@ -129,7 +136,7 @@ impl Heartbeats {
     fn survives(&mut self, error: &AdminError) -> bool {
         self.may_have_missed_tasks = true;
         let mut membership = self.link.membership.lock();
-        let is_passing = match error {
+        let is_transient = match error {
             AdminError::Request(error) => error.is_retriable(),
             AdminError::Refused { refusal, .. } => match refusal.code {
                 // At a join: classic members, or this member's predecessor, have yet to time out.
@@ -145,10 +152,11 @@ impl Heartbeats {
                 code => code.is_retriable(),
             },
         };
-        if is_passing && !std::mem::replace(&mut self.has_warned, true) {
+
+        if is_transient && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(%error, "a streams heartbeat failed; trying again until one succeeds");
         }
-        is_passing
+        is_transient
     }
 
     /// Sends the heartbeat that leaves. Returns false if it is worth repeating.

@@ -39,7 +39,7 @@ pub enum StreamsNews {
     Status(Vec<(StreamsStatus, String)>),
     /// All members that serve queries.
     Endpoints(Vec<StreamsEndpoint>),
-    /// The coordinator refuses the member for good.
+    /// The coordinator refuses the member permanently.
     Refused(AdminError),
 }
 
@@ -114,7 +114,10 @@ impl Membership {
 
     pub(super) fn poll(&mut self, now_ms: i64) -> Option<StreamsNews> {
         self.polled_at_ms = now_ms;
-        (!self.news.is_empty()).then(|| self.news.remove(0))
+        if self.news.is_empty() {
+            return None;
+        }
+        Some(self.news.remove(0))
     }
 
     pub(super) fn tell(&mut self, news: StreamsNews) {
@@ -143,8 +146,11 @@ impl Membership {
     }
 
     pub(super) fn fence(&mut self) {
-        (self.epoch, self.assigned, self.owned) = (JOIN_EPOCH, None, StreamsTasks::default());
-        (self.is_fenced, self.must_leave) = (true, true);
+        self.epoch = JOIN_EPOCH;
+        self.assigned = None;
+        self.owned = StreamsTasks::default();
+        self.is_fenced = true;
+        self.must_leave = true;
         self.news
             .retain(|news| !matches!(news, StreamsNews::Assigned(_)));
         self.tell(StreamsNews::Fenced);
@@ -173,6 +179,7 @@ impl Membership {
             shutdown_application: self.leaving == Some(true),
             ..StreamsGroupHeartbeatRequest::default()
         };
+
         if self.leaving.is_some() || self.must_leave {
             request.member_epoch = if profile.instance_id.is_some() {
                 STATIC_LEAVE_EPOCH
@@ -181,12 +188,14 @@ impl Membership {
             };
             return request;
         }
+
         if self.epoch == JOIN_EPOCH {
             profile.introduce(&mut request);
         }
         request.active_tasks = Some(task_ids(&self.owned.active));
         request.standby_tasks = Some(task_ids(&self.owned.standby));
         request.warmup_tasks = Some(task_ids(&self.owned.warmup));
+
         if self.epoch == JOIN_EPOCH || self.announces_tags {
             let tag = |(key, value): (&String, &String)| request::KeyValue {
                 key: key.clone().into(),
@@ -201,6 +210,7 @@ impl Membership {
                     .collect(),
             );
         }
+
         if version >= TASK_OFFSETS_SINCE {
             request.task_offsets = Some(task_offsets(&self.task_offsets));
             request.task_end_offsets = self.task_end_offsets.as_ref().map(task_offsets);
@@ -214,14 +224,15 @@ impl Membership {
             // The owner has resigned while the heartbeat was under way.
             return 0;
         }
-        (self.epoch, self.endpoint_epoch) =
-            (answer.member_epoch, answer.endpoint_information_epoch);
+        self.epoch = answer.member_epoch;
+        self.endpoint_epoch = answer.endpoint_information_epoch;
+
         let status = answer.status.iter().flatten();
         let status: Vec<_> = status
-            .map(|it| {
+            .map(|condition| {
                 (
-                    StreamsStatus::from_code(it.status_code),
-                    it.status_detail.to_string(),
+                    StreamsStatus::from_code(condition.status_code),
+                    condition.status_detail.to_string(),
                 )
             })
             .collect();
@@ -229,6 +240,7 @@ impl Membership {
             self.status.clone_from(&status);
             self.tell(StreamsNews::Status(status));
         }
+
         if answer.active_tasks.is_some() {
             let lists = [
                 &answer.active_tasks,
@@ -240,6 +252,7 @@ impl Membership {
                 (&ids.subtopology_id, &ids.partitions)
             }));
         }
+
         let mut pause_ms = (self.pause_ms * 3 / 2).max(PAUSE_MS_MIN);
         if self
             .status
@@ -283,13 +296,15 @@ fn endpoint(member: &response::EndpointToPartitions<'_>) -> StreamsEndpoint {
     let [active, standby] = [&member.active_partitions, &member.standby_partitions].map(|topics| {
         let topics = topics.iter();
         topics
-            .flat_map(|it| {
-                it.partitions
+            .flat_map(|topic| {
+                topic
+                    .partitions
                     .iter()
-                    .map(|index| TopicPartition::new(&it.topic, *index))
+                    .map(|index| TopicPartition::new(&topic.topic, *index))
             })
             .collect()
     });
+
     let address = (
         member.user_endpoint.host.to_string(),
         member.user_endpoint.port,

@@ -191,8 +191,9 @@ impl Consumer {
             .map(drop)
     }
 
-    /// The same for offsets that were read from these topics. Returns the partitions that are not committed since
-    /// their topics were created again, with the new ids.
+    /// Commits offsets that were read from these topics in the name of a [`StreamsMember`]. Returns
+    /// the partitions that are not committed since their topics were created again, with the new
+    /// ids.
     #[doc(hidden)]
     pub async fn commit_by_id_as(
         &self,
@@ -203,6 +204,7 @@ impl Consumer {
         let group_id = &member.group_id;
         let committer = Committer::of(member);
         let cluster = &self.shared.cluster;
+
         let committed = cluster.retrying(
             cluster.api_deadline(),
             OffsetsError::is_retriable,
@@ -218,6 +220,7 @@ impl Consumer {
                 Ok(answers.replaced)
             },
         );
+
         committed.await.map_err(|error| match error {
             OffsetsError::Request(error) => error.into(),
             OffsetsError::Refused(code) => AdminError::Refused {

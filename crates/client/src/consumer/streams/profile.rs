@@ -68,7 +68,7 @@ impl Subtopology {
         let repartitioned: Vec<_> = self
             .repartition_sources
             .iter()
-            .map(|it| it.name.clone())
+            .map(|source| source.name.clone())
             .collect();
         let group = |topics: &Vec<String>| wire::CopartitionGroup {
             source_topics: indexes(topics, &self.source_topics),
@@ -90,7 +90,12 @@ impl Subtopology {
 fn indexes(topics: &[String], list: &[String]) -> Vec<i16> {
     topics
         .iter()
-        .filter_map(|topic| list.iter().position(|it| it == topic)?.try_into().ok())
+        .filter_map(|topic| {
+            list.iter()
+                .position(|listed| listed == topic)?
+                .try_into()
+                .ok()
+        })
         .collect()
 }
 
