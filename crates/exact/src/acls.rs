@@ -40,6 +40,7 @@ impl Mirror {
         if self.flow.settings.acls_interval.is_none() {
             return Ok(());
         }
+
         let filter = AclFilter {
             resource_type: Some(AclResourceType::Topic),
             resource_name: Some(topic.to_owned()),
@@ -53,12 +54,14 @@ impl Mirror {
             Err(error) if is_refused(&error, ErrorCode::SECURITY_DISABLED) => Vec::new(),
             described => described.context(site.name())?,
         };
+
         let of_reading = denials
             .iter()
-            .filter(|it| matches!(it.operation, AclOperation::Read | AclOperation::All));
+            .filter(|acl| matches!(acl.operation, AclOperation::Read | AclOperation::All));
         let denials: Vec<_> = of_reading
             .map(|acl| literal(acl, AclResourceType::Topic, to))
             .collect();
+
         let failed = || {
             let site = self.target.name();
             format!(
@@ -71,10 +74,11 @@ impl Mirror {
                 created => created.context(failed())?,
             };
             let mut refusals = created.into_iter().filter_map(|(_, outcome)| outcome.err());
-            refusals
-                .find(|it| it.code != ErrorCode::SECURITY_DISABLED)
-                .map_or(Ok(()), Err)
-                .context(failed())?;
+            if let Some(refusal) =
+                refusals.find(|refusal| refusal.code != ErrorCode::SECURITY_DISABLED)
+            {
+                return Err(refusal).context(failed());
+            }
         }
         Ok(())
     }
@@ -85,25 +89,31 @@ impl Mirror {
         else {
             return Ok(());
         };
+
         let surveys = self.surveys().await?;
         let topics = self.copied_topics(&surveys);
         let mut groups = self.source.groups(&surveys.source.brokers, false).await?;
         let is_copied = |topic: &str| topics.binary_search(&topic).is_ok();
         groups.retain(|group| {
             self.flow.groups.allows(&group.name)
-                && group.offsets.keys().any(|it| is_copied(&it.topic))
+                && group
+                    .offsets
+                    .keys()
+                    .any(|partition| is_copied(&partition.topic))
         });
+
         let topics = topics.iter().map(|name| (AclResourceType::Topic, *name));
         let groups = groups
             .iter()
-            .filter(|it| it.name != "*")
-            .map(|it| (AclResourceType::Group, it.name.as_str()));
+            .filter(|group| group.name != "*")
+            .map(|group| (AclResourceType::Group, group.name.as_str()));
         let wanted = topics
             .chain(groups)
             .flat_map(|(kind, name)| acls.iter().filter_map(move |acl| narrowed(acl, kind, name)));
         let (denied, allowed): (Vec<_>, Vec<_>) = wanted
             .filter(|acl| !present.contains(acl))
             .partition(|acl| acl.permission == Permission::Deny);
+
         for acls in denied.chunks(ACLS_MAX).chain(allowed.chunks(ACLS_MAX)) {
             let created = self
                 .target

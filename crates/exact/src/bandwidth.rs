@@ -6,10 +6,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Unused bandwidth is saved up for so long, which makes up for late timers.
+/// Unused bandwidth is saved up for this long, which makes up for late timers.
 const BURST: Duration = Duration::from_millis(100);
 
-/// A budget of bytes, shared by its clones. Bytes are paid for after they came, so no batch is too large.
+/// A budget of bytes, shared by its clones. Bytes are counted after they arrive, so no batch is too
+/// large.
 #[derive(Debug, Clone)]
 pub struct Bandwidth {
     bytes_per_second: u64,

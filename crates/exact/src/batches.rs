@@ -31,6 +31,7 @@ impl<'a> Run<'a> {
             records: 0,
             max_timestamp: -1,
         };
+
         for batch in any_batches(bytes) {
             let batch = batch.context("a fetched batch is damaged")?;
             run.bytes = &bytes[..run.bytes.len() + batch.bytes().len()];

@@ -11,13 +11,13 @@ use klamm_records::{AnyBatch, BatchHeader, DecompressLimits, RecordError};
 
 use super::error::{Context, Error};
 use super::limits::{COMPARED_OFFSETS, FETCH_BYTES_MAX, FETCH_BYTES_MIN};
-use super::site::{Place, Site};
+use super::site::{PartitionView, Site};
 
 /// A partition's log on its leader.
 pub(super) struct RemoteLog<'a> {
     pub(super) site: &'a Site,
     pub(super) leader: &'a BrokerConnection,
-    pub(super) place: &'a Place,
+    pub(super) view: &'a PartitionView,
     pub(super) offsets: Range<i64>,
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn has_diverged(
         || scan(source, copy, COMPARED_OFFSETS).await?.has_difference)
 }
 
-/// Returns the offset behind the last batch that both logs provably share; 0 if there is none.
+/// Returns the offset after the last batch that both logs provably share; 0 if there is none.
 pub(super) async fn common_end(source: &RemoteLog<'_>, copy: &RemoteLog<'_>) -> Result<i64, Error> {
     let Range { start, end } = overlap(source, copy);
     let mut count = COMPARED_OFFSETS;
@@ -60,6 +60,7 @@ async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Resul
     let offsets = start.max(end - count)..end;
     let mut ours = Reader::new(copy, offsets.clone());
     let mut theirs = Reader::new(source, offsets);
+
     let mut scan = Scan::default();
     while let (Some(our), Some(their)) = (ours.peek().await?, theirs.peek().await?) {
         let order = our.last_offset().cmp(&their.last_offset());
@@ -95,13 +96,14 @@ pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool
         {
             return Ok(None);
         }
-        let kept_by_compaction = |it: &BatchHeader| {
+
+        let kept_by_compaction = |header: &BatchHeader| {
             (
-                it.base_offset,
-                it.last_offset_delta,
-                it.producer_id,
-                it.producer_epoch,
-                it.base_sequence,
+                header.base_offset,
+                header.last_offset_delta,
+                header.producer_id,
+                header.producer_epoch,
+                header.base_sequence,
             )
         };
         if kept_by_compaction(a) != kept_by_compaction(b) {
@@ -111,6 +113,7 @@ pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool
             return Ok(Some(true));
         }
     }
+
     if a.last_offset() == b.last_offset() {
         have_same_records(a, b)
     } else {
@@ -124,13 +127,17 @@ fn have_same_records(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>,
     let mut b = b.records(limits)?;
     let mut next_a = a.next_record()?;
     let mut next_b = b.next_record()?;
+
     let mut verdict = None;
     while let (Some(of_a), Some(of_b)) = (next_a, next_b) {
         match of_a.offset.cmp(&of_b.offset) {
             Ordering::Less => next_a = a.next_record()?,
             Ordering::Greater => next_b = b.next_record()?,
             Ordering::Equal if of_a != of_b => return Ok(Some(false)),
-            Ordering::Equal => (verdict, next_a) = (Some(true), a.next_record()?),
+            Ordering::Equal => {
+                verdict = Some(true);
+                next_a = a.next_record()?;
+            }
         }
     }
     Ok(verdict)
@@ -162,17 +169,15 @@ impl<'a> Reader<'a> {
         }
         if self.position == self.bytes.len() {
             let RemoteLog {
-                site,
-                leader,
-                place,
-                ..
+                site, leader, view, ..
             } = self.log;
             self.bytes = site
-                .read(leader, place, self.left.start, self.fetch_bytes)
+                .read(leader, view, self.left.start, self.fetch_bytes)
                 .await?;
             self.position = 0;
             self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES_MAX);
         }
+
         // An empty answer below the high watermark must not pass for agreement.
         AnyBatch::parse(&self.bytes[self.position..])
             .map(Some)

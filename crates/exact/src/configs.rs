@@ -32,7 +32,7 @@ const ESSENTIAL: [&str; 4] = [
     "max.message.bytes",
     "message.timestamp.type",
 ];
-/// The beginnings of settings that belong to one cluster.
+/// The prefixes of settings that belong to one cluster.
 const LOCAL: [&str; 5] = [
     "klamm.",
     "remote.",
@@ -48,7 +48,7 @@ fn keeps_less(wanted: &BTreeMap<String, String>, copy: &Configs) -> bool {
             .get(name)
             .zip(copy.get(name).map(|config| &config.value))
     };
-    // A negative limit is none.
+    // A negative limit means no limit.
     let limit = |text: &str| text.parse().unwrap_or(u64::MAX);
     both("cleanup.policy").is_some_and(|(new, old)| new != old)
         || ["retention.ms", "retention.bytes"]
@@ -89,6 +89,7 @@ impl Mirror {
         let topics = self.copied_topics(surveys);
         let sources = describe(&self.source, None, &topics, None).await?;
         let copies = describe(&self.target, None, &topics, None).await?;
+
         let mut outcome = Ok(());
         for (topic, source) in &sources {
             let (Ok(source), Some(Ok(copy))) = (source, copies.get(topic)) else {
@@ -101,16 +102,17 @@ impl Mirror {
                 )));
                 continue;
             }
+
             let is_set = |name: &str, value: &str| {
                 copy.get(name)
-                    .is_some_and(|it| it.is_own && it.value == value)
+                    .is_some_and(|config| config.is_own && config.value == value)
             };
             let new = wanted
                 .iter()
                 .filter(|(name, value)| !is_set(name, value))
                 .map(|(name, value)| set(name, value));
-            let gone = copy.iter().filter(|(name, it)| {
-                it.is_own && self.is_copied(name, source) && !wanted.contains_key(*name)
+            let gone = copy.iter().filter(|(name, config)| {
+                config.is_own && self.is_copied(name, source) && !wanted.contains_key(*name)
             });
             let changes: Vec<_> = new.chain(gone.map(|(name, _)| unset(name))).collect();
             if !changes.is_empty() {

@@ -47,12 +47,12 @@ impl Mirror {
         copy: &TopicView,
     ) -> Result<(), Error> {
         self.confirm_deletion(&surveys.source, copy).await?;
-        if !self
+        let follows_deletion = self
             .flow
             .settings
             .follows_deletion
-            .unwrap_or_else(|| self.witnesses.have_survived(copy, &surveys.source))
-        {
+            .unwrap_or_else(|| self.witnesses.have_survived(copy, &surveys.source));
+        if !follows_deletion {
             return Err(Error::new(format!(
                 "its source is gone and the copy is kept; promote or delete it, or set {FOLLOW_DELETION}=true"
             )));
@@ -62,8 +62,9 @@ impl Mirror {
 
     pub(super) async fn remove_copy(&self, copy: &TopicView) -> Result<(), Error> {
         // The leaders confirm that it is still a copy, and the id spares a successor of the same name.
-        let places: Vec<_> = copy.places().collect();
-        self.target.probe_all(&places).await?;
+        let views: Vec<_> = copy.partitions().collect();
+        self.target.probe_all(&views).await?;
+
         let topics = vec![DeleteTopicState {
             name: None,
             topic_id: copy.topic.id,
@@ -98,6 +99,7 @@ impl Mirror {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
+
         let copied_id = copy.state.as_ref().map(|state| state.peer_topic_id);
         let mut is_gone = !source.brokers.is_empty();
         for broker in &source.brokers {
@@ -118,11 +120,13 @@ impl Mirror {
             }
             is_gone &= response.cluster_id.as_deref() == Some(&source.cluster_id);
         }
-        is_gone.then_some(()).ok_or_else(|| {
-            Error::new(format!(
+
+        if !is_gone {
+            return Err(Error::new(format!(
                 "the brokers of {} disagree on whether it exists",
                 self.source.name()
-            ))
-        })
+            )));
+        }
+        Ok(())
     }
 }

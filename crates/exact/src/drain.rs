@@ -19,7 +19,8 @@ use super::requests::Bound;
 use super::site::all_of;
 use super::topics::subject;
 
-/// Apache Kafka does not tell when the appends from before a fence are committed. This is ample.
+/// Apache Kafka does not report when the appends from before a fence are committed. This wait is
+/// ample.
 const FENCE_SETTLING: Duration = Duration::from_secs(1);
 
 impl Mirror {
@@ -39,25 +40,22 @@ impl Mirror {
                 )));
             }
         }
+
         let draining = async {
             let (_, ends) = retry(timeout, async || self.source_ends(false).await).await?;
             retry(timeout, async || self.has_reached(&ends)).await?;
-            if self.flow.settings.configs_interval.is_some() {
-                problems.extend(
-                    self.copy_configs(surveys, Removals::Ignored)
-                        .await
-                        .err()
-                        .map(|error| error.to_string()),
-                );
+
+            if self.flow.settings.configs_interval.is_some()
+                && let Err(error) = self.copy_configs(surveys, Removals::Ignored).await
+            {
+                problems.push(error.to_string());
             }
-            if self.flow.settings.acls_interval.is_some() {
-                problems.extend(
-                    self.copy_acls()
-                        .await
-                        .err()
-                        .map(|error| format!("ACLs are not copied: {error}")),
-                );
+            if self.flow.settings.acls_interval.is_some()
+                && let Err(error) = self.copy_acls().await
+            {
+                problems.push(format!("ACLs are not copied: {error}"));
             }
+
             // The ends are read once: producers that try again add markers for as long as they run.
             let fenced = async {
                 let fence = async || {
@@ -74,6 +72,7 @@ impl Mirror {
                 self.source.name()
             ))
         };
+
         tokio::select! {
             biased;
             drained = draining => drained,
@@ -81,7 +80,7 @@ impl Mirror {
         }
     }
 
-    /// Returns the topics that are being copied, unless one of them is not ready.
+    /// Returns the topics that are being copied. Fails if one of them is not ready.
     fn ready_pairs<'s>(&self, surveys: &'s Surveys) -> Result<Vec<Pair<'s>>, Error> {
         let mut pairs = Vec::new();
         for (name, step) in surveys.steps(self.flow.settings.is_enabled) {
@@ -126,6 +125,7 @@ impl Mirror {
         let surveys = self.surveys().await?;
         let pairs = self.ready_pairs(&surveys)?;
         self.fence_sources(&surveys).await?;
+
         let mut has_roles = true;
         for survey in self.source.survey_everywhere(&self.flow).await? {
             for topic in pairs
@@ -141,6 +141,7 @@ impl Mirror {
                 }
             }
         }
+
         sleep(if has_roles {
             Duration::ZERO
         } else {
@@ -150,7 +151,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Returns the source's end offsets. Final ones have no open transaction and no append before its commit.
+    /// Returns the source's end offsets. With `are_final` it fails while a transaction is open or
+    /// an append is not yet committed.
     async fn source_ends(
         &self,
         are_final: bool,
@@ -158,7 +160,11 @@ impl Mirror {
         let site = &self.source;
         let surveys = self.surveys().await?;
         let pairs = self.ready_pairs(&surveys)?;
-        let places: Vec<_> = pairs.iter().flat_map(|pair| pair.source.places()).collect();
+        let views: Vec<_> = pairs
+            .iter()
+            .flat_map(|pair| pair.source.partitions())
+            .collect();
+
         if are_final {
             if let Some(pair) = pairs.iter().find(|pair| pair.source.takes_writes()) {
                 return Err(Error::new(format!(
@@ -166,16 +172,17 @@ impl Mirror {
                     pair.source.name()
                 )));
             }
-            let with_role: Vec<_> = places
+            let with_role: Vec<_> = views
                 .iter()
-                .filter(|place| place.mirror_epoch > 0)
+                .filter(|view| view.mirror_epoch > 0)
                 .cloned()
                 .collect();
             site.probe_all(&with_role).await?;
         }
-        let ends = all_of(site.bounds(&places, Bound::HighWatermark).await)?;
+
+        let ends = all_of(site.bounds(&views, Bound::HighWatermark).await)?;
         let stable = all_of(
-            site.bounds(if are_final { &places } else { &[] }, Bound::LastStable)
+            site.bounds(if are_final { &views } else { &[] }, Bound::LastStable)
                 .await,
         )?;
         match stable

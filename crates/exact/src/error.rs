@@ -7,8 +7,9 @@ use std::sync::Arc;
 use klamm_client::{ErrorCode, Refusal};
 use klamm_metadata::mirror_state::MIRROR_STATE;
 
-/// The words with which Apache Kafka, and a Klamm of before exact mirrors, refuse a setting that they
-/// do not know. The code is the same as for a wrong value, so only this text tells.
+/// The words with which Apache Kafka, and a release of Klamm without exact mirrors, refuse a
+/// setting that they do not know. The code is the same as for a wrong value, so only this text
+/// tells the two apart.
 const UNKNOWN_SETTING: &str = "Unknown topic config name: ";
 
 /// Why a step of a mirror failed.

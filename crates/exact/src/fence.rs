@@ -16,6 +16,7 @@ impl TopicView {
 }
 
 impl Mirror {
+    /// Fences a source by its role, or by the settings in [`FENCE`] if its cluster has no roles.
     pub(super) async fn fence(
         &self,
         surveys: &Surveys,
@@ -64,8 +65,8 @@ impl Mirror {
             for name in self.copied_topics(&surveys) {
                 let source = &surveys.source.topics[name];
                 let copy = &surveys.target.topics[name];
-                let changes = if source.state.as_ref().is_some_and(|it| {
-                    it.role == MirrorRole::Fenced && it.peer_topic_id == copy.topic.id
+                let changes = if source.state.as_ref().is_some_and(|state| {
+                    state.role == MirrorRole::Fenced && state.peer_topic_id == copy.topic.id
                 }) {
                     vec![unset(MIRROR_STATE)]
                 } else if has_fence(&source.configs) {
@@ -73,12 +74,13 @@ impl Mirror {
                     FENCE
                         .map(|(name, _)| {
                             kept.get(name)
-                                .map_or_else(|| unset(name), |it| set(name, &it.value))
+                                .map_or_else(|| unset(name), |config| set(name, &config.value))
                         })
                         .into()
                 } else {
                     continue;
                 };
+
                 // The new epoch fails a promotion that is still running.
                 self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy)
                     .await?;

@@ -17,7 +17,7 @@ use super::limits::{FETCH_BYTES_MAX, FETCH_BYTES_MIN, FETCH_TIME_MAX, FETCH_WAIT
 use super::plan::Removals;
 use super::progress::{Copied, Route};
 
-/// The place of one partition in a session.
+/// The position of one partition in a session.
 pub(super) struct Cursor<'r> {
     pub(super) route: &'r Route,
     /// The copy's log start and log end once the appends in flight are done.
@@ -75,6 +75,7 @@ impl<'r> FetchSession<'r> {
                 .chain(0..self.first)
                 .collect();
         }
+
         let partitions = listed.iter().map(|at| {
             let cursor = &self.cursors[*at];
             let route: &'r Route = cursor.route;
@@ -92,7 +93,7 @@ impl<'r> FetchSession<'r> {
         }
     }
 
-    /// Notes the end of a round that took so long, its wait for the target and for bandwidth included.
+    /// Notes the end of a round. `took` includes its wait for the target and for bandwidth.
     pub(super) fn answered(&mut self, session_id: i32, bytes: usize, took: Duration) {
         self.id = session_id;
         self.epoch = if session_id == 0 {
@@ -100,6 +101,7 @@ impl<'r> FetchSession<'r> {
         } else {
             self.epoch.checked_add(1).unwrap_or(1)
         };
+
         if took > FETCH_TIME_MAX {
             self.fetch_bytes = (self.fetch_bytes / 2).max(FETCH_BYTES_MIN);
         } else if took < FETCH_TIME_MAX / 4 && bytes >= self.fetch_bytes as usize / 2 {
@@ -133,6 +135,7 @@ impl<'r> FetchSession<'r> {
         } else {
             -1
         };
+
         let end_offset = cursor.end_offset;
         let has_gap = cursor.fetch_offset > end_offset;
         let (batches, next_offset) = match &run {
@@ -146,6 +149,7 @@ impl<'r> FetchSession<'r> {
             }
             None => return Ok(None),
         };
+
         *cursor = Cursor {
             route: cursor.route,
             log_start_offset,
@@ -155,6 +159,7 @@ impl<'r> FetchSession<'r> {
         };
         self.moved.push(at);
         self.first = at + 1;
+
         let action = MirrorAction::Append {
             end_offset,
             log_start_offset,
@@ -169,7 +174,7 @@ impl<'r> FetchSession<'r> {
             copied: run.map_or_else(Copied::default, |run| Copied {
                 records: run.records,
                 bytes: run.bytes.len() as u64,
-                max_timestamp: Some(run.max_timestamp).filter(|it| *it >= 0),
+                max_timestamp: Some(run.max_timestamp).filter(|timestamp| *timestamp >= 0),
             }),
         }))
     }

@@ -15,7 +15,7 @@ use klamm_protocol::messages::{ListGroupsRequest, OffsetFetchRequest};
 
 use super::error::{Context, Error};
 use super::requests::by_topic;
-use super::site::{Place, Site};
+use super::site::{PartitionView, Site};
 
 /// The last version of OffsetFetch that names topics.
 const OFFSET_FETCH_BY_NAME: i16 = 9;
@@ -73,8 +73,8 @@ impl Site {
             let mut groups = self.list_groups(*broker).await?;
             let names: Vec<_> = groups
                 .iter()
-                .filter(|it| !it.is_share_group)
-                .map(|it| it.name.clone())
+                .filter(|group| !group.is_share_group)
+                .map(|group| group.name.clone())
                 .collect();
             let mut fetched = self.fetch_offsets(*broker, &names, require_stable).await?;
             for group in &mut groups {
@@ -109,6 +109,7 @@ impl Site {
         if groups.is_empty() {
             return Ok(BTreeMap::new());
         }
+
         let groups = groups.iter().map(|name| OffsetFetchRequestGroup {
             group_id: name.into(),
             topics: None,
@@ -119,6 +120,7 @@ impl Site {
             require_stable,
             ..Default::default()
         };
+
         let sent = self
             .connection(Some(coordinator))
             .await?
@@ -132,6 +134,7 @@ impl Site {
         let response = frame
             .decode::<OffsetFetchRequest<'_>>()
             .context(self.name())?;
+
         let read = |group: &OffsetFetchResponseGroup<'_>| {
             let refused = |code| {
                 Error::new(format!(
@@ -153,28 +156,30 @@ impl Site {
         &self,
         coordinator: i32,
         group: &str,
-        offsets: &[(Place, GroupOffset)],
+        offsets: &[(PartitionView, GroupOffset)],
     ) -> Result<Commit, Error> {
         if offsets.is_empty() {
             return Ok(Commit::Stored);
         }
-        let partitions = offsets.iter().map(|(place, offset)| {
+
+        let partitions = offsets.iter().map(|(view, offset)| {
             let partition = PartitionOffset {
-                index: place.name.partition,
-                mirror_epoch: place.mirror_epoch,
+                index: view.name.partition,
+                mirror_epoch: view.mirror_epoch,
                 offset: offset.offset,
                 metadata: offset.metadata.as_str().into(),
             };
-            (place, partition)
+            (view, partition)
         });
-        let topics = by_topic(partitions, |place, partitions| TopicOffsets {
-            topic_id: place.topic_id,
+        let topics = by_topic(partitions, |view, partitions| TopicOffsets {
+            topic_id: view.topic_id,
             partitions,
         });
         let request = MirrorCommitRequest {
             group_id: group.into(),
             topics,
         };
+
         let connection = self.connection(Some(coordinator)).await?;
         let response = mirror_commit(&connection, &request)
             .await
@@ -183,7 +188,7 @@ impl Site {
             .topics
             .iter()
             .flat_map(|topic| &topic.partitions)
-            .map(|it| it.error_code);
+            .map(|partition| partition.error_code);
         match codes.find(|code| code.is_error()).unwrap_or_default() {
             ErrorCode::UNKNOWN_MEMBER_ID => Ok(Commit::HasMembers),
             code => self
@@ -195,13 +200,14 @@ impl Site {
 }
 
 fn offsets(group: &OffsetFetchResponseGroup<'_>) -> Result<Offsets, ErrorCode> {
-    // A principal may list groups that it may not describe. Those are not its to mirror.
+    // A principal may list groups that it may not describe. Those are not mirrored.
     if !matches!(
         group.error_code,
         ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::GROUP_ID_NOT_FOUND
     ) {
         group.error_code.check()?;
     }
+
     let mut offsets = Offsets::new();
     for topic in &group.topics {
         let name: Arc<str> = Arc::from(&*topic.name);
@@ -216,7 +222,9 @@ fn offsets(group: &OffsetFetchResponseGroup<'_>) -> Result<Offsets, ErrorCode> {
                 topic: name.clone(),
                 partition: partition.partition_index,
             };
-            offsets.extend((offset.offset >= 0).then_some((key, offset)));
+            if offset.offset >= 0 {
+                offsets.insert(key, offset);
+            }
         }
     }
     Ok(offsets)

@@ -25,7 +25,7 @@ use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
 use super::plan::Removals;
 use super::progress::{Copied, Route, Sighting};
 use super::reader::Reader;
-use super::site::{Place, Site};
+use super::site::{PartitionView, Site};
 
 /// The brokers that all partitions of a lane have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +55,7 @@ impl Lanes {
     pub(super) fn assign(&mut self, mirror: &Arc<Mirror>, routes: Vec<Route>) {
         mirror.progress.assign(&routes);
         mirror.forget_ended_partitions();
+
         let mut wanted: BTreeMap<Brokers, Vec<Route>> = BTreeMap::new();
         for route in routes {
             let brokers = Brokers {
@@ -66,6 +67,7 @@ impl Lanes {
             };
             wanted.entry(brokers).or_default().push(route);
         }
+
         self.running.retain(|brokers, (routes, task)| {
             let stays = wanted.get(brokers) == Some(routes) && !task.is_finished();
             if !stays {
@@ -74,6 +76,7 @@ impl Lanes {
             stays
         });
         while self.tasks.try_join_next().is_some() {}
+
         for (brokers, routes) in wanted {
             let reader = Reader::new(brokers.nearby.clone());
             let start = || {
@@ -92,7 +95,9 @@ async fn run(mirror: Arc<Mirror>, routes: Vec<Route>, removals: Removals, mut re
     loop {
         let due = mirror.wait_until_due(&routes).await;
         let Err(error) = Lane::run(&mirror, &routes, due, removals, &mut reader).await;
-        routes.iter().for_each(|route| mirror.fail(route, &error));
+        for route in &routes {
+            mirror.fail(route, &error);
+        }
     }
 }
 
@@ -126,7 +131,7 @@ struct Lane<'m> {
 /// The appends that follow from one fetch.
 #[derive(Default)]
 struct Round<'r> {
-    writes: Vec<(&'r Place, Vec<u8>)>,
+    writes: Vec<(&'r PartitionView, Vec<u8>)>,
     copied: Vec<(&'r Route, Copied)>,
     bytes: usize,
     has_failure: bool,
@@ -151,6 +156,7 @@ impl<'m> Lane<'m> {
             target,
             seen: Sighting::default(),
         };
+
         loop {
             // The partitions of the last session keep their time until they are aligned again.
             lane.seen = Sighting::at(mirror.now_ms());
@@ -160,9 +166,9 @@ impl<'m> Lane<'m> {
                     .choose(&mirror.source, (routes[0].source.leader, &lane.source))
                     .await;
                 let session = FetchSession::new(cursors, reader.session_id, removals);
-                session
-                    .routes()
-                    .for_each(|route| mirror.progress.begin_session(route, &lane.seen));
+                for route in session.routes() {
+                    mirror.progress.begin_session(route, &lane.seen);
+                }
                 let until = mirror
                     .progress
                     .next_retry(routes)
@@ -172,11 +178,12 @@ impl<'m> Lane<'m> {
                 lane.pump(session, (&connection, &rack), until, reader)
                     .await?;
             }
+
             due = mirror.wait_until_due(routes).await;
         }
     }
 
-    /// Returns where to go on, for each partition that can.
+    /// Returns a cursor for each partition whose copy can be continued.
     async fn align(&self, routes: &[&'m Route]) -> Result<Vec<Cursor<'m>>, Error> {
         let (sources, copies): (Vec<_>, Vec<_>) = routes
             .iter()
@@ -189,6 +196,7 @@ impl<'m> Lane<'m> {
             .copied()
             .zip(sources.into_iter().zip(copies))
             .collect();
+
         let mut cursors = Vec::new();
         for chunk in found.chunks(CONCURRENCY_MAX) {
             let mut aligning = Vec::new();
@@ -218,15 +226,16 @@ impl<'m> Lane<'m> {
         let theirs = RemoteLog {
             site: &mirror.source,
             leader: &self.source,
-            place: &route.source,
+            view: &route.source,
             offsets: source.clone(),
         };
         let ours = RemoteLog {
             site: &mirror.target,
             leader: &self.target,
-            place: &route.copy,
+            view: &route.copy,
             offsets: copy.clone(),
         };
+
         mirror
             .progress
             .saw_source_end(route, source.end, mirror.now_ms());
@@ -237,6 +246,7 @@ impl<'m> Lane<'m> {
             mirror.stale.notify_one();
             return Ok(None);
         }
+
         let mut lost = Vec::new();
         if source.start > copy.end && copy.end > 0 {
             let name = route.name();
@@ -251,6 +261,7 @@ impl<'m> Lane<'m> {
                 .open_producers(&self.target, &route.copy)
                 .await?;
         }
+
         mirror.progress.aligned(route, copy.end);
         let fetch_offset = copy.end.max(source.start);
         Ok(Some(Cursor {
@@ -281,6 +292,7 @@ impl<'m> Lane<'m> {
         fetched.and(acknowledging.await)
     }
 
+    /// Fetches, and sends the appends, until a partition fails or the session's time is over.
     async fn fetch(
         &self,
         mut session: FetchSession<'m>,
@@ -302,6 +314,7 @@ impl<'m> Lane<'m> {
                 return Ok(());
             };
             bandwidth.ready().await;
+
             let request = Fetch {
                 rack,
                 ..session.request()
@@ -319,10 +332,12 @@ impl<'m> Lane<'m> {
                 reader.failed();
                 return Ok(());
             };
+
             let response = response.context(source.name());
             let response =
                 response.and_then(|response| source.check(response.error_code).map(|()| response));
             let response = response.inspect_err(|_| reader.failed())?;
+
             let round = self.take(&mut session, &response, reader.reads_follower())?;
             bandwidth.spend(round.writes.iter().map(|(_, bytes)| bytes.len()).sum());
             if !round.writes.is_empty() {
@@ -332,6 +347,7 @@ impl<'m> Lane<'m> {
                 ));
             }
             reader.session_id = response.session_id;
+
             let is_over = until.is_some_and(|until| until <= Instant::now());
             // A follower that has stopped sending although the leader has more may have lost its leader.
             let is_stalled = || {
@@ -361,6 +377,7 @@ impl<'m> Lane<'m> {
         if !is_follower {
             self.seen.renew(now_ms);
         }
+
         for data in &response.partitions {
             let too_old = || {
                 Error::new(format!(
@@ -368,6 +385,7 @@ impl<'m> Lane<'m> {
                     mirror.source.name()
                 ))
             };
+
             let (at, route) = session
                 .find(data.topic_id, data.partition)
                 .ok_or_else(too_old)?;
@@ -387,6 +405,7 @@ impl<'m> Lane<'m> {
                     continue;
                 }
             }
+
             if is_follower {
                 mirror
                     .progress
@@ -422,9 +441,9 @@ impl<'m> Lane<'m> {
     }
 }
 
-async fn connect(site: &Site, place: &Place) -> Result<BrokerConnection, Error> {
+async fn connect(site: &Site, view: &PartitionView) -> Result<BrokerConnection, Error> {
     site.admin
-        .dedicated_connection(site.known_leader(place)?)
+        .dedicated_connection(site.known_leader(view)?)
         .await
         .context(site.name())
 }

@@ -10,12 +10,12 @@ use klamm_records::{AnyBatch, DecompressLimits, EndTxnMarker, RecordError};
 
 use super::limits::LEFTOVER_KEYS_MAX;
 
-/// How much of a batch of the copy the source has.
+/// The part of a copy's batch that the source also has.
 #[derive(Clone, Copy)]
-pub(super) enum Shared<'a> {
+pub(super) enum InSource<'a> {
     All,
     Nothing,
-    /// The records of this batch.
+    /// The records of this batch of the source.
     Those(&'a AnyBatch<'a>),
 }
 
@@ -43,7 +43,7 @@ impl Leftovers {
     pub(super) fn take(
         &mut self,
         batch: &AnyBatch<'_>,
-        shared: Shared<'_>,
+        shared: InSource<'_>,
     ) -> Result<(), RecordError> {
         let header = if let AnyBatch::V2(batch) = batch {
             Some(*batch.header())
@@ -53,33 +53,38 @@ impl Leftovers {
         let producer = header
             .filter(|header| header.attributes.is_transactional())
             .map(|header| header.producer_id);
+
         // While both sides agree there is nothing to replace, and no batch has to be decompressed.
         let is_idle =
-            self.alive.is_empty() && self.open.is_empty() && matches!(shared, Shared::All);
+            self.alive.is_empty() && self.open.is_empty() && matches!(shared, InSource::All);
         if is_idle || self.given_up_at.is_some() {
             return Ok(());
         }
+
         let mut records = batch.records(DecompressLimits::default())?;
         if header.is_some_and(|header| header.attributes.is_control()) {
             let marker = records
                 .next_record()?
                 .and_then(|record| EndTxnMarker::parse(&record).ok());
             let ended = producer.and_then(|producer| self.open.remove(&producer));
-            let committed = ended.filter(|_| marker.is_some_and(|marker| marker.committed));
-            committed
-                .into_iter()
-                .flatten()
-                .for_each(|(key, latest)| self.commit(key, latest));
+            if let Some(ended) = ended
+                && marker.is_some_and(|marker| marker.committed)
+            {
+                for (key, latest) in ended {
+                    self.commit(key, latest);
+                }
+            }
             return Ok(());
         }
-        let shared_offsets = if let Shared::Those(other) = shared {
+
+        let shared_offsets = if let InSource::Those(other) = shared {
             offsets_of(other)?
         } else {
             BTreeSet::new()
         };
         while let Some(record) = records.next_record()? {
             let is_shared =
-                matches!(shared, Shared::All) || shared_offsets.contains(&record.offset);
+                matches!(shared, InSource::All) || shared_offsets.contains(&record.offset);
             let latest = Latest {
                 offset: record.offset,
                 is_left_over: !is_shared && record.value.is_some(),
@@ -88,14 +93,18 @@ impl Leftovers {
                 continue;
             };
             match producer {
-                Some(producer) => drop(self.open.entry(producer).or_default().insert(key, latest)),
+                Some(producer) => {
+                    self.open.entry(producer).or_default().insert(key, latest);
+                }
                 None => self.commit(key, latest),
             }
         }
+
         if self.alive.len() + self.open.values().map(HashMap::len).sum::<usize>()
             > LEFTOVER_KEYS_MAX
         {
-            (self.alive, self.open) = Default::default();
+            self.alive = HashMap::new();
+            self.open = HashMap::new();
             self.given_up_at = Some(batch.last_offset());
         }
         Ok(())
@@ -111,16 +120,17 @@ impl Leftovers {
                 records.remove(&key);
             }
         }
+
         if self
             .alive
             .get(&key)
             .is_none_or(|offset| *offset < latest.offset)
         {
             if latest.is_left_over {
-                self.alive.insert(key, latest.offset)
+                self.alive.insert(key, latest.offset);
             } else {
-                self.alive.remove(&key)
-            };
+                self.alive.remove(&key);
+            }
         }
     }
 
@@ -181,9 +191,9 @@ mod tests {
                 .into_bytes();
             }
             let shared = if word.contains('?') {
-                Shared::Nothing
+                InSource::Nothing
             } else {
-                Shared::All
+                InSource::All
             };
             leftovers
                 .take(&AnyBatch::parse(&bytes).unwrap(), shared)

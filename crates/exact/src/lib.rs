@@ -1,7 +1,8 @@
 //! Exact mirrors: copies with the source's topic names, offsets, batches and group offsets.
 //!
-//! A [`Mirror`] keeps nothing of its own. A topic's role is a setting of the topic, and the place to resume
-//! is the end of the copy. So a mirror may be killed at any time, and several may run at once.
+//! A [`Mirror`] keeps no state of its own. A topic's role is a setting of the topic, and copying
+//! resumes at the end of the copy. So a mirror may be killed at any time, and several may run at
+//! once.
 //!
 //! `klamm mirror --exact` and a [`migration`] run mirrors, and a restore writes its topics as a mirror does.
 //!

@@ -9,7 +9,7 @@ pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 pub(super) const QUIET_FAILURES: u32 = 4;
 /// The least time between two surveys of the topics.
 pub(super) const SURVEY_PAUSE_MIN: Duration = Duration::from_millis(100);
-/// A cluster that does not answer for so long counts as unreachable.
+/// A cluster that does not answer for this long counts as unreachable.
 pub(super) const API_TIMEOUT_MS_MAX: u64 = 10_000;
 
 /// A lane's fetches begin with this size and grow while the link keeps up.
@@ -44,5 +44,5 @@ pub(super) const CATCH_UP_LOOK: Duration = Duration::from_millis(300);
 pub(super) const FOLLOWER_PAUSE: Duration = Duration::from_secs(30);
 /// A follower's end may be outdated, so the leader is asked for its own after this time.
 pub(super) const FOLLOWER_SESSION: Duration = Duration::from_secs(5);
-/// A follower that has not answered so long after its session's end is given up.
+/// A follower that has not answered this long after its session's end counts as failed.
 pub(super) const FOLLOWER_GRACE: Duration = Duration::from_secs(3);

@@ -19,7 +19,7 @@ pub trait Meter: Send + Sync {
 }
 
 impl Mirror {
-    /// Has all that is copied from now on counted. The first call counts.
+    /// Reports everything that is copied from now on to `meter`. Only the first call has an effect.
     pub fn count_with(&self, meter: Arc<dyn Meter>) {
         self.meter.get_or_init(|| meter);
     }

@@ -16,10 +16,10 @@ use super::Mirror;
 use super::error::{Context, Error};
 use super::groups::{Commit, Offsets};
 use super::limits::{CONCURRENCY_MAX, OFFSETS_RECHECK};
-use super::site::Place;
+use super::site::PartitionView;
 
 /// Copies with their committed ends.
-pub(super) type Ends = BTreeMap<TopicPartition, (Place, i64)>;
+pub(super) type Ends = BTreeMap<TopicPartition, (PartitionView, i64)>;
 
 #[derive(Default)]
 struct Followed {
@@ -85,11 +85,13 @@ impl Mirror {
                 .map(|node| self.source.list_groups(node.broker.id)),
         )
         .await;
+
+        // A group is forgotten only if every broker has answered without it.
         let is_complete = lists.iter().all(Result::is_ok);
         if is_complete {
-            groups
-                .values_mut()
-                .for_each(|group| group.source_coordinator = None);
+            for group in groups.values_mut() {
+                group.source_coordinator = None;
+            }
         }
         for group in lists.iter().flatten().flatten() {
             if !group.is_share_group && self.flow.groups.allows(&group.name) {
@@ -115,15 +117,20 @@ impl Mirror {
                 names.entry(coordinator).or_default().push(name.clone());
             }
         }
+
         let fetches = names
             .iter()
             .map(|(coordinator, names)| self.source.fetch_offsets(*coordinator, names, false));
         let mut outcome = Ok(());
         for (coordinator, fetched) in names.keys().zip(join_all(fetches).await) {
-            for (name, offsets) in fetched
-                .map_err(|error| outcome = Err(error))
-                .unwrap_or_default()
-            {
+            let fetched = match fetched {
+                Ok(fetched) => fetched,
+                Err(error) => {
+                    outcome = Err(error);
+                    continue;
+                }
+            };
+            for (name, offsets) in fetched {
                 let Some(group) = groups.get_mut(&name) else {
                     continue;
                 };
@@ -153,28 +160,30 @@ impl Mirror {
             .iter_mut()
             .filter_map(|(partition, seen)| Some((seen, ends.get(partition)?)));
         let due: Vec<_> = known
-            .filter(|(seen, (place, end))| seen.is_due(place, *end))
+            .filter(|(seen, (view, end))| seen.is_due(view, *end))
             .collect();
         if due.is_empty() {
             return Ok(());
         }
+
         let coordinator = match group.target_coordinator.take() {
             Some(known) => known,
             None => self.target.coordinator(name).await?,
         };
         let stored = self.target.offsets_of(coordinator, name).await?;
-        let commits = due.iter().filter_map(|(seen, (place, end))| {
+        let commits = due.iter().filter_map(|(seen, (view, end))| {
             Some((
-                place.clone(),
-                to_commit(&seen.offset, seen.is_fresh, *end, stored.get(&place.name))?,
+                view.clone(),
+                to_commit(&seen.offset, seen.is_fresh, *end, stored.get(&view.name))?,
             ))
         });
         self.target
             .commit(coordinator, name, &commits.collect::<Vec<_>>())
             .await?;
+
         for (seen, (_, end)) in due {
-            (seen.is_fresh, seen.applied) =
-                (false, Some((seen.offset.offset.min(*end), Instant::now())));
+            seen.is_fresh = false;
+            seen.applied = Some((seen.offset.offset.min(*end), Instant::now()));
         }
         group.target_coordinator = Some(coordinator);
         Ok(())
@@ -189,8 +198,12 @@ impl Mirror {
         let mut groups = self.source.groups(source_brokers, false).await?;
         groups.retain(|group| {
             self.flow.groups.allows(&group.name)
-                && group.offsets.keys().any(|it| ends.contains_key(it))
+                && group
+                    .offsets
+                    .keys()
+                    .any(|partition| ends.contains_key(partition))
         });
+
         let copying = stream::iter(groups).map(async |group| {
             let mut stable = self
                 .source
@@ -217,12 +230,13 @@ impl Mirror {
     ) -> Result<(), Error> {
         for group in self.target.groups(target_brokers, false).await? {
             let beyond = group.offsets.iter().filter_map(|(partition, stored)| {
-                let (place, end) = ends
+                let (view, end) = ends
                     .get(partition)
                     .filter(|(_, end)| stored.offset > *end)?;
-                Some((place.clone(), GroupOffset::new(*end)))
+                Some((view.clone(), GroupOffset::new(*end)))
             });
             let beyond: Vec<_> = beyond.collect();
+
             if self
                 .target
                 .commit(group.coordinator, &group.name, &beyond)
@@ -231,10 +245,10 @@ impl Mirror {
             {
                 let group = group.name;
                 let site = self.target.name();
-                let (place, end) = &beyond[0];
+                let (view, end) = &beyond[0];
                 return Err(Error::new(format!(
                     "group {group} has read {} beyond offset {}; stop its members in {site}",
-                    place.name, end.offset
+                    view.name, end.offset
                 )));
             }
         }
@@ -246,10 +260,10 @@ impl Followed {
     fn see(&mut self, offsets: Offsets, copies: &Ends) {
         let mut before = std::mem::take(&mut self.partitions);
         for (partition, offset) in offsets {
-            let Some((place, _)) = copies.get(&partition) else {
+            let Some((view, _)) = copies.get(&partition) else {
                 continue;
             };
-            let copy = (place.topic_id, place.mirror_epoch);
+            let copy = (view.topic_id, view.mirror_epoch);
             let seen = match before.remove(&partition).filter(|seen| seen.copy == copy) {
                 Some(seen) if seen.offset == offset => seen,
                 earlier => Seen {
@@ -265,9 +279,9 @@ impl Followed {
 }
 
 impl Seen {
-    fn is_due(&self, place: &Place, end_offset: i64) -> bool {
+    fn is_due(&self, view: &PartitionView, end_offset: i64) -> bool {
         let wanted = self.offset.offset.min(end_offset);
-        self.copy == (place.topic_id, place.mirror_epoch)
+        self.copy == (view.topic_id, view.mirror_epoch)
             && self
                 .applied
                 .is_none_or(|(applied, at)| applied != wanted || at.elapsed() > OFFSETS_RECHECK)

@@ -76,6 +76,7 @@ impl Surveys {
                 Step::Leave
             };
         }
+
         let source = self.source.topics.get(name);
         let copy = self.target.topics.get(name);
         // The role of each topic towards the other cluster.
@@ -83,10 +84,11 @@ impl Surveys {
         let theirs = source.and_then(|source| towards(source, &self.target));
         let is_wanted = source.is_some_and(|source| {
             towards(source, &self.source).is_none() && !has_fence(&source.configs)
-        }) && theirs.map_or(is_enabled, |it| {
-            it.role == MirrorRole::Reversed || is_enabled && it.role.is_writable()
+        }) && theirs.map_or(is_enabled, |state| {
+            state.role == MirrorRole::Reversed || is_enabled && state.role.is_writable()
         });
         let is_copy = ours.is_some_and(|state| state.role == MirrorRole::Copy);
+
         match (source, copy) {
             (Some(source), None) if is_wanted => Step::Create(source),
             (Some(source), Some(copy)) => {
@@ -135,8 +137,8 @@ impl<'s> Pair<'s> {
 
     pub(super) fn routes(self) -> impl Iterator<Item = Route> {
         self.source
-            .places()
-            .zip(self.copy.places())
+            .partitions()
+            .zip(self.copy.partitions())
             .map(|(source, copy)| Route { source, copy })
     }
 

@@ -1,4 +1,4 @@
-//! How far each partition is copied, and its record on the target.
+//! The progress of each partition, and its record on the target.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,14 +16,14 @@ use super::limits::{
     RETRY_PAUSE_MIN,
 };
 use super::settings::FOLLOW_TRUNCATION;
-use super::site::Place;
+use super::site::PartitionView;
 use super::{Mirror, MirrorRole};
 
 /// A partition in both clusters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Route {
-    pub(super) source: Place,
-    pub(super) copy: Place,
+    pub(super) source: PartitionView,
+    pub(super) copy: PartitionView,
 }
 
 impl Route {
@@ -95,7 +95,7 @@ impl Progress {
         }
     }
 
-    /// Replaces the routes. A partition with a new route is compared anew.
+    /// Replaces the routes. A partition with a new route is compared again.
     pub(super) fn assign(&self, routes: &[Route]) {
         let mut partitions = self.partitions.lock();
         let mut old = std::mem::take(&mut *partitions);
@@ -140,8 +140,8 @@ impl Progress {
 
     /// Returns the partitions that may be tried now, and when the next one may.
     pub(super) fn due<'r>(&self, routes: &'r [Route]) -> (Vec<&'r Route>, Option<Instant>) {
-        let is_due = |it: &mut Standing| {
-            !it.is_diverged && it.retry_at.is_none_or(|at| at <= Instant::now())
+        let is_due = |standing: &mut Standing| {
+            !standing.is_diverged && standing.retry_at.is_none_or(|at| at <= Instant::now())
         };
         (
             routes
@@ -155,82 +155,95 @@ impl Progress {
     pub(super) fn next_retry(&self, routes: &[Route]) -> Option<Instant> {
         routes
             .iter()
-            .filter_map(|route| self.with(route, |it| it.retry_at)?)
+            .filter_map(|route| self.with(route, |standing| standing.retry_at)?)
             .min()
     }
 
     pub(super) fn is_verified(&self, route: &Route, end_offset: i64) -> bool {
-        self.with(route, |it| {
-            it.is_verified && it.end_offset == Some(end_offset)
+        self.with(route, |standing| {
+            standing.is_verified && standing.end_offset == Some(end_offset)
         }) == Some(true)
     }
 
     pub(super) fn aligned(&self, route: &Route, end_offset: i64) {
-        self.with(route, |it| {
-            (it.end_offset, it.is_verified, it.retry_at) = (Some(end_offset), true, None)
+        self.with(route, |standing| {
+            standing.end_offset = Some(end_offset);
+            standing.is_verified = true;
+            standing.retry_at = None;
         });
     }
 
     pub(super) fn saw_source_end(&self, route: &Route, end_offset: i64, now_ms: i64) {
-        self.with(route, |it| {
-            it.source_end_offset = Some(end_offset);
-            it.seen.renew(now_ms);
+        self.with(route, |standing| {
+            standing.source_end_offset = Some(end_offset);
+            standing.seen.renew(now_ms);
         });
     }
 
     pub(super) fn begin_session(&self, route: &Route, seen: &Sighting) {
-        self.with(route, |it| it.seen = seen.clone());
+        self.with(route, |standing| standing.seen = seen.clone());
     }
 
     /// A follower may be behind, so its end only raises the one that is known.
     pub(super) fn saw_followers_end(&self, route: &Route, end_offset: i64) {
-        self.with(route, |it| {
-            it.source_end_offset = it.source_end_offset.max(Some(end_offset))
+        self.with(route, |standing| {
+            standing.source_end_offset = standing.source_end_offset.max(Some(end_offset))
         });
     }
 
     /// Whether one of these copies ends before its source.
     pub(super) fn is_behind<'r>(&self, mut routes: impl Iterator<Item = &'r Route>) -> bool {
-        routes
-            .any(|route| self.with(route, |it| it.end_offset < it.source_end_offset) == Some(true))
+        routes.any(|route| {
+            self.with(route, |standing| {
+                standing.end_offset < standing.source_end_offset
+            }) == Some(true)
+        })
     }
 
     pub(super) fn appended(&self, route: &Route, end_offset: i64) {
-        self.with(route, |it| {
-            (it.end_offset, it.failures, it.problem) = (Some(end_offset), 0, None)
+        self.with(route, |standing| {
+            standing.end_offset = Some(end_offset);
+            standing.failures = 0;
+            standing.problem = None;
         });
     }
 
     /// Notes a fetch that had nothing to append.
     pub(super) fn succeeded(&self, route: &Route) {
-        self.with(route, |it| {
-            if it.end_offset >= it.source_end_offset {
-                (it.failures, it.problem) = (0, None);
+        self.with(route, |standing| {
+            if standing.end_offset >= standing.source_end_offset {
+                standing.failures = 0;
+                standing.problem = None;
             }
         });
     }
 
     /// Pauses a partition. Returns false for one that is stopped anyway.
     pub(super) fn failed(&self, route: &Route, error: &Error) -> bool {
-        let pause = |it: &mut Standing| {
-            it.is_verified = false;
-            it.seen.detach();
-            it.retry_at = Some(
-                Instant::now()
-                    + (RETRY_PAUSE_MIN * (1 << it.failures.min(10))).min(RETRY_PAUSE_MAX),
-            );
-            it.failures = it.failures.saturating_add(1);
-            if it.failures > QUIET_FAILURES && it.problem.replace(error.to_string()).is_none() {
-                tracing::warn!(
-                    "{}: {} is not being copied: {error}",
-                    self.flow,
-                    route.name()
-                );
+        let pause = |standing: &mut Standing| {
+            if standing.is_diverged {
+                return false;
             }
+
+            standing.is_verified = false;
+            standing.seen.detach();
+            let backoff = RETRY_PAUSE_MIN * (1 << standing.failures.min(10));
+            standing.retry_at = Some(Instant::now() + backoff.min(RETRY_PAUSE_MAX));
+
+            standing.failures = standing.failures.saturating_add(1);
+            if standing.failures > QUIET_FAILURES {
+                let earlier = standing.problem.replace(error.to_string());
+                if earlier.is_none() {
+                    tracing::warn!(
+                        "{}: {} is not being copied: {error}",
+                        self.flow,
+                        route.name()
+                    );
+                }
+            }
+            true
         };
-        self.with(route, |it| (!it.is_diverged).then(|| pause(it)))
-            .flatten()
-            .is_some()
+        self.with(route, pause) == Some(true)
     }
 
     /// Stops a partition until its route changes.
@@ -240,10 +253,13 @@ impl Progress {
              promote the copy, or set {FOLLOW_TRUNCATION}=true to save its tail and follow the source"
         );
         tracing::warn!("{}: {} has {problem}", self.flow, route.name());
-        self.with(route, |it| {
-            it.seen.detach();
-            (it.is_diverged, it.end_offset, it.retry_at, it.problem) =
-                (true, None, None, Some(problem))
+
+        self.with(route, |standing| {
+            standing.seen.detach();
+            standing.is_diverged = true;
+            standing.end_offset = None;
+            standing.retry_at = None;
+            standing.problem = Some(problem);
         });
     }
 
@@ -257,8 +273,10 @@ impl Progress {
             }
             return;
         };
+
         let (text, count) = problems.entry(subject.to_owned()).or_default();
-        (*text, *count) = (error.to_string(), count.saturating_add(1));
+        *text = error.to_string();
+        *count = count.saturating_add(1);
         if *count > 1 && count.is_power_of_two() {
             tracing::warn!("{}: {subject}: {error}", self.flow);
         }
@@ -286,13 +304,13 @@ fn shared_time(all: &[(Route, Standing)]) -> Option<i64> {
     let known = || {
         all.iter()
             .map(|(_, standing)| standing)
-            .filter(|it| it.source_end_offset.is_some())
+            .filter(|standing| standing.source_end_offset.is_some())
     };
     let oldest_ms = known()
-        .filter(|it| it.problem.is_none())
-        .map(|it| it.seen.ms())
+        .filter(|standing| standing.problem.is_none())
+        .map(|standing| standing.seen.ms())
         .min();
-    oldest_ms.or_else(|| known().map(|it| it.seen.ms()).max())
+    oldest_ms.or_else(|| known().map(|standing| standing.seen.ms()).max())
 }
 
 impl Mirror {
@@ -322,6 +340,7 @@ impl Mirror {
         let Some(seen_ms) = shared_time(&all) else {
             return Ok(());
         };
+
         let mut commits = Vec::new();
         let mut changes = Vec::new();
         let mut has_time = false;
@@ -341,17 +360,19 @@ impl Mirror {
                 own_ms,
                 format!("{source_end} {problem}"),
             );
+
             if own_ms.is_none() && !has_time || recorded.get(route.name()) != Some(&entry) {
                 has_time |= own_ms.is_none();
-                let metadata = format!("{} {}", own_ms.unwrap_or(seen_ms), entry.2);
+                let (end_offset, _, text) = &entry;
                 let offset = GroupOffset {
-                    metadata,
-                    ..GroupOffset::new(entry.0)
+                    metadata: format!("{} {text}", own_ms.unwrap_or(seen_ms)),
+                    ..GroupOffset::new(*end_offset)
                 };
                 changes.push((route.name().clone(), entry));
                 commits.push((route.copy, offset));
             }
         }
+
         if !commits.is_empty() {
             if seen_ms - *recorded_ms > SILENCE_MS_MAX {
                 self.warn_of_outage(seen_ms).await?;
@@ -372,11 +393,12 @@ impl Mirror {
             .recorded_progress()
             .await?
             .values()
-            .map(|it| it.seen_ms)
+            .map(|recorded| recorded.seen_ms)
             .max()
         else {
             return Ok(());
         };
+
         let target = self.target.survey(&self.flow, None).await?;
         let copies = self.in_role(&target, MirrorRole::Copy);
         for warning in

@@ -23,7 +23,7 @@ use super::error::{Context, Error};
 use super::limits::{CONCURRENCY_MAX, MARKERS_MAX, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use super::offsets::Ends;
 use super::plan::Surveys;
-use super::site::{Place, Survey, TopicView};
+use super::site::{PartitionView, Survey, TopicView};
 use super::{Mirror, Report};
 
 /// The options of a promotion.
@@ -65,9 +65,12 @@ impl Mirror {
             } = promotion;
             let roles = retry(timeout, async || self.roles().await).await?;
             let surveys = self.surveys().await;
-            if let (Ok(surveys), true) = (&surveys, reverse) {
+            if let Ok(surveys) = &surveys
+                && reverse
+            {
                 self.check_reversible(surveys).await?;
             }
+
             let mut problems = Vec::new();
             let mut drained = None;
             if roles
@@ -88,22 +91,21 @@ impl Mirror {
                     Err(error) => {
                         if let Ok(surveys) = &surveys {
                             problems.push(error.to_string());
-                            problems.extend(
-                                self.fence_sources(surveys)
-                                    .await
-                                    .err()
-                                    .map(|error| error.to_string()),
-                            );
+                            if let Err(error) = self.fence_sources(surveys).await {
+                                problems.push(error.to_string());
+                            }
                         }
                     }
                 }
             }
+
             retry(timeout, async || self.freeze(drained.as_ref(), force).await).await?;
             let ends = retry(timeout, async || {
                 self.ends_in_role(MirrorRole::Promoting).await
             })
             .await?;
             problems.extend(self.settle_offsets(surveys.is_ok(), &ends, timeout).await);
+
             let mut report =
                 retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
             let role = if reverse {
@@ -127,6 +129,7 @@ impl Mirror {
         else {
             return Ok(());
         };
+
         match self.fence_by_role(surveys, pair, true).await {
             Err(error) if error.is_lack_of_exact_mirrors() => Err(Error::new(format!(
                 "the direction cannot be reversed: {} has no exact mirrors; leave out --reverse",
@@ -142,7 +145,7 @@ impl Mirror {
             let state = copy
                 .state
                 .as_ref()
-                .filter(|it| matches!(it.role, MirrorRole::Copy | MirrorRole::Truncating))?;
+                .filter(|state| matches!(state.role, MirrorRole::Copy | MirrorRole::Truncating))?;
             let known =
                 drained.and_then(|surveys| surveys.target.topics.get(copy.name())?.state.as_ref());
             Some(if force { state } else { known? }.then(MirrorRole::Promoting))
@@ -153,18 +156,19 @@ impl Mirror {
 
     async fn release(&self, role: MirrorRole) -> Result<(), Error> {
         let survey = self.target.survey(&self.flow, None).await?;
-        let places = stream::iter(
+        let views = stream::iter(
             self.in_role(&survey, MirrorRole::Promoting)
-                .flat_map(TopicView::places),
+                .flat_map(TopicView::partitions),
         )
         .map(Ok);
-        places
-            .try_for_each_concurrent(CONCURRENCY_MAX, async |place| {
-                self.reset_producers(&place)
+        views
+            .try_for_each_concurrent(CONCURRENCY_MAX, async |view| {
+                self.reset_producers(&view)
                     .await
-                    .context(place.name.to_string())
+                    .context(view.name.to_string())
             })
             .await?;
+
         let next = |copy: &TopicView| {
             let state = copy.state.as_ref()?;
             Some(state.then(role)).filter(|next| next.may_follow(Some(state)))
@@ -184,12 +188,14 @@ impl Mirror {
                 .filter_map(|(name, copy)| Some((name.clone(), next(copy)?)))
                 .collect()
         };
+
         let changes = stream::iter(due(survey)).map(Ok);
         changes
             .try_for_each_concurrent(CONCURRENCY_MAX, async |(name, state)| {
                 self.target.set_state(&name, &state).await
             })
             .await?;
+
         let surveys = self.target.survey_everywhere(&self.flow).await?;
         match surveys.iter().flat_map(due).next() {
             Some((name, _)) => Err(Error::new(format!(
@@ -213,15 +219,15 @@ impl Mirror {
 
     pub(super) async fn ends_in_role(&self, role: MirrorRole) -> Result<Ends, Error> {
         let survey = self.target.survey(&self.flow, None).await?;
-        let places: Vec<_> = self
+        let views: Vec<_> = self
             .in_role(&survey, role)
-            .flat_map(TopicView::places)
+            .flat_map(TopicView::partitions)
             .collect();
-        let offsets = self.target.probe_all(&places).await?;
-        Ok(places
+        let offsets = self.target.probe_all(&views).await?;
+        Ok(views
             .into_iter()
             .zip(offsets)
-            .map(|(place, (name, offsets))| (name, (place, offsets.end)))
+            .map(|(view, (name, offsets))| (name, (view, offsets.end)))
             .collect())
     }
 
@@ -252,6 +258,7 @@ impl Mirror {
             self.pull_back_offsets(&self.target.survey(&self.flow, None).await?.brokers, ends)
                 .await
         };
+
         let copied = if has_source {
             retry(timeout, copy).await
         } else {
@@ -265,22 +272,23 @@ impl Mirror {
             .collect()
     }
 
-    async fn reset_producers(&self, place: &Place) -> Result<(), Error> {
-        let leader = self.target.leader_of(place).await?;
+    async fn reset_producers(&self, view: &PartitionView) -> Result<(), Error> {
+        let leader = self.target.leader_of(view).await?;
         let mut end_offset = self
             .target
-            .write(&leader, place, MirrorAction::Probe)
+            .write(&leader, view, MirrorAction::Probe)
             .await?
             .end;
-        let mut producers = self.target.producers(&leader, place).await?;
+        let mut producers = self.target.producers(&leader, view).await?;
         producers.retain(|producer| producer.producer_epoch >= 0);
+
         for producers in producers.chunks(MARKERS_MAX) {
             let append = MirrorAction::Append {
                 end_offset,
                 log_start_offset: -1,
                 batches: resets(end_offset, producers).into(),
             };
-            end_offset = self.target.write(&leader, place, append).await?.end;
+            end_offset = self.target.write(&leader, view, append).await?.end;
         }
         Ok(())
     }

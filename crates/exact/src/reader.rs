@@ -44,12 +44,14 @@ impl Reader {
         {
             self.session_id = 0;
         }
+
         let Some(nearby) = self.nearby.clone().filter(|_| self.leader_until.is_none()) else {
             return (leader.clone(), String::new());
         };
         if Some(nearby.broker_id) == leader_id {
             return (leader.clone(), nearby.rack);
         }
+
         match source.admin.dedicated_connection(nearby.broker_id).await {
             Ok(follower) => {
                 self.follower_until = Some(Instant::now() + FOLLOWER_SESSION);
@@ -69,7 +71,8 @@ impl Reader {
     /// Notes that a fetch, or a partition in it, has failed.
     pub(super) fn failed(&mut self) {
         if self.nearby.is_some() && self.leader_until.is_none() {
-            (self.leader_until, self.session_id) = (Some(Instant::now() + FOLLOWER_PAUSE), 0);
+            self.leader_until = Some(Instant::now() + FOLLOWER_PAUSE);
+            self.session_id = 0;
         }
     }
 

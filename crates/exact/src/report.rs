@@ -15,7 +15,7 @@ use super::error::Error;
 use super::groups::Group;
 use super::plan::{Pair, Step, Surveys};
 use super::requests::Bound;
-use super::site::{Answers, Place, TopicView, set};
+use super::site::{Answers, PartitionView, TopicView, set};
 use super::tail::has_records;
 use crate::{FlowStatus, GroupStatus, Skipped, TopicStatus};
 
@@ -136,14 +136,16 @@ impl Mirror {
                 else {
                     continue;
                 };
+
                 let change = set(MIRROR_STATE, state.then(MirrorRole::Promoting));
                 outcomes.push(self.target.alter(copy.name(), vec![change], true).await);
                 if let Some(pair) = surveys.pair(copy).filter(|pair| pair.source.takes_writes()) {
                     outcomes.push(self.fence(&surveys, pair, true).await);
                 }
-                let places: Vec<_> = copy.places().collect();
-                outcomes.push(self.target.probe_all(&places).await.map(drop));
+                let views: Vec<_> = copy.partitions().collect();
+                outcomes.push(self.target.probe_all(&views).await.map(drop));
             }
+
             Ok(outcomes
                 .into_iter()
                 .filter_map(Result::err)
@@ -152,7 +154,7 @@ impl Mirror {
         })
     }
 
-    /// Leaves the source alone if it is known to fail.
+    /// Builds the report. With a `source_error` it does not contact the source.
     pub(super) async fn assess(&self, source_error: Option<&Error>) -> Result<Report, Error> {
         let (surveys, source_error) = self.reachable_surveys(source_error).await?;
         let owned: Vec<_> = surveys
@@ -166,23 +168,25 @@ impl Mirror {
                 .iter()
                 .filter(|copy| copy.role().is_some_and(MirrorRole::is_mirrored))
         };
-        let copies: Vec<_> = mirrored().flat_map(|copy| copy.places()).collect();
+        let copies: Vec<_> = mirrored().flat_map(|copy| copy.partitions()).collect();
         let sources: Vec<_> = mirrored()
             .filter_map(|copy| surveys.pair(copy))
-            .flat_map(|pair| pair.source.places())
+            .flat_map(|pair| pair.source.partitions())
             .collect();
+
         let mut readings = Readings {
             source_starts: self.source.bounds(&sources, Bound::LogStart).await,
             source_ends: self.source.bounds(&sources, Bound::HighWatermark).await,
             copy_ends: self.target.bounds(&copies, Bound::HighWatermark).await,
             recorded: self.recorded_progress().await.unwrap_or_default(),
         };
-        for place in sources
+        for view in sources
             .iter()
-            .filter(|place| !surveys.source.topics[&place.name.topic].takes_writes())
+            .filter(|view| !surveys.source.topics[&view.name.topic].takes_writes())
         {
-            self.overlook_late_markers(place, &mut readings).await;
+            self.overlook_late_markers(view, &mut readings).await;
         }
+
         let mut report = Report {
             status: FlowStatus {
                 flow: self.flow.to_string(),
@@ -204,11 +208,14 @@ impl Mirror {
                     .any(|pair| pair.source.takes_writes() || pair.other_writer().is_some()),
             copy_ends: copies
                 .iter()
-                .filter_map(|it| Some((it.name.clone(), known(&readings.copy_ends, &it.name)?)))
+                .filter_map(|copy| {
+                    Some((copy.name.clone(), known(&readings.copy_ends, &copy.name)?))
+                })
                 .collect(),
             source_error,
             ..Report::default()
         };
+
         for copy in &owned {
             self.assess_topic(&surveys, copy, &readings, &mut report)
                 .await;
@@ -229,23 +236,24 @@ impl Mirror {
     }
 
     /// A fenced topic still gets the markers of transactions whose records it refused. They are no loss.
-    async fn overlook_late_markers(&self, place: &Place, readings: &mut Readings) {
-        let Some(offsets) = readings.missing(&place.name) else {
+    async fn overlook_late_markers(&self, view: &PartitionView, readings: &mut Readings) {
+        let Some(offsets) = readings.missing(&view.name) else {
             return;
         };
-        let Ok(leader) = self.source.leader_of(place).await else {
+        let Ok(leader) = self.source.leader_of(view).await else {
             return;
         };
+
         let rest = RemoteLog {
             site: &self.source,
             leader: &leader,
-            place,
+            view,
             offsets,
         };
         if matches!(has_records(&rest).await, Ok(false)) {
             readings
                 .source_ends
-                .insert(place.name.clone(), Ok(rest.offsets.start));
+                .insert(view.name.clone(), Ok(rest.offsets.start));
         }
     }
 
@@ -292,46 +300,49 @@ impl Mirror {
             lag_records: Some(0),
             lag_ms: Some(0),
         };
+
         if copy.role().is_some_and(MirrorRole::is_mirrored) {
-            let places: Vec<_> = pair.map_or(copy, |pair| pair.source).places().collect();
-            let missing: Vec<_> = places
+            let views: Vec<_> = pair.map_or(copy, |pair| pair.source).partitions().collect();
+            let missing: Vec<_> = views
                 .iter()
-                .map(|place| readings.missing(&place.name))
+                .map(|view| readings.missing(&view.name))
                 .collect();
             row.lag_records = missing
                 .iter()
-                .map(|range| range.as_ref().map(|it| it.end - it.start))
+                .map(|range| range.as_ref().map(|range| range.end - range.start))
                 .sum();
-            let behind = places
+            let behind = views
                 .iter()
                 .zip(missing)
-                .filter_map(|(place, range)| Some((place, range.filter(|it| !it.is_empty())?)));
+                .filter_map(|(view, range)| Some((view, range.filter(|range| !range.is_empty())?)));
             let behind: Vec<_> = behind.collect();
+
             row.lag_ms = match behind
                 .iter()
                 .max_by_key(|(_, range)| range.end - range.start)
             {
                 _ if pair.is_none() => None,
-                Some((place, range)) => self.age_ms(place, range.start).await,
+                Some((view, range)) => self.age_ms(view, range.start).await,
                 None => row.lag_records,
             };
+
             report.missing.extend(
                 behind
                     .into_iter()
-                    .map(|(place, range)| (place.name.clone(), range)),
+                    .map(|(view, range)| (view.name.clone(), range)),
             );
             let outage = pair
                 .zip(report.silence_ms)
                 .filter(|_| row.lag_records != Some(0));
-            report
-                .status
-                .problems
-                .extend(outage.and_then(|(pair, ms)| pair.source.outage_warning(ms)));
+            if let Some(warning) = outage.and_then(|(pair, ms)| pair.source.outage_warning(ms)) {
+                report.status.problems.push(warning);
+            }
+
             let has_source = report.source_error.is_none();
             report.status.problems.extend(
-                places
+                views
                     .iter()
-                    .find_map(|place| readings.problem(&place.name, has_source)),
+                    .find_map(|view| readings.problem(&view.name, has_source)),
             );
             if has_source && pair.is_none() {
                 report.status.problems.push(format!(
@@ -346,10 +357,10 @@ impl Mirror {
     }
 
     /// Returns the age of the source's batch at an offset.
-    async fn age_ms(&self, place: &Place, offset: i64) -> Option<i64> {
+    async fn age_ms(&self, view: &PartitionView, offset: i64) -> Option<i64> {
         let bytes = self
             .source
-            .read(&self.source.leader_of(place).await.ok()?, place, offset, 1)
+            .read(&self.source.leader_of(view).await.ok()?, view, offset, 1)
             .await
             .ok()?;
         let timestamp = Run::of(&bytes).ok()??.max_timestamp;
@@ -364,11 +375,11 @@ impl Mirror {
                 reason,
             })
         };
-        surveys
-            .source
-            .excluded
-            .iter()
-            .for_each(|(name, reason)| skip(name, reason.clone()));
+
+        for (name, reason) in &surveys.source.excluded {
+            skip(name, reason.clone());
+        }
+
         for (name, step) in surveys.steps(true) {
             match step {
                 Step::Refuse(reason) => skip(name, reason),
@@ -388,11 +399,12 @@ impl Mirror {
                 _ => {}
             }
         }
+
         let is_tail = |topic: &&TopicView| {
             topic
                 .state
                 .as_ref()
-                .is_some_and(|it| it.peer_cluster_id == surveys.target.cluster_id)
+                .is_some_and(|state| state.peer_cluster_id == surveys.target.cluster_id)
         };
         for tail in surveys.target.topics.values().filter(is_tail) {
             skip(
@@ -407,23 +419,24 @@ impl Mirror {
 
     async fn list_transactions(
         &self,
-        copies: &[Place],
+        copies: &[PartitionView],
         readings: &Readings,
         report: &mut Report,
     ) -> Result<(), Error> {
         let stable = self.target.bounds(copies, Bound::LastStable).await;
-        for place in copies.iter().filter(|place| {
-            known(&stable, &place.name)
-                .is_none_or(|it| Some(it) < known(&readings.copy_ends, &place.name))
+        for view in copies.iter().filter(|view| {
+            known(&stable, &view.name).is_none_or(|stable_offset| {
+                Some(stable_offset) < known(&readings.copy_ends, &view.name)
+            })
         }) {
             let open = self
                 .target
-                .open_producers(&self.target.leader_of(place).await?, place)
+                .open_producers(&self.target.leader_of(view).await?, view)
                 .await?;
             report
                 .open_transactions
                 .extend(open.iter().map(|producer| OpenTransaction {
-                    partition: place.name.clone(),
+                    partition: view.name.clone(),
                     producer_id: producer.producer_id,
                     first_offset: producer.current_txn_start_offset,
                 }));
@@ -443,6 +456,7 @@ impl Mirror {
                 .keys()
                 .any(|name| readings.copy_ends.contains_key(name))
         };
+
         let sources = self.source.groups(&surveys.source.brokers, false).await?;
         let copies = self
             .target
@@ -451,6 +465,7 @@ impl Mirror {
             .into_iter()
             .filter(reads_copies);
         let mut copies: BTreeMap<_, _> = copies.map(|group| (group.name.clone(), group)).collect();
+
         for source in sources
             .into_iter()
             .filter(|group| group.is_share_group || reads_copies(group))
@@ -464,14 +479,16 @@ impl Mirror {
                 });
                 continue;
             }
-            report
-                .active_groups
-                .extend(source.has_members.then(|| source.name.clone()));
+
+            if source.has_members {
+                report.active_groups.push(source.name.clone());
+            }
             report
                 .status
                 .groups
                 .push(readings.group_status(&source, copies.remove(&source.name).as_ref()));
         }
+
         if report.source_error.is_some() {
             let rows = copies.into_keys().map(|group| GroupStatus {
                 group,
@@ -488,16 +505,23 @@ impl Readings {
     /// Returns when a mirror last heard from the source. The recorded ends stand in for a source that is gone, so the
     /// time must then hold for all of them.
     fn seen_ms(&self, has_source: bool) -> Option<i64> {
-        let latest_ms = self.recorded.values().map(|it| it.seen_ms).max();
-        let without_problem = self.recorded.values().filter(|it| it.problem.is_none());
-        let shared_ms = without_problem.map(|it| it.seen_ms).max();
+        let latest_ms = self
+            .recorded
+            .values()
+            .map(|recorded| recorded.seen_ms)
+            .max();
+        let without_problem = self
+            .recorded
+            .values()
+            .filter(|recorded| recorded.problem.is_none());
+        let shared_ms = without_problem.map(|recorded| recorded.seen_ms).max();
         let copied = self
             .recorded
             .iter()
             .filter(|(name, _)| self.copy_ends.contains_key(name));
-        let oldest_ms = copied.filter_map(|(_, it)| {
-            if it.problem.is_some() {
-                Some(it.seen_ms)
+        let oldest_ms = copied.filter_map(|(_, recorded)| {
+            if recorded.problem.is_some() {
+                Some(recorded.seen_ms)
             } else {
                 shared_ms
             }
@@ -512,8 +536,10 @@ impl Readings {
             .get(name)
             .map_or(Some(0), |end| end.clone().ok())?;
         let start = copied.max(known(&self.source_starts, name).unwrap_or(0));
-        let end = known(&self.source_ends, name)
-            .or(self.recorded.get(name).map(|it| it.source_end_offset))?;
+        let end = known(&self.source_ends, name).or(self
+            .recorded
+            .get(name)
+            .map(|recorded| recorded.source_end_offset))?;
         Some(start..end.max(start))
     }
 
@@ -523,7 +549,7 @@ impl Readings {
         let recorded = self
             .recorded
             .get(name)
-            .and_then(|it| it.problem.clone())
+            .and_then(|recorded| recorded.problem.clone())
             .filter(|_| has_source);
         failure(&self.copy_ends)
             .or(failure(&self.source_ends))
@@ -541,18 +567,22 @@ impl Readings {
             };
             let stored = copy
                 .and_then(|group| group.offsets.get(name))
-                .map(|it| it.offset);
+                .map(|stored| stored.offset);
             lacks_offsets |= stored.is_none();
             is_ahead |= stored > Some(committed.offset) && !source.has_members;
             repeated += (committed.offset.min(end)
                 - stored.or(known(&self.source_starts, name)).unwrap_or(0))
             .max(0);
         }
-        let state = match () {
-            () if copy.is_some_and(|group| group.has_members) => "active on the target",
-            () if lacks_offsets => NOT_COPIED,
-            () if is_ahead => AHEAD,
-            () => "copied",
+
+        let state = if copy.is_some_and(|group| group.has_members) {
+            "active on the target"
+        } else if lacks_offsets {
+            NOT_COPIED
+        } else if is_ahead {
+            AHEAD
+        } else {
+            "copied"
         };
         GroupStatus {
             group: source.name.clone(),

@@ -15,10 +15,14 @@ use klamm_records::{Compression, MirrorAction, MirrorWrite};
 use super::batches;
 use super::error::{Context, Error};
 use super::limits::FETCH_WAIT_MS;
-use super::site::{Answers, Place, Site, all_of};
+use super::site::{Answers, PartitionView, Site, all_of};
 
 /// An answer for each partition, unless the request failed as a whole.
 pub(super) type Each<T> = Result<Vec<Result<T, Error>>, Error>;
+
+/// ListOffsets' codes for the two ends of a log.
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
 
 /// An offset that ListOffsets looks up.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,8 +34,8 @@ pub(super) enum Bound {
 
 impl Site {
     /// Looks up an offset of partitions with any leaders.
-    pub(super) async fn bounds(&self, places: &[Place], bound: Bound) -> Answers<i64> {
-        self.ask_leaders(places, async |leader, led| {
+    pub(super) async fn bounds(&self, views: &[PartitionView], bound: Bound) -> Answers<i64> {
+        self.ask_leaders(views, async |leader, led| {
             self.list_offsets(leader, led, bound).await
         })
         .await
@@ -40,10 +44,10 @@ impl Site {
     /// Probes partitions with any leaders.
     pub(super) async fn probe_all(
         &self,
-        places: &[Place],
+        views: &[PartitionView],
     ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {
         all_of(
-            self.ask_leaders(places, async |leader, led| self.probe(leader, led).await)
+            self.ask_leaders(views, async |leader, led| self.probe(leader, led).await)
                 .await,
         )
     }
@@ -51,15 +55,19 @@ impl Site {
     async fn list_offsets(
         &self,
         leader: &BrokerConnection,
-        places: &[Place],
+        views: &[PartitionView],
         bound: Bound,
     ) -> Each<i64> {
-        let timestamp = if bound == Bound::LogStart { -2 } else { -1 };
-        let partitions = places.iter().map(|place| {
-            let partition_index = place.name.partition;
-            let current_leader_epoch = place.leader_epoch;
+        let timestamp = if bound == Bound::LogStart {
+            EARLIEST
+        } else {
+            LATEST
+        };
+        let partitions = views.iter().map(|view| {
+            let partition_index = view.name.partition;
+            let current_leader_epoch = view.leader_epoch;
             (
-                place,
+                view,
                 ListOffsetsPartition {
                     partition_index,
                     current_leader_epoch,
@@ -70,12 +78,13 @@ impl Site {
         let request = ListOffsetsRequest {
             replica_id: -1,
             isolation_level: i8::from(bound == Bound::LastStable),
-            topics: by_topic(partitions, |place, partitions| ListOffsetsTopic {
-                name: place.name.topic.to_string().into(),
+            topics: by_topic(partitions, |view, partitions| ListOffsetsTopic {
+                name: view.name.topic.to_string().into(),
                 partitions,
             }),
             timeout_ms: self.commit_timeout_ms,
         };
+
         let response = leader.call(&request).await.context(self.name())?;
         let mut listed = BTreeMap::new();
         for topic in &response.topics {
@@ -83,27 +92,28 @@ impl Site {
                 topic
                     .partitions
                     .iter()
-                    .map(|it| ((&*topic.name, it.partition_index), it)),
+                    .map(|partition| ((&*topic.name, partition.partition_index), partition)),
             );
         }
-        let answer = |place: &Place| {
+
+        let answer = |view: &PartitionView| {
             let found = listed
-                .get(&(&*place.name.topic, place.name.partition))
+                .get(&(&*view.name.topic, view.name.partition))
                 .ok_or_else(|| self.silent())?;
             self.check(found.error_code).map(|()| found.offset)
         };
-        Ok(places.iter().map(answer).collect())
+        Ok(views.iter().map(answer).collect())
     }
 
     /// Returns the offsets from the log start to the high watermark.
     pub(super) async fn ranges(
         &self,
         leader: &BrokerConnection,
-        places: &[Place],
+        views: &[PartitionView],
     ) -> Each<Range<i64>> {
-        let starts = self.list_offsets(leader, places, Bound::LogStart).await?;
+        let starts = self.list_offsets(leader, views, Bound::LogStart).await?;
         let ends = self
-            .list_offsets(leader, places, Bound::HighWatermark)
+            .list_offsets(leader, views, Bound::HighWatermark)
             .await?;
         Ok(starts
             .into_iter()
@@ -116,11 +126,11 @@ impl Site {
     pub(super) async fn read(
         &self,
         leader: &BrokerConnection,
-        place: &Place,
+        view: &PartitionView,
         offset: i64,
         max_bytes: i32,
     ) -> Result<Vec<u8>, Error> {
-        let fetched = fetch_one(leader, place.fetch_from(offset), max_bytes, FETCH_WAIT_MS).await;
+        let fetched = fetch_one(leader, view.fetch_from(offset), max_bytes, FETCH_WAIT_MS).await;
         let bytes = fetched
             .context(self.name())?
             .map_err(|code| self.refusal(code))?
@@ -131,11 +141,11 @@ impl Site {
     pub(super) async fn producers(
         &self,
         leader: &BrokerConnection,
-        place: &Place,
+        view: &PartitionView,
     ) -> Result<Vec<ProducerState>, Error> {
         let topic = TopicRequest {
-            name: place.name.topic.to_string().into(),
-            partition_indexes: vec![place.name.partition],
+            name: view.name.topic.to_string().into(),
+            partition_indexes: vec![view.name.partition],
         };
         let mut response = leader
             .call(&DescribeProducersRequest {
@@ -143,6 +153,7 @@ impl Site {
             })
             .await
             .context(self.name())?;
+
         let described = response
             .topics
             .pop()
@@ -156,9 +167,9 @@ impl Site {
     pub(super) async fn open_producers(
         &self,
         leader: &BrokerConnection,
-        place: &Place,
+        view: &PartitionView,
     ) -> Result<Vec<ProducerState>, Error> {
-        let mut producers = self.producers(leader, place).await?;
+        let mut producers = self.producers(leader, view).await?;
         producers.retain(|producer| producer.current_txn_start_offset >= 0);
         Ok(producers)
     }
@@ -167,11 +178,11 @@ impl Site {
     pub(super) async fn probe(
         &self,
         leader: &BrokerConnection,
-        places: &[Place],
+        views: &[PartitionView],
     ) -> Each<Range<i64>> {
-        let writes = places
+        let writes = views
             .iter()
-            .map(|place| (place, uncompressed(place, MirrorAction::Probe)))
+            .map(|view| (view, uncompressed(view, MirrorAction::Probe)))
             .collect();
         self.written(self.send_writes(leader, writes).await?).await
     }
@@ -180,11 +191,11 @@ impl Site {
     pub(super) async fn write(
         &self,
         leader: &BrokerConnection,
-        place: &Place,
+        view: &PartitionView,
         action: MirrorAction<'_>,
     ) -> Result<Range<i64>, Error> {
         let sent = self
-            .send_writes(leader, vec![(place, uncompressed(place, action))])
+            .send_writes(leader, vec![(view, uncompressed(view, action))])
             .await?;
         self.written(sent)
             .await?
@@ -196,11 +207,11 @@ impl Site {
     pub(super) async fn send_writes(
         &self,
         leader: &BrokerConnection,
-        writes: Vec<(&Place, Vec<u8>)>,
+        writes: Vec<(&PartitionView, Vec<u8>)>,
     ) -> Result<SentWrites, Error> {
-        let writes = writes.into_iter().map(|(place, bytes)| Write {
-            topic_id: place.topic_id,
-            partition: place.name.partition,
+        let writes = writes.into_iter().map(|(view, bytes)| Write {
+            topic_id: view.topic_id,
+            partition: view.name.partition,
             bytes,
         });
         let writes = writes.collect();
@@ -239,15 +250,15 @@ impl Site {
     }
 }
 
-fn uncompressed(place: &Place, action: MirrorAction<'_>) -> Vec<u8> {
+fn uncompressed(view: &PartitionView, action: MirrorAction<'_>) -> Vec<u8> {
     MirrorWrite {
-        mirror_epoch: place.mirror_epoch,
+        mirror_epoch: view.mirror_epoch,
         action,
     }
     .encode(Compression::None.into())
 }
 
-impl Place {
+impl PartitionView {
     pub(super) fn fetch_from(&self, offset: i64) -> FetchFrom<'_> {
         FetchFrom {
             name: &self.name,
@@ -260,18 +271,18 @@ impl Place {
 
 /// Groups neighbouring partitions of one topic, and keeps their order.
 pub(super) fn by_topic<'p, P, T>(
-    partitions: impl Iterator<Item = (&'p Place, P)>,
-    topic: impl Fn(&Place, Vec<P>) -> T,
+    partitions: impl Iterator<Item = (&'p PartitionView, P)>,
+    topic: impl Fn(&PartitionView, Vec<P>) -> T,
 ) -> Vec<T> {
-    let mut groups: Vec<(&Place, Vec<P>)> = Vec::new();
-    for (place, partition) in partitions {
+    let mut groups: Vec<(&PartitionView, Vec<P>)> = Vec::new();
+    for (view, partition) in partitions {
         match groups.last_mut() {
-            Some((first, group)) if first.name.topic == place.name.topic => group.push(partition),
-            _ => groups.push((place, vec![partition])),
+            Some((first, group)) if first.name.topic == view.name.topic => group.push(partition),
+            _ => groups.push((view, vec![partition])),
         }
     }
     groups
         .into_iter()
-        .map(|(place, group)| topic(place, group))
+        .map(|(view, group)| topic(view, group))
         .collect()
 }

@@ -1,4 +1,5 @@
-//! What a mirror copies, between which clusters, and how often it looks for changes.
+//! The settings of a mirror: what it copies, between which clusters, and how often it looks for
+//! changes.
 
 use std::fmt;
 use std::time::Duration;

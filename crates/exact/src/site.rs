@@ -66,7 +66,7 @@ pub(super) struct TopicView {
 
 /// A partition in one cluster, with the epochs that its requests name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct PartitionView {
     pub(super) name: TopicPartition,
     pub(super) topic_id: Uuid,
     pub(super) leader: Option<i32>,
@@ -107,6 +107,7 @@ impl Site {
             topic_ids,
             ..Survey::default()
         };
+
         let mut wanted = BTreeMap::new();
         for topic in topics.into_iter().filter(|topic| !topic.is_internal) {
             let internal = || {
@@ -121,6 +122,7 @@ impl Site {
                 wanted.insert(topic.name.clone(), topic);
             }
         }
+
         let names: Vec<&str> = wanted.keys().map(|name| &**name).collect();
         for (name, configs) in describe(self, broker, &names, Some(&SURVEYED)).await? {
             let Some((name, topic)) = wanted.remove_entry(name.as_str()) else {
@@ -148,27 +150,26 @@ impl Site {
     }
 
     /// Returns the connection to a partition's leader.
-    pub(super) async fn leader_of(&self, place: &Place) -> Result<BrokerConnection, Error> {
-        self.connection(Some(self.known_leader(place)?)).await
+    pub(super) async fn leader_of(&self, view: &PartitionView) -> Result<BrokerConnection, Error> {
+        self.connection(Some(self.known_leader(view)?)).await
     }
 
-    pub(super) fn known_leader(&self, place: &Place) -> Result<i32, Error> {
-        place
-            .leader
+    pub(super) fn known_leader(&self, view: &PartitionView) -> Result<i32, Error> {
+        view.leader
             .ok_or_else(|| Error::new(format!("the partition has no leader in {}", self.name())))
     }
 
     /// Asks each leader about its partitions. `ask` answers in the order of the partitions.
     pub(super) async fn ask_leaders<T>(
         &self,
-        places: &[Place],
-        ask: impl AsyncFn(&BrokerConnection, &[Place]) -> Result<Vec<Result<T, Error>>, Error>,
+        views: &[PartitionView],
+        ask: impl AsyncFn(&BrokerConnection, &[PartitionView]) -> Result<Vec<Result<T, Error>>, Error>,
     ) -> Answers<T> {
-        let mut sorted = places.to_vec();
-        sorted.sort_by_key(|place| place.leader);
+        let mut sorted = views.to_vec();
+        sorted.sort_by_key(|view| view.leader);
         let mut answers = Answers::new();
         for led in sorted.chunk_by(|a, b| a.leader == b.leader) {
-            let names = led.iter().map(|place| place.name.clone());
+            let names = led.iter().map(|view| view.name.clone());
             let asked = async { ask(&self.leader_of(&led[0]).await?, led).await };
             match asked.await {
                 Ok(each) => answers.extend(names.zip(each)),
@@ -251,8 +252,8 @@ impl TopicView {
         })
     }
 
-    pub(super) fn places(&self) -> impl Iterator<Item = Place> {
-        self.topic.partitions.iter().map(|partition| Place {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionView> {
+        self.topic.partitions.iter().map(|partition| PartitionView {
             name: TopicPartition {
                 topic: self.topic.name.clone(),
                 partition: partition.index,
@@ -302,7 +303,7 @@ pub(super) fn unset(name: &str) -> AlterConfig {
 pub(super) fn all_of<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, T>, Error> {
     answers
         .into_iter()
-        .map(|(name, answer)| answer.context(name.to_string()).map(|it| (name, it)))
+        .map(|(name, answer)| answer.context(name.to_string()).map(|value| (name, value)))
         .collect()
 }
 
@@ -328,13 +329,14 @@ pub(super) async fn describe(
         .call(&request)
         .await
         .context(site.name())?;
+
     let read = |result: DescribeConfigsResult<'_>| {
-        let configs = result.configs.into_iter().filter_map(|it| {
+        let configs = result.configs.into_iter().filter_map(|config| {
             Some((
-                it.name.into_owned(),
+                config.name.into_owned(),
                 Config {
-                    value: it.value?.into_owned(),
-                    is_own: it.config_source == TOPIC_SOURCE,
+                    value: config.value?.into_owned(),
+                    is_own: config.config_source == TOPIC_SOURCE,
                 },
             ))
         });

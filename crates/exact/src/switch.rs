@@ -76,6 +76,7 @@ impl Mirror {
                 &mut problems,
             )
             .await?;
+
             let settle_offsets = async || {
                 let surveys = self.surveys().await?;
                 let ends = self.ends_in_role(MirrorRole::Copy).await?;
@@ -95,17 +96,18 @@ impl Mirror {
             .values()
             .filter_map(|copy| surveys.pair(copy));
         let sources: Vec<_> = pairs
-            .flat_map(|pair| pair.source.places())
-            .filter(|place| ends.contains_key(&place.name))
+            .flat_map(|pair| pair.source.partitions())
+            .filter(|view| ends.contains_key(&view.name))
             .collect();
         let copies: Vec<_> = sources
             .iter()
             .map(|source| ends[&source.name].0.clone())
             .collect();
+
         let wanted = all_of(self.source.bounds(&sources, Bound::LogStart).await)?;
         let starts = all_of(self.target.bounds(&copies, Bound::LogStart).await)?;
         for copy in &copies {
-            let end_offset = ends[&copy.name].1;
+            let (_, end_offset) = ends[&copy.name];
             let log_start_offset = wanted[&copy.name].min(end_offset);
             if log_start_offset > starts[&copy.name] {
                 let action = MirrorAction::Append {
@@ -135,17 +137,19 @@ impl Mirror {
             let Some(source) = source.filter(|_| self.flow.groups.allows(&copy.name)) else {
                 continue;
             };
+
             let ahead = source.offsets.iter().filter(|(partition, wanted)| {
                 ends.contains_key(partition)
                     && copy
                         .offsets
                         .get(partition)
-                        .is_some_and(|it| it.offset > wanted.offset)
+                        .is_some_and(|stored| stored.offset > wanted.offset)
             });
             let ahead: Vec<_> = ahead.collect();
             if ahead.is_empty() {
                 continue;
             }
+
             let stored = self
                 .target
                 .admin

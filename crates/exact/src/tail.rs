@@ -1,7 +1,7 @@
 //! Truncates a topic to what it provably shares with its source, after saving the rest.
 //!
-//! The tail goes to the same partitions and offsets of the topic `NAME.diverged.EPOCH`, which keeps it until
-//! somebody deletes that topic. Each step can be repeated after a crash.
+//! The tail goes to the same partitions and offsets of the topic `NAME.diverged.EPOCH`, which keeps
+//! it until an operator deletes that topic. Each step can be repeated after a crash.
 
 use std::ops::Range;
 
@@ -18,13 +18,13 @@ use super::offsets::Ends;
 use super::plan::{Pair, Surveys};
 use super::progress::Route;
 use super::site::describe;
-use super::site::{Place, TopicView};
+use super::site::{PartitionView, TopicView};
 
 /// Leaves room for the suffix within the 249 characters of a topic's name.
 const NAME_CHARS_MAX: usize = 228;
 
 struct Tail {
-    place: Place,
+    view: PartitionView,
     /// The offsets of the whole log.
     offsets: Range<i64>,
     common_end: i64,
@@ -40,6 +40,7 @@ impl Mirror {
                 "it has {count} partitions in {old}; add the missing ones in {new}"
             )));
         }
+
         let mut tails = Vec::new();
         for route in pair.routes() {
             tails.push(
@@ -48,25 +49,22 @@ impl Mirror {
                     .context(route.name().to_string())?,
             );
         }
+
         let cut = tails
             .iter()
             .filter(|tail| tail.common_end < tail.offsets.end);
         let ends: Ends = cut
-            .map(|tail| {
-                (
-                    tail.place.name.clone(),
-                    (tail.place.clone(), tail.common_end),
-                )
-            })
+            .map(|tail| (tail.view.name.clone(), (tail.view.clone(), tail.common_end)))
             .collect();
         if !ends.is_empty() {
             self.pull_back_offsets(&surveys.target.brokers, &ends)
                 .await?;
         }
+
         for tail in tails {
             self.remove_tail(surveys, pair.copy, &tail)
                 .await
-                .context(tail.place.name.to_string())?;
+                .context(tail.view.name.to_string())?;
         }
         self.set_role(surveys, pair, MirrorRole::Copy).await
     }
@@ -81,9 +79,10 @@ impl Mirror {
         let copy = RemoteLog {
             site: &self.target,
             leader: &ours,
-            place: &route.copy,
+            view: &route.copy,
             offsets,
         };
+
         let offsets = self
             .source
             .ranges(&theirs, std::slice::from_ref(&route.source))
@@ -92,12 +91,13 @@ impl Mirror {
         let source = RemoteLog {
             site: &self.source,
             leader: &theirs,
-            place: &route.source,
+            view: &route.source,
             offsets,
         };
+
         Ok(Tail {
             common_end: common_end(&source, &copy).await?,
-            place: route.copy.clone(),
+            view: route.copy.clone(),
             offsets: copy.offsets,
         })
     }
@@ -110,21 +110,22 @@ impl Mirror {
         tail: &Tail,
     ) -> Result<(), Error> {
         let Tail {
-            place,
+            view,
             offsets,
             common_end,
         } = tail;
-        let leader = self.target.leader_of(place).await?;
+        let leader = self.target.leader_of(view).await?;
         let log = RemoteLog {
             site: &self.target,
             leader: &leader,
-            place,
+            view,
             offsets: offsets.start.max(*common_end)..offsets.end,
         };
+
         let has_records = has_records(&log).await?;
         if has_records {
             let saved = self
-                .place_for_tail(surveys, topic, place.name.partition)
+                .partition_for_tail(surveys, topic, view.name.partition)
                 .await?;
             self.save(&log, &saved).await?;
             let from = log.offsets.start;
@@ -133,11 +134,13 @@ impl Mirror {
             tracing::warn!(
                 "{}: offsets {from} to {to} of {} exist only in {site}; they are saved there in topic {}",
                 self.flow,
-                place.name,
+                view.name,
                 saved.name.topic
             );
         }
-        // Compaction may have dropped shared records in favour of the tail's, so all is copied anew.
+
+        // Compaction may have dropped shared records in favour of the tail's, so the whole log is
+        // copied again.
         let offset = if has_records && topic.is_compacted() {
             0
         } else {
@@ -146,7 +149,7 @@ impl Mirror {
         self.target
             .write(
                 &leader,
-                place,
+                view,
                 MirrorAction::Truncate {
                     end_offset: offsets.end,
                     offset,
@@ -156,12 +159,13 @@ impl Mirror {
             .map(drop)
     }
 
-    async fn place_for_tail(
+    /// Creates the topic for a diverged tail, unless it exists, and returns one of its partitions.
+    async fn partition_for_tail(
         &self,
         surveys: &Surveys,
         topic: &TopicView,
         partition: i32,
-    ) -> Result<Place, Error> {
+    ) -> Result<PartitionView, Error> {
         let name = format!(
             "{:.NAME_CHARS_MAX$}.diverged.{}",
             topic.name(),
@@ -178,6 +182,7 @@ impl Mirror {
         let configs = kept
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
+
         for site in [&self.source, &self.target] {
             self.copy_denials(site, topic.name(), &name).await?;
         }
@@ -191,42 +196,44 @@ impl Mirror {
             false,
         )
         .await?;
-        let described = self
+
+        let (_, described) = self
             .target
             .admin
             .describe_topics([&name])
             .await
             .context(self.target.name())?
-            .remove(0)
-            .1;
+            .remove(0);
         let mut configs = describe(&self.target, None, &[&name], Some(&[MIRROR_STATE])).await?;
         let configs = configs
             .remove(&name)
             .ok_or_else(|| self.target.silent())??;
         let saved = TopicView::new(described.context(format!("topic {name}"))?, configs)?;
-        let place = saved.places().find(|place| {
-            place.name.partition == partition && saved.state.as_ref() == Some(&state)
-        });
-        place.ok_or_else(|| {
+
+        let view = saved
+            .partitions()
+            .find(|view| view.name.partition == partition && saved.state.as_ref() == Some(&state));
+        view.ok_or_else(|| {
             Error::new(format!(
                 "the name {name} is needed for a diverged tail; delete that topic"
             ))
         })
     }
 
-    async fn save(&self, tail: &RemoteLog<'_>, saved: &Place) -> Result<(), Error> {
+    async fn save(&self, tail: &RemoteLog<'_>, saved: &PartitionView) -> Result<(), Error> {
         let leader = self.target.leader_of(saved).await?;
         let mut end_offset = self
             .target
             .write(&leader, saved, MirrorAction::Probe)
             .await?
             .end;
+
         while end_offset < tail.offsets.end {
             let bytes = tail
                 .site
                 .read(
                     tail.leader,
-                    tail.place,
+                    tail.view,
                     end_offset.max(tail.offsets.start),
                     FETCH_BYTES_MAX,
                 )
@@ -253,6 +260,7 @@ impl Mirror {
                 .await?
                 .end;
         }
+
         // An open transaction would hide all later records from `read_committed` consumers.
         let batches = resets(
             end_offset,
@@ -280,7 +288,7 @@ pub(super) async fn has_records(log: &RemoteLog<'_>) -> Result<bool, Error> {
     while offset < log.offsets.end {
         let bytes = log
             .site
-            .read(log.leader, log.place, offset, FETCH_BYTES_MAX)
+            .read(log.leader, log.view, offset, FETCH_BYTES_MAX)
             .await?;
         let run = Run::of(&bytes)?.ok_or_else(|| log.site.silent())?;
         if run.records > 0 {

@@ -1,4 +1,4 @@
-//! Carries out the plan for each topic, and keeps a lane running for each pair of leaders.
+//! Executes the plan for each topic, and keeps a lane running for each pair of leaders.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -63,6 +63,7 @@ impl Mirror {
             Err(error) => return self.drop_promoted(lanes).await.and(Err(error)),
         };
         self.witnesses.note(&surveys);
+
         let steps = surveys.steps(self.flow.settings.is_enabled);
         let copied = steps.iter().filter_map(|(_, step)| {
             if let Step::Copy(pair) = step {
@@ -72,6 +73,7 @@ impl Mirror {
             }
         });
         lanes.assign(self, copied.flat_map(Pair::routes).collect());
+
         for (name, step) in steps {
             let is_routine = matches!(step, Step::Create(_) | Step::Copy(_));
             let outcome = self.take_step(&surveys, step, removals).await;
@@ -107,7 +109,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// Returns what was changed, for the log.
+    /// Executes a step. Returns a description of the change, for the log.
     async fn take_step(
         &self,
         surveys: &Surveys,
@@ -168,10 +170,10 @@ impl Mirror {
 
     fn needs_truncation(&self, pair: Pair<'_>) -> bool {
         self.flow.settings.follows_truncation
-            && pair.copy.places().any(|place| {
+            && pair.copy.partitions().any(|view| {
                 self.progress
-                    .of(&place.name)
-                    .is_some_and(|(_, it)| it.is_diverged)
+                    .of(&view.name)
+                    .is_some_and(|(_, standing)| standing.is_diverged)
             })
     }
 
@@ -242,12 +244,14 @@ impl Mirror {
         topic
             .configs
             .insert(MIRROR_STATE.to_owned(), state.to_string());
+
         let outcomes = self
             .target
             .admin
             .create_topics(&[topic], validate_only)
             .await
             .context(&site)?;
+
         let mut refusals = outcomes
             .into_iter()
             .filter_map(|(_, outcome)| outcome.err());

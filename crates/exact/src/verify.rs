@@ -15,12 +15,12 @@ use klamm_records::AnyBatch;
 
 use super::compare::{Reader, RemoteLog, are_same};
 use super::error::{Context, Error};
-use super::leftovers::{Leftovers, Shared};
+use super::leftovers::{InSource, Leftovers};
 use super::limits::CATCH_UP_LOOK;
 use super::plan::Surveys;
 use super::requests::Bound;
 use super::site::describe;
-use super::site::{Place, all_of};
+use super::site::{PartitionView, all_of};
 use super::topic_configs::Configs;
 use super::{Mirror, MirrorRole};
 
@@ -50,7 +50,8 @@ pub struct Comparison {
     /// The groups that have offsets of these topics only in the target: they began there, or the source has deleted
     /// them.
     pub own_groups: Vec<String>,
-    /// A sentence for each thing that the target lacks or has otherwise; none if it has all.
+    /// A sentence for each thing that is missing or different in the target; none if it has
+    /// everything.
     pub differences: Vec<String>,
     /// The topics among them whose copy has missed a tombstone or an abort marker.
     pub stale_topics: BTreeSet<String>,
@@ -79,6 +80,7 @@ impl Mirror {
             let surveys = self.surveys().await?;
             let mut comparison = Comparison::default();
             let pairs = self.compare_topics(&surveys, &mut comparison).await?;
+
             let total = pairs.len();
             let mut ends = BTreeMap::new();
             let compared = stream::iter(&pairs).map(|(source, copy, cleaning)| async move {
@@ -94,13 +96,16 @@ impl Mirror {
                 comparison.records += part.records;
                 comparison.bytes += part.bytes;
                 comparison.cleaned_batches += part.cleaned_batches;
-                comparison
-                    .differences
-                    .extend(part.differences.iter().map(|it| format!("{name}: {it}")));
+                comparison.differences.extend(
+                    part.differences
+                        .iter()
+                        .map(|difference| format!("{name}: {difference}")),
+                );
                 comparison.stale_topics.extend(part.stale_topics);
                 ends.insert(name.clone(), copy_end);
                 progress(comparison.partitions, total);
             }
+
             let sources: Vec<_> = pairs.iter().map(|(source, ..)| source.clone()).collect();
             self.compare_groups(&surveys, &sources, &ends, &mut comparison)
                 .await?;
@@ -126,7 +131,8 @@ impl Mirror {
             let mut compared = compared.buffer_unordered(PARTITIONS_AT_ONCE);
             let mut stale = BTreeSet::new();
             while let Some(outcome) = compared.next().await {
-                stale.extend(outcome?.0.stale_topics);
+                let (part, _) = outcome?;
+                stale.extend(part.stale_topics);
             }
             Ok(stale)
         })
@@ -137,7 +143,7 @@ impl Mirror {
         &self,
         surveys: &Surveys,
         comparison: &mut Comparison,
-    ) -> Result<Vec<(Place, Place, Cleaning)>, Error> {
+    ) -> Result<Vec<(PartitionView, PartitionView, Cleaning)>, Error> {
         let differences = &mut comparison.differences;
         differences.extend(
             surveys
@@ -146,6 +152,7 @@ impl Mirror {
                 .iter()
                 .map(|(name, error)| format!("topic {name}: {error}")),
         );
+
         let names: Vec<&str> = surveys.source.topics.keys().map(|name| &**name).collect();
         let sources = describe(&self.source, None, &names, None).await?;
         let copies = describe(&self.target, None, &names, None).await?;
@@ -153,6 +160,7 @@ impl Mirror {
             self.outdated(surveys)
                 .map(|name| format!("the copy of {name} is that of a deleted topic")),
         );
+
         let mut pairs = Vec::new();
         for name in names {
             let pair = surveys
@@ -166,22 +174,24 @@ impl Mirror {
                 differences.push(format!("topic {name} has no copy"));
                 continue;
             };
+
             comparison.topics += 1;
             let wanted = pair.source.topic.partitions.len();
             let present = pair.copy.topic.partitions.len();
-            differences.extend(
-                (wanted != present).then(|| {
-                    format!("topic {name} has {wanted} partitions, and its copy {present}")
-                }),
-            );
-            for (setting, value) in self.wanted_configs(source) {
-                let copied = copy.get(&setting).map_or("nothing", |it| &it.value);
-                differences.extend(
-                    (copied != value).then(|| {
-                        format!("topic {name} has {setting}={value}, and its copy {copied}")
-                    }),
-                );
+            if wanted != present {
+                differences.push(format!(
+                    "topic {name} has {wanted} partitions, and its copy {present}"
+                ));
             }
+            for (setting, value) in self.wanted_configs(source) {
+                let copied = copy.get(&setting).map_or("nothing", |config| &config.value);
+                if copied != value {
+                    differences.push(format!(
+                        "topic {name} has {setting}={value}, and its copy {copied}"
+                    ));
+                }
+            }
+
             let cleaning = Cleaning {
                 is_compacted: pair.source.is_compacted(),
                 is_mirrored: pair.copy.role().is_some_and(MirrorRole::is_mirrored),
@@ -189,8 +199,8 @@ impl Mirror {
             };
             pairs.extend(
                 pair.source
-                    .places()
-                    .zip(pair.copy.places())
+                    .partitions()
+                    .zip(pair.copy.partitions())
                     .map(|(source, copy)| (source, copy, cleaning)),
             );
         }
@@ -200,8 +210,8 @@ impl Mirror {
     /// Returns the partition's part of the comparison, and the end of its copy. It stops at the first difference.
     async fn compare_partition(
         &self,
-        source: &Place,
-        copy: &Place,
+        source: &PartitionView,
+        copy: &PartitionView,
         cleaning: Cleaning,
         last: Option<i64>,
     ) -> Result<(Comparison, i64), Error> {
@@ -212,6 +222,7 @@ impl Mirror {
             .ranges(&leader, std::slice::from_ref(source))
             .await?
             .remove(0)?;
+
         let copy_range = async || {
             self.target
                 .ranges(&copy_leader, std::slice::from_ref(copy))
@@ -227,6 +238,7 @@ impl Mirror {
                 break;
             }
         }
+
         let erased = copied.start..offsets.start.min(copied.end);
         let mut walk = Walk::new(cleaning, copied.start);
         if cleaning.is_mirrored && !erased.is_empty() {
@@ -234,7 +246,7 @@ impl Mirror {
             let log = RemoteLog {
                 site: &self.target,
                 leader: &copy_leader,
-                place: copy,
+                view: copy,
                 offsets: newest.clone(),
             };
             // The source's retention may have come first.
@@ -251,21 +263,23 @@ impl Mirror {
                 ));
             }
         }
+
         let start = last.map_or(offsets.start, |count| {
             offsets.start.max(offsets.end.saturating_sub(count))
         });
         let source = RemoteLog {
             site: &self.source,
             leader: &leader,
-            place: source,
+            view: source,
             offsets: start..offsets.end,
         };
         let copy = RemoteLog {
             site: &self.target,
             leader: &copy_leader,
-            place: copy,
+            view: copy,
             offsets: start.max(copied.start)..copied.end,
         };
+
         let mut theirs = Reader::new(&source, source.offsets.clone());
         let mut ours = Reader::new(&copy, copy.offsets.clone());
         while let Some(their) = theirs
@@ -279,26 +293,29 @@ impl Mirror {
             {
                 Next::Source => theirs.advance(),
                 Next::Copy => ours.advance(),
-                Next::Both => [&mut theirs, &mut ours]
-                    .into_iter()
-                    .for_each(Reader::advance),
+                Next::Both => {
+                    theirs.advance();
+                    ours.advance();
+                }
             }
         }
+
         if walk.result.differences.is_empty() && cleaning.is_compacted {
             // After a promotion the copy has records of its own where the source has only markers.
             let is_copied =
                 |our: &AnyBatch<'_>| cleaning.is_mirrored && our.last_offset() < offsets.end;
             while let Some(our) = ours.peek().await?.filter(is_copied) {
                 walk.leftovers
-                    .take(&our, Shared::Nothing)
+                    .take(&our, InSource::Nothing)
                     .context("a compared batch is damaged")?;
                 ours.advance();
             }
             walk.result.differences.extend(walk.leftovers.verdict());
-            let is_stale = !walk.result.differences.is_empty();
-            walk.result
-                .stale_topics
-                .extend(is_stale.then(|| source.place.name.topic.to_string()));
+            if !walk.result.differences.is_empty() {
+                walk.result
+                    .stale_topics
+                    .insert(source.view.name.topic.to_string());
+            }
         }
         Ok((walk.result, copied.end))
     }
@@ -306,7 +323,7 @@ impl Mirror {
     async fn compare_groups(
         &self,
         surveys: &Surveys,
-        sources: &[Place],
+        sources: &[PartitionView],
         ends: &BTreeMap<TopicPartition, i64>,
         comparison: &mut Comparison,
     ) -> Result<(), Error> {
@@ -316,12 +333,14 @@ impl Mirror {
             .into_iter()
             .map(|group| (group.name, group.offsets))
             .collect();
+
         let groups = self.source.groups(&surveys.source.brokers, false).await?;
         let known: BTreeSet<_> = groups.iter().map(|group| &group.name).collect();
         let own = copies.iter().filter(|(name, offsets)| {
             !known.contains(name) && offsets.keys().any(|partition| ends.contains_key(partition))
         });
         comparison.own_groups = own.map(|(name, _)| name.clone()).collect();
+
         for mut group in groups {
             group.offsets.retain(|name, _| ends.contains_key(name));
             if group.offsets.is_empty() || !self.flow.groups.allows(&group.name) {
@@ -334,7 +353,7 @@ impl Mirror {
                 match copies
                     .get(&group.name)
                     .and_then(|offsets| offsets.get(name))
-                    .map(|it| it.offset)
+                    .map(|stored| stored.offset)
                 {
                     Some(copied) if copied > committed.offset => {
                         comparison.advanced_groups.push(group.name.clone())
@@ -344,7 +363,7 @@ impl Mirror {
                         "group {} is at {} of {name}, and in the target at {}",
                         group.name,
                         committed.offset,
-                        copied.map_or_else(|| "none".to_owned(), |it| it.to_string())
+                        copied.map_or_else(|| "none".to_owned(), |offset| offset.to_string())
                     )),
                 }
             }
@@ -389,16 +408,16 @@ enum Next {
 
 impl Walk {
     fn new(cleaning: Cleaning, copy_start: i64) -> Self {
-        let (open, leftovers, result) = Default::default();
         Self {
             cleaning,
             copy_start,
-            open,
-            leftovers,
-            result,
+            open: BTreeSet::new(),
+            leftovers: Leftovers::default(),
+            result: Comparison::default(),
         }
     }
 
+    /// Compares the source's next batch with the copy's, and returns which side advances.
     fn step(
         &mut self,
         their: &AnyBatch<'_>,
@@ -409,14 +428,17 @@ impl Walk {
         } else {
             None
         };
-        let marker = header.filter(|it| it.attributes.is_control());
-        if records(their) == 0 && !marker.is_some_and(|it| self.open.contains(&it.producer_id)) {
+        let marker = header.filter(|header| header.attributes.is_control());
+        if records(their) == 0
+            && !marker.is_some_and(|marker| self.open.contains(&marker.producer_id))
+        {
             return Ok(Next::Source);
         }
+
         let offset = their.last_offset();
         if let Some(our) = our.filter(|our| our.last_offset() < offset) {
             if self.cleaning.is_compacted {
-                self.leftovers.take(our, Shared::Nothing)?;
+                self.leftovers.take(our, InSource::Nothing)?;
             } else if records(our) > 0 {
                 self.result.differences.push(format!(
                     "only the copy has a batch that ends at offset {}",
@@ -425,22 +447,24 @@ impl Walk {
             }
             return Ok(Next::Copy);
         }
-        if let Some(header) = header.filter(|it| it.attributes.is_transactional()) {
+
+        if let Some(header) = header.filter(|header| header.attributes.is_transactional()) {
             if marker.is_some() {
-                self.open.remove(&header.producer_id)
+                self.open.remove(&header.producer_id);
             } else {
-                self.open.insert(header.producer_id)
-            };
+                self.open.insert(header.producer_id);
+            }
         }
+
         let difference = match our.filter(|our| our.last_offset() == offset) {
             Some(our) if our.bytes().get(STAMP_BYTES..) == their.bytes().get(STAMP_BYTES..) => {
-                self.leftovers.take(our, Shared::All)?;
+                self.leftovers.take(our, InSource::All)?;
                 self.result.records += records(their);
                 self.result.bytes += their.bytes().len() as u64;
                 return Ok(Next::Both);
             }
             Some(our) if self.cleaning.is_compacted && are_same(our, their)? != Some(false) => {
-                self.leftovers.take(our, Shared::Those(their))?;
+                self.leftovers.take(our, InSource::Those(their))?;
                 self.result.cleaned_batches += 1;
                 return Ok(Next::Both);
             }

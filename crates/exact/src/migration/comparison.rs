@@ -14,7 +14,7 @@ use crate::Comparison;
 const LOOKS: u32 = 4;
 const LOOK: Duration = Duration::from_millis(500);
 
-/// How far a comparison is.
+/// The progress of a comparison.
 #[derive(Debug, Clone, Copy)]
 pub enum Comparing {
     /// It reads the records.
@@ -36,7 +36,7 @@ pub struct Verdict {
     pub new: Inventory,
     /// What was compared of records and groups.
     pub records: Comparison,
-    /// A sentence for each thing that the new cluster lacks or has otherwise, be it records or definitions.
+    /// A sentence for each record or definition that is missing or different in the new cluster.
     pub differences: Vec<String>,
     /// The ACLs that only the new cluster has. A right that was revoked in the old one during the move is among them.
     pub own_acls: Vec<String>,

@@ -29,7 +29,7 @@ pub struct Copying<'m> {
     continues: bool,
 }
 
-/// How far the copies are.
+/// The progress of the copies.
 #[derive(Debug)]
 pub enum Progress<'a> {
     /// These problems have lasted for a while. They come again only when they change.
@@ -52,7 +52,7 @@ pub enum Progress<'a> {
 pub enum End {
     /// A switch has finished the move.
     Finished,
-    /// The caller has had enough.
+    /// The caller's callback has stopped it.
     Left,
 }
 
@@ -147,7 +147,7 @@ impl Copying<'_> {
         }
     }
 
-    /// Returns whether there were any.
+    /// Copies again the topics whose copies have missed deletions. Returns whether there were any.
     async fn renew_stale_copies(&self) -> Result<bool, Error> {
         let stale = self.both.mirror.stale_topics().await?;
         if stale.is_empty() {

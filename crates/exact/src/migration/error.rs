@@ -39,7 +39,7 @@ pub enum Error {
     /// These groups have members in the old cluster.
     #[error("these groups have members: {}", .0.join(", "))]
     ActiveGroups(Vec<String>),
-    /// The two sides differ in so many things.
+    /// The two sides have this many differences.
     #[error("the comparison found {0} difference{plural}", plural = if *.0 == 1 { "" } else { "s" })]
     Differences(usize),
     /// The switch has stopped on its way, and the old cluster may be fenced. It can be continued.

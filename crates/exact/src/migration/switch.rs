@@ -1,8 +1,8 @@
 //! The end of a move: the switch to the new cluster.
 //!
 //! The comparison comes between the fence and the promotion. Neither side changes then, and a difference can still be
-//! answered with [`Move::cancel`]. The caller has a say after each step: [`Switch::prepare`], [`Switch::compare`] and
-//! [`Compared::finish`].
+//! answered with [`Move::cancel`]. The caller can stop after each step: [`Switch::prepare`],
+//! [`Switch::compare`] and [`Compared::finish`].
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub struct SwitchOptions {
     pub ignores_members: bool,
     /// How long each step is tried, such as the wait for open transactions.
     pub timeout: Duration,
-    /// Compares only so many of the last offsets of each partition.
+    /// Compares only this many of the last offsets of each partition.
     pub last: Option<i64>,
 }
 
@@ -114,7 +114,8 @@ impl<'m> Switch<'m> {
                 self.promote().await?;
                 both.complete_and_compare(last, tell).await?
             }
-            // What the new cluster lacks may have been deleted there on purpose, so nothing is copied.
+            // Anything that the new cluster lacks may have been deleted there on purpose, so
+            // nothing is copied.
             Stage::Finished => both.compare(last, tell).await?,
         };
         Ok(Compared {
