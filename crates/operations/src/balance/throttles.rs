@@ -96,7 +96,7 @@ pub(super) async fn clear(admin: &Admin, steps: &[Step]) -> Result<(), Error> {
         let present = lists(admin, wanted.keys().cloned().collect()).await?;
         let is_shown = present.iter().all(|(topic, [_, followers])| {
             let [_, wanted_followers] = &wanted[topic];
-            parted(followers).1 == Some(wanted_followers)
+            parted(followers).1 == Some(wanted_followers.as_slice())
         });
         let has_rates = rates(admin)
             .await?

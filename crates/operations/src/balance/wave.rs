@@ -456,9 +456,9 @@ impl<'w> Wave<'w> {
                 .elect_leaders(ElectionType::Preferred, Some(&arrived))
                 .await?;
             // A leader that is not available now is elected by a later plan.
-            outcomes.retain(
-|(_, outcome)| matches!(outcome, Err(refusal) if refusal.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
-            );
+            let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+            outcomes
+                .retain(|(_, outcome)| matches!(outcome, Err(refusal) if refusal.code == denied));
             all(outcomes, ToString::to_string)?;
         }
         Ok(arrived.len())
