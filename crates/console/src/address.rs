@@ -27,8 +27,8 @@ pub(crate) fn path(segments: &[&str]) -> String {
 }
 
 pub(crate) fn segments(path: &str) -> Vec<String> {
-    let decode = |it: &str| {
-        percent_decode_str(it.strip_prefix('~').unwrap_or(it))
+    let decode = |segment: &str| {
+        percent_decode_str(segment.strip_prefix('~').unwrap_or(segment))
             .decode_utf8_lossy()
             .into_owned()
     };
@@ -154,6 +154,7 @@ impl Fields {
         let all = kept
             .chain(changes.iter().copied())
             .filter(|(_, value)| !value.is_empty());
+
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(all)
             .finish();

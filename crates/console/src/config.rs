@@ -84,7 +84,7 @@ pub struct OpenId {
     pub session_secret: Option<String>,
 }
 
-/// Which of a provider's tokens the brokers get.
+/// The token of a provider that the brokers get.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BrokerToken {
@@ -209,6 +209,7 @@ impl OpenId {
                 return Err(ServerError::OpenId(reason.to_owned()));
             }
         };
+
         settings.client_secret = own("client.secret");
         settings.scope = own("scope").unwrap_or(settings.scope);
         settings.name_claim = own("name.claim").unwrap_or(settings.name_claim);
@@ -222,6 +223,7 @@ impl OpenId {
             .collect()
         });
         settings.session_secret = own("session.secret");
+
         settings.token = match own("token").as_deref() {
             None | Some("auto") => BrokerToken::Auto,
             Some("access") => BrokerToken::Access,

@@ -44,7 +44,7 @@ struct KnownFeeds {
 }
 
 impl Connect {
-    /// `None` if the address is no HTTP URL.
+    /// `None` if the address is not an HTTP URL.
     pub(crate) fn new(url: &str) -> Option<Self> {
         let url = Url::parse(url)
             .ok()
@@ -62,9 +62,9 @@ impl Connect {
     pub(crate) fn with_authorization(&self, header: Option<String>) -> Self {
         let header = header.filter(|_| self.url.username().is_empty());
         let mut caller = header.and_then(|header| HeaderValue::try_from(header).ok());
-        caller
-            .iter_mut()
-            .for_each(|header| header.set_sensitive(true));
+        if let Some(header) = &mut caller {
+            header.set_sensitive(true);
+        }
         Self {
             caller,
             ..self.clone()
@@ -96,7 +96,7 @@ impl Connect {
         .await
     }
 
-    /// Returns whether the worker checks the rights of the visitor herself.
+    /// Returns whether the worker checks the visitor's own rights.
     pub(crate) async fn decides(&self) -> Result<bool> {
         Ok(self.caller.is_some() && self.checks_rights().await?)
     }
@@ -124,6 +124,7 @@ impl Connect {
         let Ok(Ok((sinks, are_complete))) = answer else {
             return known.are_complete.then(|| known.all.clone());
         };
+
         for config in &sinks {
             let target = text(&config[DEAD_LETTERS]).trim();
             let topics = named_topics(config, "topics");
@@ -141,6 +142,7 @@ impl Connect {
                     .extend(sources);
             }
         }
+
         known.are_complete = are_complete;
         // A part is enough only if the worker has chosen it for this visitor.
         (are_complete || self.caller.is_some()).then(|| known.all.clone())
@@ -154,13 +156,14 @@ impl Connect {
                 .await?;
             return Ok((items(&answer["sinks"]).to_vec(), answer["complete"] == true));
         }
+
         match self
             .call(Method::GET, &["connectors"], Some("expand=info"))
             .await?
         {
             Value::Object(all) => Ok((
                 all.values()
-                    .map(|it| it["info"]["config"].clone())
+                    .map(|connector| connector["info"]["config"].clone())
                     .collect(),
                 true,
             )),
@@ -191,6 +194,7 @@ impl Connect {
                 "Connect's REST API has no address for this name.",
             ));
         }
+
         let mut url = self.url.clone();
         url.path_segments_mut()
             .expect("HTTP URLs have a path")
@@ -205,14 +209,16 @@ impl Connect {
 
     async fn answer(&self, request: reqwest::RequestBuilder) -> Result<Value> {
         let silent = |_| self.failure("does not answer");
+        // The visitor's login is sent only after the worker has asked for one.
         let again = self
             .caller
             .as_ref()
-            .and_then(|it| Some(request.try_clone()?.header(AUTHORIZATION, it)));
+            .and_then(|caller| Some(request.try_clone()?.header(AUTHORIZATION, caller)));
         let mut response = request.send().await.map_err(silent)?;
         if let Some(again) = again.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
             response = again.send().await.map_err(silent)?;
         }
+
         if response.status() == StatusCode::UNAUTHORIZED {
             let whose = if self.caller.is_some() {
                 "your login"
@@ -226,6 +232,7 @@ impl Connect {
                 "Connect does not accept {whose}.{advice}"
             )));
         }
+
         let mut body = Vec::new();
         while let Some(chunk) = response
             .chunk()
@@ -237,6 +244,7 @@ impl Connect {
                 return Err(self.failure("sends too large an answer"));
             }
         }
+
         let status = response.status();
         match serde_json::from_slice::<Value>(if body.is_empty() { b"null" } else { &body }) {
             Ok(json) if status.is_success() => Ok(json),
@@ -284,7 +292,7 @@ fn secrets(config: &Value, definitions: &Value) -> Secrets {
     Secrets::of(&settings.collect(), |name| {
         items(definitions)
             .iter()
-            .any(|it| it["name"] == name && it["type"] == "PASSWORD")
+            .any(|definition| definition["name"] == name && definition["type"] == "PASSWORD")
     })
 }
 
@@ -293,7 +301,7 @@ pub(crate) fn named_topics(config: &Value, setting: &str) -> Vec<String> {
     text(&config[setting])
         .split(',')
         .map(str::trim)
-        .filter(|it| !it.is_empty())
+        .filter(|topic| !topic.is_empty())
         .map(str::to_owned)
         .collect()
 }

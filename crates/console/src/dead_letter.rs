@@ -108,6 +108,7 @@ pub(crate) fn origin<'r>(record: &Record<'r>) -> Option<Origin<'r>> {
             values.last()
         }
     };
+
     Some(Origin {
         topic: str::from_utf8(value("topic")?).ok()?,
         partition: value("partition")
@@ -171,7 +172,7 @@ fn added_starts() -> impl Iterator<Item = &'static str> {
         .copied()
 }
 
-/// Spring writes numbers as bytes, the others as text.
+/// Parses a number. Spring writes numbers as bytes, and the others as text.
 fn integer(bytes: &[u8]) -> Option<i64> {
     let written = str::from_utf8(bytes)
         .ok()

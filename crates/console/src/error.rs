@@ -28,7 +28,7 @@ pub enum ServerError {
         "the console's public URL must look like https://host/path, with letters, digits and -_.~ in the path"
     )]
     PublicUrl,
-    /// A cluster's name is taken or cannot stand in an address.
+    /// A cluster's name is taken, or cannot be part of an address.
     #[error(
         "the console cannot name a cluster {0:?}: give each its own name of letters, digits, - and _"
     )]

@@ -137,7 +137,7 @@ pub(crate) const REGISTRY_CALLS_MAX: usize = 8;
 pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
 pub(crate) const TAILS_MAX: usize = 64;
 pub(crate) const TAILS_OF_USER_MAX: usize = 8;
-/// A live tail sends at most one page of records in this time, and reads at most so many bytes.
+/// A live tail sends at most one page of records in this time, and reads at most this many bytes.
 pub(crate) const TAIL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const TAIL_BYTES_MAX: usize = 8 << 20;
 
@@ -152,7 +152,8 @@ pub(crate) const DECODED_MEMORY_MAX: usize = 32 << 20;
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 /// Headers on a record's page.
 pub(crate) const HEADERS_MAX: usize = 10_000;
-/// Binary values can look as if they named a schema. A page gives the registry up after so many unknown ids.
+/// Binary values can look as if they named a schema. A page stops asking the registry after this
+/// many unknown ids.
 pub(crate) const UNKNOWN_SCHEMAS_MAX: usize = 32;
 pub(crate) const DIAGRAM_NODES_MAX: usize = 300;
 
@@ -164,12 +165,13 @@ pub(crate) const BULK_LETTERS_MAX: usize = 500;
 pub(crate) const BULK_TIME: Duration = Duration::from_secs(15);
 /// Dead letters of which the console remembers that they were sent back.
 pub(crate) const RECEIPTS_MAX: usize = 50_000;
-/// A page looks for the copies of its dead letters in so many topics and newest records, and for so long.
+/// The topics, the newest records and the time within which a page looks for the copies of its dead
+/// letters.
 pub(crate) const COPY_SEARCH_TOPICS_MAX: usize = 16;
 pub(crate) const COPY_SEARCH_RECORDS_MAX: i64 = 100_000;
 pub(crate) const COPY_SEARCH_TIME: Duration = Duration::from_secs(1);
 
-/// The hour before a user's first sample has so many points. Each costs a ListOffsets call about at most so many
-/// partitions.
+/// The points of the hour before a user's first sample. Each costs a ListOffsets call about at most
+/// `PAST_PARTITIONS_MAX` partitions.
 pub(crate) const PAST_STEPS: usize = 30;
 pub(crate) const PAST_PARTITIONS_MAX: usize = 2000;

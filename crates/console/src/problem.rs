@@ -162,9 +162,9 @@ impl Problem {
 /// Returns the outcome of a call about one item.
 pub(crate) fn only<K, T>(outcomes: Outcomes<K, T>) -> Result<T> {
     let first = outcomes.into_iter().next();
-    Ok(first
-        .ok_or_else(|| Problem::unavailable("The cluster's answer is empty."))?
-        .1?)
+    let (_, outcome) =
+        first.ok_or_else(|| Problem::unavailable("The cluster's answer is empty."))?;
+    Ok(outcome?)
 }
 
 impl From<Refusal> for Problem {

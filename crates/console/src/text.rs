@@ -11,11 +11,9 @@ const LIST_ITEMS_MAX: usize = 12;
 pub(crate) fn count(number: impl Display) -> String {
     let mut text = number.to_string();
     let first = usize::from(text.starts_with('-')) + 1;
-    (first..text.len())
-        .rev()
-        .skip(2)
-        .step_by(3)
-        .for_each(|at| text.insert(at, ','));
+    for at in (first..text.len()).rev().skip(2).step_by(3) {
+        text.insert(at, ',');
+    }
     text
 }
 
@@ -48,7 +46,8 @@ fn scaled(number: f64, units: [&str; 6]) -> String {
     let mut number = number.abs();
     let mut step = 0;
     while number >= 999.5 && step + 1 < units.len() {
-        (number, step) = (number / 1000.0, step + 1);
+        number /= 1000.0;
+        step += 1;
     }
     let digits = format!("{number:.*}", usize::from(number < 99.95));
     format!("{}{}", digits.trim_end_matches(".0"), units[step])
@@ -128,10 +127,14 @@ pub(crate) fn without_controls(html: &str) -> String {
     let mut is_text_area = false;
     for (at, c) in html.char_indices() {
         match c {
-            '<' => (is_tag, is_text_area) = (true, html[at..].starts_with("<textarea")),
+            '<' => {
+                is_tag = true;
+                is_text_area = html[at..].starts_with("<textarea");
+            }
             '>' => is_tag = false,
             _ => {}
         }
+
         let reorders = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         if (reorders || c.is_control()) && !matches!(c, '\n' | '\t') && !is_tag && !is_text_area {
             out.extend(c.escape_default());

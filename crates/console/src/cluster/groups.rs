@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use crate::limits::{AGES_OF_GROUP_MAX, AGES_OF_SAMPLE_MAX};
 use crate::problem::Result;
 
-/// Consumers that assign their partitions themselves are no members, and commit every 5 s by default.
+/// Consumers that assign their partitions themselves are not members, and commit every 5 s by
+/// default.
 const DESERTED_AFTER: Duration = Duration::from_secs(15);
 const STUCK_AFTER: Duration = Duration::from_secs(60);
 /// The default of `max.poll.interval.ms`.
@@ -64,9 +65,13 @@ impl GroupSample {
             rates: BTreeMap::new(),
             marks: BTreeMap::new(),
             seen: now,
-            unsettled_since: (!is_settled)
-                .then(|| before.and_then(|it| it.unsettled_since).unwrap_or(now)),
+            unsettled_since: (!is_settled).then(|| {
+                before
+                    .and_then(|earlier| earlier.unsettled_since)
+                    .unwrap_or(now)
+            }),
         };
+
         for position in positions {
             let Some(lag) = position.lag else { continue };
             let name = position.partition.clone();
@@ -77,7 +82,10 @@ impl GroupSample {
                 oldest_ms: None,
                 position,
             };
-            if let Some((before, old)) = before.and_then(|it| Some((it, it.marks.get(&name)?))) {
+
+            if let Some((before, old)) =
+                before.and_then(|earlier| Some((earlier, earlier.marks.get(&name)?)))
+            {
                 let read = mark
                     .position
                     .offset
@@ -87,10 +95,12 @@ impl GroupSample {
                     read.max(0) as f64 / (now - before.seen).as_secs_f64();
                 // The time in which there was nothing to read does not count.
                 if read == 0 && (old.is_lagging() || group.state == "Empty") {
-                    (mark.still_since, mark.end_then, mark.oldest_ms) =
-                        (old.still_since, old.end_then, old.oldest_ms);
+                    mark.still_since = old.still_since;
+                    mark.end_then = old.end_then;
+                    mark.oldest_ms = old.oldest_ms;
                 }
             }
+
             sample.marks.insert(name, mark);
         }
         sample
@@ -101,8 +111,8 @@ impl GroupSample {
         let ages = || {
             self.marks
                 .values()
-                .filter(|it| it.is_lagging())
-                .map(|it| it.position.behind_ms)
+                .filter(|mark| mark.is_lagging())
+                .map(|mark| mark.position.behind_ms)
         };
         match ages().max() {
             None => (!self.marks.is_empty()).then_some((0, true)),
@@ -110,7 +120,7 @@ impl GroupSample {
         }
     }
 
-    /// Returns the partitions that have a lag, each with it.
+    /// Returns the partitions that have a lag, each with its lag.
     pub(super) fn lagging(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
         self.marks
             .iter()
@@ -129,10 +139,11 @@ impl GroupSample {
                 .behind_ms
                 .map_or(is_falling(mark), |ms| ms >= STUCK_BEHIND_MS)
         };
+
         let marks = || self.marks.values();
         if self.state == "Empty" {
             let is_deserted =
-                marks().all(|it| is_still(it, DESERTED_AFTER)) && marks().any(is_falling);
+                marks().all(|mark| is_still(mark, DESERTED_AFTER)) && marks().any(is_falling);
             is_deserted.then_some(GroupFault::Deserted)
         } else if self
             .unsettled_since
@@ -141,7 +152,7 @@ impl GroupSample {
             Some(GroupFault::Rebalancing)
         } else {
             marks()
-                .any(|it| it.is_lagging() && is_still(it, STUCK_AFTER) && is_old(it))
+                .any(|mark| mark.is_lagging() && is_still(mark, STUCK_AFTER) && is_old(mark))
                 .then_some(GroupFault::Stuck)
         }
     }
@@ -177,6 +188,7 @@ pub(super) async fn measure_ages(
     if wanted.is_empty() {
         return Ok(());
     }
+
     // A fetch without the right would put a denial into the brokers' audit log with every sample.
     let topics: Vec<_> = wanted
         .iter()
@@ -191,6 +203,7 @@ pub(super) async fn measure_ages(
             .next()
             .is_some_and(|rights| rights.contains(&AclOperation::Read))
     });
+
     let mut positions: Vec<_> = wanted.iter().map(|mark| mark.position.clone()).collect();
     lag::with_times(admin, &mut positions, now_ms).await?;
     for (mark, position) in wanted.into_iter().zip(positions) {

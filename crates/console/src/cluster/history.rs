@@ -68,11 +68,12 @@ impl History {
                     sample
                         .topics
                         .values()
-                        .filter_map(|it| it.bytes_per_second)
+                        .filter_map(|topic| topic.bytes_per_second)
                         .sum(),
                 );
             }
         }
+
         let shown = self.shown();
         rates.sort_by_cached_key(|(name, rate)| {
             (!shown.contains(*name), Reverse(rate.ceil() as u64), *name)
@@ -91,16 +92,15 @@ impl History {
             let delays = sample
                 .groups
                 .iter()
-                .filter_map(|(id, it)| Some((&**id, it.behind()?.0 as f64)));
+                .filter_map(|(id, group)| Some((&**id, group.behind()?.0 as f64)));
             extend(&mut self.delays, &Vec::from_iter(delays), now_ms);
         }
+
         for (id, rates) in &sample.nodes.traffic {
-            self.brokers
-                .entry(*id)
-                .or_default()
-                .iter_mut()
-                .zip(rates)
-                .for_each(|(it, rate)| it.push(now_ms, *rate));
+            let of_broker = self.brokers.entry(*id).or_default();
+            for (series, rate) in of_broker.iter_mut().zip(rates) {
+                series.push(now_ms, *rate);
+            }
         }
     }
 
@@ -111,7 +111,8 @@ impl History {
     }
 }
 
-/// Series without a new value stay while there is room, so that an outage does not erase them.
+/// Adds a point to each named series. Series without a new value stay while there is room, so that
+/// an outage does not erase them.
 fn extend(all: &mut HashMap<String, Series>, values: &[(&str, f64)], now_ms: i64) {
     for (name, value) in values {
         all.entry((*name).to_owned())
@@ -135,7 +136,8 @@ impl Series {
                 .first()
                 .is_none_or(|(first_ms, _)| time_ms < first_ms)
         });
-        (self.past, self.past_note) = (past, note);
+        self.past = past;
+        self.past_note = note;
     }
 
     /// A full series merges its two closest points. The newest point always stays as it was measured.
@@ -146,16 +148,19 @@ impl Series {
         self.past.retain(is_kept);
         let points = &mut self.points;
         points.retain(is_kept);
+
         if points.len() >= SERIES_POINTS_MAX {
             let at = (2..points.len())
                 .min_by_key(|at| points[*at].0 - points[at - 2].0)
                 .expect("it is full");
             let [(start_ms, _), (middle_ms, first), (end_ms, second)] =
                 [points[at - 2], points[at - 1], points[at]];
+            // The merged value is the mean of the two, weighted by the time that each covers.
             points[at].1 = second
                 + (first - second) * (middle_ms - start_ms) as f64 / (end_ms - start_ms) as f64;
             points.remove(at - 1);
         }
+
         points.push((now_ms, value));
     }
 }

@@ -100,6 +100,7 @@ impl User {
             .unwrap_or_else(|| Arc::new(View::new(&self.client)));
         *known = Arc::downgrade(&view);
         *view.visited.lock() = Instant::now();
+
         if task.try_join_next().is_some() || task.is_empty() {
             task.spawn(view.clone().keep_sampling(*expires));
         }
@@ -117,6 +118,7 @@ impl User {
                 ..Sampler::default()
             },
         );
+
         if let Some(old) = old.view.upgrade() {
             let view = Arc::new(View {
                 history: old.history.clone(),
@@ -165,6 +167,7 @@ impl View {
         {
             return Ok(topics.clone());
         }
+
         let topics: Topics = self.bulk.list_topics(true).await?.into();
         let life = topic_list_life(topics.iter().map(|topic| topic.partitions.len()).sum());
         *cached = Some((topics.clone(), Instant::now() + life));
@@ -200,6 +203,7 @@ impl View {
                 sleep(HISTORY / 60).await;
                 continue;
             }
+
             let before = self.latest.borrow().clone();
             let sample = Sample::take(&self, &before).await;
             let pause = sample.as_ref().unwrap_or(&before).pause();
@@ -210,7 +214,8 @@ impl View {
             drop(before);
             let sample = Arc::new(sample.unwrap_or_default());
             self.latest.send_replace(sample.clone());
-            // Pages wait for the sample, and need not wait for this too.
+
+            // Pages wait for the sample, so it is published before the past is filled in.
             if sample.exists()
                 && !matches!(
                     timeout(CALL_TIMEOUT, past::fill(&self, &sample)).await,
@@ -219,6 +224,7 @@ impl View {
             {
                 tracing::debug!("the console's charts lack the time before their first sample");
             }
+
             sleep(pause).await;
             let _ = timeout(pause * (UNWATCHED_PAUSE_FACTOR - 1), self.wanted.notified()).await;
         }

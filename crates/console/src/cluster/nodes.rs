@@ -11,12 +11,21 @@ use crate::problem::Result;
 pub(crate) struct Nodes {
     pub(crate) conditions: Answers<Condition>,
     pub(crate) counters: Answers<Counters<ClientTraffic>>,
-    /// Each broker's time, its start, and its bytes of records in and out.
-    totals: BTreeMap<i32, (i64, i64, [u64; 2])>,
+    /// The counters of each broker, from which the next sample takes its rates.
+    totals: BTreeMap<i32, Totals>,
     /// Bytes of records in and out per second, by broker.
     pub(crate) traffic: BTreeMap<i32, [f64; 2]>,
     /// By user and client id, over all brokers.
     pub(crate) clients: BTreeMap<(String, String), Client>,
+}
+
+/// A broker's counters at one moment.
+struct Totals {
+    at_ms: i64,
+    /// The broker's start.
+    since_ms: i64,
+    /// Bytes of records in and out.
+    bytes: [u64; 2],
 }
 
 #[derive(Default)]
@@ -37,29 +46,37 @@ impl Nodes {
             conditions,
             ..Self::default()
         };
+
         for (id, now) in topics
             .iter()
             .filter_map(|(id, answer)| Some((*id, answer.known()?)))
         {
-            let bytes = now.rows.iter().fold([0; 2], |[into, out], it| {
-                [into + it.bytes_in, out + it.bytes_out]
+            let bytes = now.rows.iter().fold([0; 2], |[into, out], row| {
+                [into + row.bytes_in, out + row.bytes_out]
             });
-            nodes.totals.insert(id, (now.at_ms, now.since_ms, bytes));
-            if let Some((at_ms, _, old)) = before
-                .totals
-                .get(&id)
-                .filter(|it| it.1 == now.since_ms && it.0 < now.at_ms)
+            let totals = Totals {
+                at_ms: now.at_ms,
+                since_ms: now.since_ms,
+                bytes,
+            };
+            nodes.totals.insert(id, totals);
+
+            // A restart resets the counters, so it gives no rate.
+            if let Some(then) = before.totals.get(&id)
+                && then.since_ms == now.since_ms
+                && then.at_ms < now.at_ms
             {
                 nodes
                     .traffic
-                    .insert(id, rates(bytes, *old, now.at_ms - at_ms));
+                    .insert(id, rates(bytes, then.bytes, now.at_ms - then.at_ms));
             }
         }
+
         for (id, now) in counters
             .iter()
             .filter_map(|(id, answer)| Some((id, answer.known()?)))
         {
-            let then = before.counters.get(id).and_then(|it| it.known());
+            let then = before.counters.get(id).and_then(|answer| answer.known());
             nodes.add_clients(
                 now,
                 then.filter(|then| then.since_ms == now.since_ms && then.at_ms < now.at_ms),
@@ -74,12 +91,13 @@ impl Nodes {
         now: &Counters<ClientTraffic>,
         then: Option<&Counters<ClientTraffic>>,
     ) {
-        let figures = |it: &ClientTraffic| [it.bytes_in, it.bytes_out, it.requests];
+        let figures = |row: &ClientTraffic| [row.bytes_in, row.bytes_out, row.requests];
         let old: HashMap<_, _> = then
             .iter()
-            .flat_map(|it| &it.rows)
-            .map(|it| ((&it.user, &it.client_id), it))
+            .flat_map(|counters| &counters.rows)
+            .map(|row| ((&row.user, &row.client_id), row))
             .collect();
+
         for row in &now.rows {
             let client = self
                 .clients
@@ -90,12 +108,10 @@ impl Nodes {
                 .extend(row.topics_written.iter().cloned());
             if let Some((then, old)) = then.zip(old.get(&(&row.user, &row.client_id))) {
                 let own = rates(figures(row), figures(old), now.at_ms - then.at_ms);
-                client
-                    .rates
-                    .get_or_insert_default()
-                    .iter_mut()
-                    .zip(own)
-                    .for_each(|(sum, own)| *sum += own);
+                let sums = client.rates.get_or_insert_default();
+                for (sum, rate) in sums.iter_mut().zip(own) {
+                    *sum += rate;
+                }
             }
         }
     }

@@ -18,7 +18,7 @@ pub(crate) fn led_partitions(topic: &Topic) -> impl Iterator<Item = TopicPartiti
     })
 }
 
-/// Looks offsets up for display, and leaves out the partitions that give none.
+/// Looks up offsets for display, and leaves out the partitions that give none.
 pub(crate) async fn list_offsets(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -36,7 +36,7 @@ pub(crate) async fn list_offsets(
         offsets.extend(
             listed
                 .into_iter()
-                .filter_map(|(partition, it)| Some((partition, it.ok()?.offset?))),
+                .filter_map(|(partition, outcome)| Some((partition, outcome.ok()?.offset?))),
         );
     }
     Ok(offsets)

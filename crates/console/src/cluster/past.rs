@@ -1,8 +1,8 @@
 //! The hour before a user's first sample, worked out from the timestamps of the records.
 //!
-//! The console has no login of its own, so it cannot sample for a user who is not there. But ListOffsets tells
-//! where each log ended at an earlier time, and it does so with the user's own rights. That gives the rates of
-//! topics, and of a group's lag the part that is still unread.
+//! The console has no login of its own, so it cannot sample for a user who is absent. But
+//! ListOffsets tells where each log ended at an earlier time, and it does so with the user's own
+//! rights. That gives the rates of topics, and the part of a group's lag that is still unread.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -48,6 +48,7 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
     if plan.topics.is_empty() && plan.groups.is_empty() {
         return Ok(());
     }
+
     let later = Later::look_up(&view.bulk, sample, &plan.partitions).await?;
     let mut history = view.history.lock();
     for (name, partitions) in &plan.topics {
@@ -62,6 +63,7 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
             .records
             .set_past(later.rates(&Vec::from_iter(plan.partitions)), OF_STORED);
     }
+
     let lagging: Vec<_> = plan
         .groups
         .iter()
@@ -94,6 +96,7 @@ impl<'s> Plan<'s> {
             |name: &str| sample.partition_count <= PAST_PARTITIONS_MAX || shown.contains(name);
         asked.topics.retain(|name| sample.topics.contains_key(name));
         asked.groups.retain(|id| sample.groups.contains_key(id));
+
         for (name, topic) in sample.topics.iter().filter(|(name, _)| is_wanted(name)) {
             if asked.topics.contains(name) {
                 continue;
@@ -108,6 +111,7 @@ impl<'s> Plan<'s> {
                 plan.topics.push((name, partitions));
             }
         }
+
         for (id, group) in sample.groups.iter().filter(|(id, _)| is_wanted(id)) {
             let partitions = || Vec::from_iter(group.lagging().map(|(name, _)| name.clone()));
             if !asked.groups.contains(id) && plan.admits(sample, &partitions()) {
@@ -145,6 +149,7 @@ impl Later {
         let times_ms: Vec<_> = (0..=PAST_STEPS as i64)
             .map(|step| first_ms + step * STEP_MS)
             .collect();
+
         let mut records = BTreeMap::<_, Vec<i64>>::new();
         let mut active: Vec<_> = partitions.iter().cloned().collect();
         for (step, time_ms) in times_ms[..PAST_STEPS].iter().enumerate() {

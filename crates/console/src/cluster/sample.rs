@@ -65,10 +65,13 @@ impl Sample {
             .iter()
             .map(|topic| (topic.name.clone(), TopicSample::new(topic)))
             .collect();
-        // A lost leader costs its figures, but must not hide the state of the disks and of the quorum.
+
+        // A lost leader leaves its figures out, but must not hide the state of the disks and of the
+        // quorum.
         if let Err(problem) = sample.read_offsets(&view.bulk, &topics).await {
             tracing::debug!("the console's sample lacks offsets: {}", problem.text);
         }
+
         // Asking without the right would put a denial into the brokers' audit log with every sample.
         let rights = view.bulk.authorized_cluster_operations().await?;
         if rights.contains(&AclOperation::DescribeConfigs) {
@@ -82,6 +85,7 @@ impl Sample {
             sample.lacks_quorum = quorum.is_err_and(|problem| problem.status.is_server_error());
             sample.read_expectations(&view.bulk, &topics).await;
         }
+
         sample.read_lags(view, before).await;
         sample.derive_rates(before);
         sample.ended = Some(Instant::now());
@@ -171,8 +175,8 @@ impl Sample {
                 let mut bytes = 0;
                 for replica in std::mem::take(&mut dir.replicas) {
                     bytes += replica.size_bytes;
-                    self.update(&replica.partition, |it| {
-                        it.bytes = it.bytes.max(Some(replica.size_bytes))
+                    self.update(&replica.partition, |partition| {
+                        partition.bytes = partition.bytes.max(Some(replica.size_bytes))
                     });
                 }
                 self.log_dirs
@@ -206,6 +210,7 @@ impl Sample {
         let shown = view.history.lock().shown();
         groups.sort_by_cached_key(|group| (!shown.contains(&group.id), group.state == "Empty"));
         let mut sampled = Vec::new();
+
         for group in groups.into_iter().take(SAMPLED_NAMES_MAX) {
             let progress =
                 GroupOffsets::new(&view.bulk, &group.id, &group.protocol_type).progress();
@@ -214,6 +219,7 @@ impl Sample {
                 Err(problem) if problem.status.is_server_error() => break,
                 offsets => offsets.unwrap_or_default(),
             };
+
             let positions = offsets.into_iter().map(|(name, progress)| {
                 let PartitionSample { start, end, .. } = self.partition(&name);
                 Position::new(
@@ -231,7 +237,8 @@ impl Sample {
             );
             sampled.push((group.id, sample));
         }
-        // A leader that hangs costs the ages, and must not hold the sample up.
+
+        // A leader that hangs leaves the ages out, and must not delay the sample.
         if !matches!(
             tokio::time::timeout(CALL_TIMEOUT, measure_ages(&view.bulk, &mut sampled)).await,
             Ok(Ok(()))
@@ -245,6 +252,7 @@ impl Sample {
         let Some((now, then)) = self.began.zip(before.began) else {
             return;
         };
+
         let per_second = |growth: i64| growth as f64 / (now - then).as_secs_f64();
         for (name, topic) in &mut self.topics {
             let Some(before) = before
@@ -254,8 +262,12 @@ impl Sample {
             else {
                 continue;
             };
-            topic.records_per_second = topic.growth(before, |it| it.end).map(per_second);
-            topic.bytes_per_second = topic.growth(before, |it| it.bytes).map(per_second);
+            topic.records_per_second = topic
+                .growth(before, |partition| partition.end)
+                .map(per_second);
+            topic.bytes_per_second = topic
+                .growth(before, |partition| partition.bytes)
+                .map(per_second);
         }
     }
 }
@@ -279,14 +291,14 @@ impl TopicSample {
     pub(crate) fn records(&self) -> Option<i64> {
         self.partitions
             .iter()
-            .filter_map(|it| Some(it.end? - it.start?))
+            .filter_map(|partition| Some(partition.end? - partition.start?))
             .reduce(i64::saturating_add)
     }
 
     pub(crate) fn bytes(&self) -> Option<i64> {
         self.partitions
             .iter()
-            .filter_map(|it| it.bytes)
+            .filter_map(|partition| partition.bytes)
             .reduce(i64::saturating_add)
     }
 
@@ -299,7 +311,8 @@ impl TopicSample {
     }
 }
 
-/// Leaves out of a lag the records that were deleted before the group read them, since it never will.
+/// Returns a lag without the records that were deleted before the group read them, since it will
+/// never read them.
 pub(crate) fn stored_lag(lag: Option<i64>, start: Option<i64>, end: Option<i64>) -> Option<i64> {
     let stored = end
         .zip(start)

@@ -69,6 +69,7 @@ impl Slow {
                 .borrow()
                 .as_ref()
                 .is_none_or(|(_, due)| Instant::now() >= *due);
+
             while search.task.try_join_next().is_some() {}
             if is_due && search.task.is_empty() {
                 search
@@ -77,6 +78,7 @@ impl Slow {
             }
             (search.found.subscribe(), is_due)
         };
+
         if is_due {
             let _ = timeout(SLOW_PATIENCE, found.changed()).await;
         }
@@ -94,11 +96,13 @@ async fn run(
     let began = Instant::now();
     let late = |_| Err(Problem::unavailable("The cluster took too long to answer."));
     let fact = timeout(SLOW_TIME_MAX, find).await.unwrap_or_else(late);
+
     let pause = if fact.is_ok() {
         life.max(began.elapsed() * SLOW_PAUSE_FACTOR)
     } else {
         SLOW_PATIENCE * SLOW_PAUSE_FACTOR
     };
+
     if found.receiver_count() == 0 {
         news.notify_one();
     }

@@ -18,7 +18,7 @@ use crate::address::Fields;
 use crate::limits::{FORM_BYTES_MAX, LOGIN_FORM_BYTES_MAX, STEP_TIMEOUT};
 use crate::problem::{Problem, Result, no_such_page};
 use crate::view::{Page, alert, assets, layout};
-use crate::visit::place::Place;
+use crate::visit::place::PathPrefix;
 use crate::visit::{Console, Visit, audit};
 use crate::{address, pages};
 
@@ -34,6 +34,7 @@ pub(super) async fn answer(site: Arc<Site>, request: Request) -> Response {
             .named(login::cluster_of_state(&query))
             .unwrap_or(console);
     }
+
     let late = |_| {
         Err(Problem::unavailable(
             "The request took too long. A change may still take effect.",
@@ -48,38 +49,42 @@ pub(super) async fn answer(site: Arc<Site>, request: Request) -> Response {
         let body = html! { (alert(&problem)) a href="/" { "Go to the overview" } };
         (problem.status, layout::bare(problem.title(), body)).into_response()
     });
+
     // A login or a logout has set the cookies itself. Any other answer may have refreshed the tokens.
     if !response.headers().contains_key(SET_COOKIE) {
         let cookies = console.sessions.renewed_cookies(&request).await;
         response = (login::set_cookies(console, &request, cookies), response).into_response();
     }
+
     guard::add_headers(response.headers_mut());
-    if console.place.is_root() {
+    if console.path_prefix.is_root() {
         response
     } else {
-        relocate(&console.place, response).await
+        relocate(&console.path_prefix, response).await
     }
 }
 
-async fn relocate(place: &Place, response: Response) -> Response {
+/// Puts the console's base path before the addresses in a redirect and in a page.
+async fn relocate(path_prefix: &PathPrefix, response: Response) -> Response {
     let (mut head, mut body) = response.into_parts();
     let location = head
         .headers
         .get(LOCATION)
-        .and_then(|it| place.address(it.to_str().ok()?).parse().ok());
+        .and_then(|location| path_prefix.address(location.to_str().ok()?).parse().ok());
     if let Some(address) = location {
         head.headers.insert(LOCATION, address);
     }
+
     if head
         .headers
         .get(CONTENT_TYPE)
-        .is_some_and(|it| it.as_bytes().starts_with(b"text/html"))
+        .is_some_and(|content_type| content_type.as_bytes().starts_with(b"text/html"))
     {
         // A page is whole in memory, so this neither waits nor fails.
         let page = axum::body::to_bytes(body, usize::MAX)
             .await
             .unwrap_or_default();
-        body = place.markup(&String::from_utf8_lossy(&page)).into();
+        body = path_prefix.markup(&String::from_utf8_lossy(&page)).into();
     }
     Response::from_parts(head, body)
 }
@@ -96,6 +101,7 @@ async fn dispatch(
     if let Some(asset) = assets::find(path) {
         return Ok(asset);
     }
+
     let is_post = request.method == Method::POST;
     match path {
         "/login" if is_post => {
@@ -108,12 +114,14 @@ async fn dispatch(
         CALLBACK => return login::finish(console, request, query).await,
         _ => {}
     }
+
     let token = console.sessions.token(request).await?;
     let Some(user) = console.sessions.user(token, Instant::now()).await? else {
         let next = format!("{path}{}", query.query_with(&[]));
         return Ok(login::form(console, &Fields::default(), &next, None));
     };
     charge_connection(&request.extensions, user.name.as_deref())?;
+
     let (fields, _turn) = read_fields(site, request, body, FORM_BYTES_MAX).await?;
     let visit = Visit {
         console: console.clone(),
@@ -124,6 +132,7 @@ async fn dispatch(
         peer: audit::peer(request),
         details: audit::Details::default(),
     };
+
     if is_post {
         Ok(post(&visit).await)
     } else if guard::header(request, "accept") == "text/event-stream" {
@@ -156,12 +165,13 @@ async fn read_fields<'c>(
 
 /// A form posts to the address of its page. After a refusal that page comes back with the visitor's input.
 async fn post(visit: &Visit) -> Response {
-    // Anybody can send a visitor a link, so the query must have no say in a change.
+    // Anybody can send a visitor a link, so the query must not influence a change.
     let mut posted = visit.clone();
     posted.fields.forget_query();
     if let Some(page) = pages::check(&posted).await {
         return render(visit, page, None);
     }
+
     match change(&posted).await {
         Ok(next) => Redirect::to(&next).into_response(),
         Err(problem) => render(visit, pages::show(visit).await, Some(problem)),

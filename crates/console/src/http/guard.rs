@@ -46,6 +46,7 @@ pub(super) fn check(request: &Parts, guard: &Guard) -> Result<()> {
         let text = format!("The console does not answer to the name “{host}”. {remedy}");
         return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, text));
     }
+
     match request.method {
         Method::GET | Method::HEAD => Ok(()),
         Method::POST if is_same_origin(request, guard) => Ok(()),

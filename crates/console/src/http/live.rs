@@ -17,7 +17,7 @@ use crate::problem::{Problem, Result};
 use crate::records::Tail;
 use crate::text::without_controls;
 use crate::visit::Visit;
-use crate::visit::place::Place;
+use crate::visit::place::PathPrefix;
 use crate::visit::sessions::{Standing, Token, random};
 
 struct Live {
@@ -43,6 +43,7 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
         ["topics", topic] => Some(Tail::open(&visit, topic, last_id).await?),
         _ => None,
     };
+
     let events = futures_util::stream::unfold(
         Some(Live {
             visit,
@@ -58,7 +59,11 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
                 Ok(Step::Last(event)) => (event, None),
                 Ok(Step::End) => return None,
                 Err(problem) => (
-                    event("problem", &Place::default(), maud::html! { (problem.text) }),
+                    event(
+                        "problem",
+                        &PathPrefix::default(),
+                        maud::html! { (problem.text) },
+                    ),
                     None,
                 ),
             };
@@ -74,12 +79,17 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
 
 impl Live {
     async fn next(&mut self) -> Result<Step> {
-        let place = &self.visit.console.place;
+        let path_prefix = &self.visit.console.path_prefix;
         let update = match self.tail.take() {
             Some(tail) => {
                 let (tail, news) = tail.next(&self.visit).await?;
                 let cursor = self.tail.insert(tail).cursor();
-                event("rows", place, pages::tail_rows(&self.visit.path[1], &news)).id(cursor)
+                event(
+                    "rows",
+                    path_prefix,
+                    pages::tail_rows(&self.visit.path[1], &news),
+                )
+                .id(cursor)
             }
             None => {
                 tokio::select! {
@@ -90,13 +100,14 @@ impl Live {
                     let page = pages::show(&self.visit).await?;
                     Ok::<_, Problem>(event(
                         "page",
-                        place,
+                        path_prefix,
                         page.problem.map_or(Ok(page.body), Err)?,
                     ))
                 };
                 self.visit.paced(render).await?
             }
         };
+
         let user = match self
             .visit
             .console
@@ -106,11 +117,15 @@ impl Live {
         {
             Standing::Valid(user) => user,
             // The browser has not seen this update's position, so a tail reads its records again.
-            Standing::Stale => return Ok(Step::Last(event("renew", place, Markup::default()))),
+            Standing::Stale => {
+                return Ok(Step::Last(event("renew", path_prefix, Markup::default())));
+            }
             Standing::Ended => return Ok(Step::End),
         };
+
         let before = std::mem::replace(&mut self.visit.cluster, user.view());
-        // After a new token the tail needs a new connection too, and has to give its share up first.
+        // After a new token the tail needs a new connection too. It has to release its share of the
+        // budget first.
         if !Arc::ptr_eq(&before, &self.visit.cluster)
             && let Some(cursor) = self.tail.take().map(|tail| tail.cursor())
         {
@@ -121,8 +136,8 @@ impl Live {
 }
 
 /// Browsers drop an event without data, so a space follows the markup.
-fn event(name: &str, place: &Place, markup: Markup) -> Event {
+fn event(name: &str, path_prefix: &PathPrefix, markup: Markup) -> Event {
     Event::default()
         .event(name)
-        .data(without_controls(&place.markup(&markup.0)).replace('\r', "&#13;") + " ")
+        .data(without_controls(&path_prefix.markup(&markup.0)).replace('\r', "&#13;") + " ")
 }

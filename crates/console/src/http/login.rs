@@ -48,14 +48,15 @@ pub(super) fn form(
                 label { "Password" input name="password" type="password" autocomplete="current-password" required; }
                 @match console.sessions.mechanisms() {
                     [mechanism] => (form::hidden("mechanism", mechanism)),
-                    all => (form::select(fields, "mechanism", "Mechanism", all.iter().map(|it| (*it, *it)))),
+                    all => (form::select(fields, "mechanism", "Mechanism", all.iter().map(|mechanism| (*mechanism, *mechanism)))),
                 }
                 button.primary { "Log in" }
             }
         }
     };
+
     (
-        problem.map_or(StatusCode::UNAUTHORIZED, |it| it.status),
+        problem.map_or(StatusCode::UNAUTHORIZED, |problem| problem.status),
         layout::bare("Log in", body),
     )
         .into_response()
@@ -87,6 +88,7 @@ pub(super) async fn start(console: &Console, request: &Parts, fields: &Fields) -
         })
         .await
         .inspect_err(log_failure)?;
+
     let next =
         Some(own_address(fields.get("next"))).filter(|next| next.len() <= LOGIN_NEXT_BYTES_MAX);
     let value = format!("{secret}{}", next.unwrap_or_default());
@@ -114,6 +116,7 @@ pub(super) async fn finish(
         audit::session(console, request, "login", "", Some(&problem));
         return Ok(form(console, &Fields::default(), "/", Some(&problem)));
     };
+
     let (secret, next) = value.split_at(value.find('/').unwrap_or(value.len()));
     let grant = if fields.has("code") {
         provider
@@ -130,6 +133,7 @@ pub(super) async fn finish(
             fields.get("error_description"),
         ))
     };
+
     let user = grant
         .as_ref()
         .map(|grant| grant.name.clone())
@@ -138,6 +142,7 @@ pub(super) async fn finish(
         .await
         .inspect_err(log_failure);
     audit::session(console, request, "login", &user, token.as_ref().err());
+
     let spent = AppendHeaders([(SET_COOKIE, attempt_cookie(console, request, state, "", 0))]);
     Ok((
         spent,
@@ -169,6 +174,7 @@ pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
             grants.extend(console.sessions.provider().zip(session.grant));
         }
     }
+
     let mut onward = None;
     for (provider, grant) in grants {
         match provider.log_out(&*grant.lock().await).await {
@@ -179,6 +185,7 @@ pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
             ),
         }
     }
+
     (
         AppendHeaders(cookies),
         onward.map_or_else(|| Redirect::to("/").into_response(), leave),
@@ -222,7 +229,7 @@ pub(super) fn set_cookies(
     request: &Parts,
     cookies: Vec<Cookie>,
 ) -> AppendHeaders<Vec<(HeaderName, String)>> {
-    let path = Some(console.place.base.as_str())
+    let path = Some(console.path_prefix.base.as_str())
         .filter(|base| !base.is_empty())
         .unwrap_or("/");
     let header = |Cookie { name, value }| {
@@ -245,7 +252,7 @@ fn attempt_cookie(
     value: &str,
     seconds: u64,
 ) -> String {
-    let base = &console.place.base;
+    let base = &console.path_prefix.base;
     let attributes = attributes(console, request);
     format!(
         "klamm-login-{state}={value}; Max-Age={seconds}; Path={base}/login/callback; {attributes}"
@@ -265,7 +272,7 @@ fn attributes(console: &Console, request: &Parts) -> &'static str {
     }
 }
 
-/// Takes an address apart and builds it anew, so that it cannot lead to another site.
+/// Takes an address apart and builds it again, so that it cannot lead to another site.
 fn own_address(next: &str) -> String {
     let (wanted, query) = next.split_once('?').unwrap_or((next, ""));
     path(

@@ -39,6 +39,7 @@ impl Server {
             .and(socket.local_addr())
             .map_err(failed)?;
         let site = Site::new(&config, address.port())?;
+
         let is_secure = tls.is_some()
             || site
                 .public
@@ -47,7 +48,7 @@ impl Server {
         if site
             .consoles
             .iter()
-            .any(|it| it.sessions.everybody.is_some())
+            .any(|console| console.sessions.everybody.is_some())
             && !address.ip().is_loopback()
         {
             tracing::warn!(
@@ -58,6 +59,7 @@ impl Server {
                 "the console on {address} receives logins unencrypted; serve it over HTTPS"
             );
         }
+
         Ok(Self {
             socket,
             address,
@@ -71,7 +73,7 @@ impl Server {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         format!(
             "{scheme}://{}{}",
-            self.address, self.site.consoles[0].place.base
+            self.address, self.site.consoles[0].path_prefix.base
         )
     }
 

@@ -8,7 +8,7 @@ use reqwest::Url;
 
 use super::guard;
 use crate::connect::Connect;
-use crate::visit::place::{Place, public_url, split_cluster};
+use crate::visit::place::{PathPrefix, public_url, split_cluster};
 use crate::visit::sessions::Sessions;
 use crate::visit::{Budgets, Console};
 use crate::{Access, Config, ServerError};
@@ -25,7 +25,11 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn new(config: &Config, port: u16) -> Result<Self, ServerError> {
         let public = config.public_url.as_deref().map(public_url).transpose()?;
-        let names: Arc<[String]> = config.clusters.iter().map(|it| it.name.clone()).collect();
+        let names: Arc<[String]> = config
+            .clusters
+            .iter()
+            .map(|cluster| cluster.name.clone())
+            .collect();
         for (at, name) in names.iter().enumerate() {
             let is_plain = name
                 .bytes()
@@ -34,10 +38,11 @@ impl Site {
                 return Err(ServerError::ClusterName(name.clone()));
             }
         }
+
         let budgets = Arc::new(Budgets::default());
         let console = |name: Option<&str>, config: Config| {
             let connect = |url| Connect::new(url).ok_or(ServerError::ConnectUrl);
-            let place = Place::new(public.as_ref(), name);
+            let path_prefix = PathPrefix::new(public.as_ref(), name);
             // Consoles that share their sessions must agree on the name, whatever ports they have themselves.
             let shares_sessions =
                 matches!(&config.access, Access::OpenId(openid) if openid.session_secret.is_some());
@@ -49,6 +54,7 @@ impl Site {
             let cookie = name.map_or(format!("klamm-{port}"), |name| {
                 format!("klamm-{port}-{name}")
             });
+
             Ok(Arc::new(Console {
                 connect: config.connect_url.as_deref().map(connect).transpose()?,
                 budgets: budgets.clone(),
@@ -56,15 +62,16 @@ impl Site {
                 receipts: Default::default(),
                 name: name.map(str::to_owned),
                 names: names.clone(),
-                place,
+                path_prefix,
                 config: config.into(),
             }))
         };
+
         let consoles = match &config.clusters[..] {
             [] => vec![console(None, config.clone())?],
             all => all
                 .iter()
-                .map(|it| console(Some(&it.name), config.of(it)))
+                .map(|cluster| console(Some(&cluster.name), config.of(cluster)))
                 .collect::<Result<_, ServerError>>()?,
         };
         Ok(Self {
@@ -79,7 +86,7 @@ impl Site {
     /// Returns the cluster that a request's path leads to, and the path within it.
     pub(super) fn locate<'p>(&self, path: &'p str) -> (&Arc<Console>, &'p str) {
         let first = &self.consoles[0];
-        let path = first.place.strip(path);
+        let path = first.path_prefix.strip(path);
         let (name, rest) = split_cluster(path);
         name.and_then(|name| self.named(name))
             .map_or((first, path), |console| (console, rest))

@@ -53,6 +53,7 @@ impl<'m> Cover<'m> {
         if lacks_tags || self.hides_names([]) {
             return None;
         }
+
         let mut json = Json::parse(text).filter(has_fields)?;
         // The lists come second, because they replace members by which an `Any` is known.
         self.cover(&mut json, &mut Vec::new(), 0);
@@ -111,19 +112,23 @@ impl<'m> Cover<'m> {
                         || self.hides_way(way)
                         || is_packed && name == "value"
                     {
-                        (*member, is_changed) = (Json::Text(MASKED.into()), true);
+                        *member = Json::Text(MASKED.into());
+                        is_changed = true;
                     } else {
                         is_changed |= self.cover(member, way, depth);
                     }
                     way.truncate(above);
                 }
             }
-            Json::List(items) => items
-                .iter_mut()
-                .for_each(|item| is_changed |= self.cover(item, way, depth)),
+            Json::List(items) => {
+                for item in items {
+                    is_changed |= self.cover(item, way, depth);
+                }
+            }
             Json::Text(text) => {
                 if let Some(masked) = self.embedded(text, way, depth) {
-                    (*text, is_changed) = (masked.into(), true);
+                    *text = masked.into();
+                    is_changed = true;
                 }
             }
             _ => {}
@@ -140,6 +145,9 @@ impl<'m> Cover<'m> {
                     .cover(&mut json, way, depth + 1)
                     .then(|| json.to_string());
             }
+
+            // JSON that cannot be parsed, or is nested too deeply, is masked whole if it may name a
+            // hidden field.
             let letters = plain(text);
             if self
                 .fields

@@ -53,6 +53,7 @@ impl Only {
         if ways.paths.iter().any(|rest| rest.is_empty()) {
             return;
         }
+
         let leads_on = !ways.paths.is_empty() || ways.schema.is_some();
         match json {
             Json::Object(members) if leads_on => {
@@ -63,7 +64,9 @@ impl Only {
                 }
             }
             Json::List(items) if leads_on => {
-                items.iter_mut().for_each(|item| self.keep(item, ways))
+                for item in items {
+                    self.keep(item, ways);
+                }
             }
             Json::Null if leads_on => {}
             Json::Text(text) if !ways.paths.is_empty() && ways.depth < EMBEDDED_JSON_DEPTH_MAX => {
@@ -100,10 +103,11 @@ impl Ways<'_> {
         let mut paths = self.paths.clone();
         for name in member.split('.').map(plain) {
             paths.retain(|rest| rest.first().is_none_or(|step| fits(step, &name)));
-            paths
-                .iter_mut()
-                .for_each(|rest| *rest = rest.get(1..).unwrap_or_default());
+            for rest in &mut paths {
+                *rest = rest.get(1..).unwrap_or_default();
+            }
         }
+
         let schema = self
             .schema
             .as_ref()

@@ -68,6 +68,7 @@ impl Masks {
                 .set(name, part, &as_utf8(value))
                 .map_err(wrong)?;
         }
+
         let hides_nothing = |rule: &Rule| {
             rule.fields.is_empty() && rule.hidden_tags.is_empty() && rule.only.is_none()
         };
@@ -118,6 +119,7 @@ impl Rule {
         };
         let add = add.filter(|_| is_made_of(name, "_-."));
         let add = add.ok_or("expected NAME.topics, NAME.fields, NAME.only or NAME.shown")?;
+
         name.clone_into(&mut self.name);
         for item in list
             .split(',')
@@ -126,6 +128,7 @@ impl Rule {
         {
             add(self, item)?;
         }
+
         if part == "only" && self.only.is_none() {
             Err(format!(
                 "{name}.only is empty; to show nothing, write {name}.fields=*"
@@ -168,6 +171,7 @@ impl Rule {
                 is_name(name).then(|| plain(name))
             }
         };
+
         match (
             tag(item),
             item.split('.').map(step).collect::<Option<Vec<_>>>(),
@@ -253,7 +257,7 @@ fn fits(pattern: &str, name: &str) -> bool {
         .and_then(|inner| {
             middle
                 .split('*')
-                .try_fold(inner, |it, part| Some(it.split_once(part)?.1))
+                .try_fold(inner, |left, part| Some(left.split_once(part)?.1))
         })
         .is_some()
 }

@@ -44,6 +44,7 @@ impl Endpoints {
                 cut(named, PROVIDER_TEXT_BYTES_MAX)
             )));
         }
+
         let optional = |name: &str| {
             Url::parse(document[name].as_str()?)
                 .ok()
@@ -52,6 +53,7 @@ impl Endpoints {
         let required =
             |name| optional(name).ok_or_else(|| wrong(&format!("has no {name} with https")));
         let methods = document["token_endpoint_auth_methods_supported"].as_array();
+
         Ok(Self {
             issuer: named.to_owned(),
             authorization: required("authorization_endpoint")?,
@@ -59,7 +61,8 @@ impl Endpoints {
             keys: required("jwks_uri")?,
             revocation: optional("revocation_endpoint"),
             end_session: optional("end_session_endpoint"),
-            takes_basic: methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic")),
+            takes_basic: methods
+                .is_none_or(|all| all.iter().any(|method| method == "client_secret_basic")),
             names_issuer: document["authorization_response_iss_parameter_supported"] == true,
         })
     }

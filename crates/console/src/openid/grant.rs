@@ -68,7 +68,10 @@ impl Grant {
         self.refresh_token = text("refresh_token")
             .map(str::to_owned)
             .or(self.refresh_token.take());
-        text("id_token").inspect(|token| (*token).clone_into(&mut self.id_token));
+        if let Some(token) = text("id_token") {
+            token.clone_into(&mut self.id_token);
+        }
+
         if self.uses_id_token {
             self.use_id_token()?;
             // A provider need not send a new ID token, and then asking again is of no use.
@@ -77,6 +80,7 @@ impl Grant {
             }
             return Ok(());
         }
+
         let token =
             text("access_token").ok_or_else(|| refused("The provider sent no access token."))?;
         // `expires_in` comes first, because it does not depend on the two clocks. Some providers quote it.
@@ -149,6 +153,7 @@ impl Grant {
         if answers <= self.answers && !is_rival {
             return false;
         }
+
         self.answers = answers;
         self.refresh_token = refresh_token
             .map(str::to_owned)
@@ -158,17 +163,16 @@ impl Grant {
         } else {
             "id_token"
         }];
-        id_token
-            .as_str()
-            .inspect(|token| (*token).clone_into(&mut self.id_token));
+        if let Some(token) = id_token.as_str() {
+            token.clone_into(&mut self.id_token);
+        }
+
         let Some(token) = stored["token"].as_str() else {
             return false;
         };
         self.token.renew(token);
-        (self.stale, self.expires) = (
-            Self::instant(&stored["stale_ms"]),
-            Self::instant(&stored["expires_ms"]),
-        );
+        self.stale = Self::instant(&stored["stale_ms"]);
+        self.expires = Self::instant(&stored["expires_ms"]);
         true
     }
 

@@ -29,7 +29,8 @@ impl Parties<'_> {
         }
     }
 
-    /// Checks the token of a refresh. It came straight from the token endpoint, which stands for its signature.
+    /// Checks the token of a refresh. It came straight from the token endpoint, so its signature is
+    /// not checked.
     pub(super) fn check_renewed(&self, token: &str, subject: &str) -> Result<()> {
         if self.claims(token)?["sub"] == subject {
             Ok(())
@@ -44,6 +45,7 @@ impl Parties<'_> {
         if claims["iss"] != self.issuer {
             return Err(refused("The ID token is from another issuer."));
         }
+
         let audiences = claims["aud"]
             .as_array()
             .map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
@@ -61,7 +63,7 @@ impl Parties<'_> {
     }
 }
 
-/// Returns the claims of any token; `null` if it is no signed JWT.
+/// Returns the claims of any token; `null` if it is not a signed JWT.
 pub(super) fn unchecked_claims(token: &str) -> Value {
     let payload = token
         .split('.')

@@ -92,9 +92,10 @@ impl Provider {
                 "the console sets the authorization parameter {name} itself"
             )));
         }
+
         let http = match &settings.trust {
             Some(trust) => klamm_http::client_builder_with(
-                &TlsConnector::new(trust).map_err(|it| wrong(&it.to_string()))?,
+                &TlsConnector::new(trust).map_err(|error| wrong(&error.to_string()))?,
             ),
             None => klamm_http::client_builder(),
         };
@@ -141,6 +142,7 @@ impl Provider {
         if (endpoints.names_issuer || !issuer.is_empty()) && issuer != endpoints.issuer {
             return Err(refused("The answer comes from another issuer."));
         }
+
         let callback = self.callback();
         let verifier = attempt.derive("verifier");
         let form = [
@@ -154,6 +156,7 @@ impl Provider {
         let id_token = answer["id_token"]
             .as_str()
             .ok_or_else(|| refused("The provider sent no ID token."))?;
+
         // Logins are rare, so each fetches the keys, and a new key works at once.
         let keys = Jwks::parse(
             &send(self.http.get(endpoints.keys.clone()))
@@ -166,6 +169,7 @@ impl Provider {
         let subject =
             self.parties(&endpoints)
                 .check_first(id_token, &keys, &attempt.derive("nonce"))?;
+
         let mut grant = Grant::new(subject, self.settings.token == BrokerToken::Id);
         grant.renew(&answer, asked)?;
         grant.take_name(&self.settings.name_claim).map(|()| grant)
@@ -186,7 +190,7 @@ impl Provider {
         refusal::explain(grant, self.settings.token, reason)
     }
 
-    /// Replaces the tokens. A refusal has the status 401; any other failure may pass.
+    /// Replaces the tokens. A refusal has the status 401. Any other failure may be temporary.
     pub(crate) async fn refresh(&self, grant: &mut Grant) -> Result<()> {
         let token = grant
             .refresh_token
@@ -196,6 +200,7 @@ impl Provider {
         let asked = Instant::now();
         let form = [("grant_type", "refresh_token"), ("refresh_token", token)];
         let answer = self.post(&endpoints, &endpoints.token, &form).await?;
+
         // The refresh token may be spent by now, so the answer is not lost over a second call for the keys.
         if let Some(id_token) = answer["id_token"]
             .as_str()
@@ -227,6 +232,7 @@ impl Provider {
                 problem.text
             );
         }
+
         Ok(endpoints.end_session.map(|mut url| {
             // A sealed cookie may have had no room for the ID token.
             let hint =
@@ -251,16 +257,16 @@ impl Provider {
         {
             return Ok(endpoints.clone());
         }
+
         let issuer = self.settings.issuer.trim_end_matches('/');
         let address = format!("{issuer}/.well-known/openid-configuration");
         let failed = |problem: Problem| {
             Problem::unavailable(format!("{address} cannot be read. {}", problem.text))
         };
         let document = send(self.http.get(&address)).await.map_err(failed)?;
-        Ok(known
-            .insert((Endpoints::read(&document, issuer)?, Instant::now()))
-            .0
-            .clone())
+        let endpoints = Endpoints::read(&document, issuer)?;
+        *known = Some((endpoints.clone(), Instant::now()));
+        Ok(endpoints)
     }
 
     fn parties<'a>(&'a self, endpoints: &'a Endpoints) -> Parties<'a> {
@@ -280,8 +286,9 @@ impl Provider {
             .header("content-type", "application/x-www-form-urlencoded");
         match self.settings.client_secret.as_deref() {
             Some(secret) if endpoints.takes_basic => {
-                let [id, secret] = [id, secret]
-                    .map(|it| String::from_iter(form_urlencoded::byte_serialize(it.as_bytes())));
+                let [id, secret] = [id, secret].map(|part| {
+                    String::from_iter(form_urlencoded::byte_serialize(part.as_bytes()))
+                });
                 request = request.header(
                     "authorization",
                     format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))),
@@ -290,6 +297,7 @@ impl Provider {
             Some(secret) => form.extend([("client_id", id), ("client_secret", secret)]),
             None => form.push(("client_id", id)),
         }
+
         let body = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(form)
             .finish();
@@ -299,8 +307,9 @@ impl Provider {
 
 async fn send(request: RequestBuilder) -> Result<Value> {
     let silent = |error: reqwest::Error| {
-        let causes =
-            std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
+        let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| {
+            cause.source()
+        });
         tracing::warn!(
             "the OpenID provider does not answer: {}",
             causes.last().unwrap_or(&error)
@@ -309,6 +318,7 @@ async fn send(request: RequestBuilder) -> Result<Value> {
             "The OpenID provider does not answer. The console's log has the reason.",
         )
     };
+
     let mut response = request
         .header("accept", "application/json")
         .send()
@@ -323,6 +333,7 @@ async fn send(request: RequestBuilder) -> Result<Value> {
             ));
         }
     }
+
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     let text = |name: &str| answer[name].as_str().unwrap_or_default();
     match response.status() {

@@ -30,6 +30,7 @@ pub(super) fn explain(grant: &Grant, setting: BrokerToken, reason: &ConnectError
     if !reason.sasl_message().is_some_and(says_invalid_token) {
         return format!("The cluster refused the login with your token: {reason}.");
     }
+
     let start = match (grant.uses_id_token, setting) {
         (false, _) if is_opaque(&token) => {
             return "The provider's access token is opaque, so the brokers cannot check it. Set \
@@ -64,6 +65,7 @@ fn likely_cause(token: &str) -> String {
                 send only the groups that are assigned to the application."
             .to_owned();
     }
+
     let claims = unchecked_claims(token);
     let [issuer, audience] = ["iss", "aud"]
         .map(|name| cut(&claims[name].to_string(), PROVIDER_TEXT_BYTES_MAX).into_owned());

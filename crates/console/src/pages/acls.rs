@@ -36,31 +36,33 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         }
         acls => acls?,
     };
+
     let fields = &visit.fields;
     acls.retain(|acl| {
         fields.selects(&acl.principal.to_string()) || fields.selects(&acl.resource_name)
     });
-    acls.sort_by_cached_key(|it| {
+    acls.sort_by_cached_key(|acl| {
         (
-            it.principal.clone(),
-            it.resource_type,
-            it.resource_name.clone(),
-            it.operation,
-            it.host.clone(),
+            acl.principal.clone(),
+            acl.resource_type,
+            acl.resource_name.clone(),
+            acl.operation,
+            acl.host.clone(),
         )
     });
+
     let rows: Vec<_> = acls.iter().zip(1..).collect();
     let table = Listing::new(visit, &rows)
-        .column(Long("Principal"), |it| text::name(&it.0.principal.to_string()))
-        .by("principal", |it| it.0.principal.to_string())
-        .column(Short("Permission"), |it| html! { @if it.0.permission == Permission::Allow { "ALLOW" } @else { (badge(Tone::Bad, "DENY")) } })
-        .by("permission", |it| it.0.permission.name())
-        .column(Short("Operation"), |it| it.0.operation.name())
-        .by("operation", |it| it.0.operation.name())
-        .column(Short("Host"), |it| &it.0.host)
-        .column(Long("Resource"), |it| resource(it.0))
-        .by("resource", |it| resource(it.0))
-        .column(Action, |it| removal(it.0, it.1))
+        .column(Long("Principal"), |(acl, _)| text::name(&acl.principal.to_string()))
+        .by("principal", |(acl, _)| acl.principal.to_string())
+        .column(Short("Permission"), |(acl, _)| html! { @if acl.permission == Permission::Allow { "ALLOW" } @else { (badge(Tone::Bad, "DENY")) } })
+        .by("permission", |(acl, _)| acl.permission.name())
+        .column(Short("Operation"), |(acl, _)| acl.operation.name())
+        .by("operation", |(acl, _)| acl.operation.name())
+        .column(Short("Host"), |(acl, _)| &acl.host)
+        .column(Long("Resource"), |(acl, _)| resource(acl))
+        .by("resource", |(acl, _)| resource(acl))
+        .column(Action, |(acl, number)| removal(acl, *number))
         .or(empty("No ACLs yet", "Rights that you add appear here."));
     let body = html! {
         (addition(fields)) (form::filter(fields, "Part of a principal or resource", html! {})) (table)
@@ -92,6 +94,7 @@ fn read<'f>(field: impl Fn(&str) -> &'f str) -> Result<Acl> {
             .filter(|text| !text.is_empty())
             .unwrap_or(default)
     };
+
     let principal = field("principal")
         .parse()
         .unwrap_or_else(|_| Principal::user(field("principal")));
@@ -156,6 +159,7 @@ fn removal(acl: &Acl, number: usize) -> Markup {
         ("pattern", acl.pattern_type.name()),
         ("resource", &acl.resource_name),
     ];
+
     let question = format!(
         "Remove {permission} {operation} on {} for {principal}?",
         resource(acl)
@@ -170,8 +174,8 @@ fn removal(acl: &Acl, number: usize) -> Markup {
 
 fn addition(fields: &Fields) -> Markup {
     let twice = |name| (name, name);
-    let types = AclResourceType::ALL.iter().map(|it| twice(it.name()));
-    let patterns = PatternType::ALL.iter().map(|it| twice(it.name()));
+    let types = AclResourceType::ALL.iter().map(|kind| twice(kind.name()));
+    let patterns = PatternType::ALL.iter().map(|pattern| twice(pattern.name()));
     // ALL comes last, so that it is never granted by oversight.
     let operations = AclOperation::ALL[1..].iter().chain([&AclOperation::All]);
     html! {
@@ -181,7 +185,7 @@ fn addition(fields: &Fields) -> Markup {
                 div.row {
                     (form::select(fields, "permission", "Permission", ["ALLOW", "DENY"].map(twice)))
                     (form::input(fields, "principal", "Principal", "User:alice"))
-                    (form::select(fields, "operation", "Operation", operations.map(|it| twice(it.name()))))
+                    (form::select(fields, "operation", "Operation", operations.map(|operation| twice(operation.name()))))
                     (form::input(fields, "host", "Host", "*"))
                 }
                 div.row {

@@ -23,6 +23,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             backups::TOPIC
         )));
     }
+
     let admin = visit.cluster.background.clone();
     let found = visit
         .cluster
@@ -33,23 +34,24 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             async move { Ok(backups::list(&admin).await?) },
         )
         .await?;
+
     let content = found.map_or_else(pending, |all| {
         html! {
             @if all.is_empty() { (empty("No backups", html! { "Make one with " code { "klamm backup" } "." })) }
-            @for it in all.iter() {
-                @let state = it.state(now_ms());
+            @for backup in all.iter() {
+                @let state = backup.state(now_ms());
                 @let tone = if matches!(state, State::Ok | State::Copying) { Tone::Good } else { Tone::Bad };
-                (section(&text::name(&it.place), html! {
-                    @for problem in it.problems.iter().take(10) { p.notice.bad { (problem) } }
-                    @for notice in it.notices.iter().take(10) { p.notice.plain { (notice) } }
+                (section(&text::name(&backup.place), html! {
+                    @for problem in backup.problems.iter().take(10) { p.notice.bad { (problem) } }
+                    @for notice in backup.notices.iter().take(10) { p.notice.plain { (notice) } }
                     (facts(&[
                         ("State", &badge(tone, state.name())),
-                        ("Restore point", &known(it.point_ms, ago)),
-                        ("Whole restore point", &known(it.whole_point_ms.or(it.point_ms.filter(|_| it.problems.is_empty())), ago)),
-                        ("Interval", &it.interval_ms.map_or("once".to_owned(), duration)),
-                        ("Topics", &count(it.topics)),
-                        ("Size", &size(it.bytes as i64)),
-                        ("Last report", &ago(it.reported_ms)),
+                        ("Restore point", &known(backup.point_ms, ago)),
+                        ("Whole restore point", &known(backup.whole_point_ms.or(backup.point_ms.filter(|_| backup.problems.is_empty())), ago)),
+                        ("Interval", &backup.interval_ms.map_or("once".to_owned(), duration)),
+                        ("Topics", &count(backup.topics)),
+                        ("Size", &size(backup.bytes as i64)),
+                        ("Last report", &ago(backup.reported_ms)),
                     ]))
                 }))
             }

@@ -41,25 +41,26 @@ pub(super) async fn moves(visit: &Visit) -> Result<Page> {
             async move { Ok(moves::standing(&admin).await?) },
         )
         .await?;
+
     let content = found.map_or_else(pending, |all| {
         Listing::new(visit, &*all)
             .column(
                 Long("Partition"),
-                |it| html! { (link("topics", &it.partition.topic)) " " (it.partition.partition) },
+                |standing| html! { (link("topics", &standing.partition.topic)) " " (standing.partition.partition) },
             )
-            .by("topic", |it| &*it.partition.topic)
-            .column(Short("Replicas"), |it| {
-                change(list(&it.replicas.before), list(&it.replicas.after))
+            .by("topic", |standing| &*standing.partition.topic)
+            .column(Short("Replicas"), |standing| {
+                change(list(&standing.replicas.before), list(&standing.replicas.after))
             })
             .column(
                 Number("Copied"),
-                |it| html! { progress value=(it.copied_bytes) max=(it.bytes.max(1)) {} },
+                |standing| html! { progress value=(standing.copied_bytes) max=(standing.bytes.max(1)) {} },
             )
             .minor()
-            .column(Number("Left"), |it| {
-                size((it.bytes - it.copied_bytes) as i64)
+            .column(Number("Left"), |standing| {
+                size((standing.bytes - standing.copied_bytes) as i64)
             })
-            .by("left", |it| it.bytes - it.copied_bytes)
+            .by("left", |standing| standing.bytes - standing.copied_bytes)
             .or(empty(
                 "No moves under way",
                 "Partitions appear here while their replicas are copied to other brokers.",
@@ -71,38 +72,43 @@ pub(super) async fn moves(visit: &Visit) -> Result<Page> {
 fn shown(visit: &Visit, plan: &Plan) -> Markup {
     let brokers = Listing::new(visit, &plan.brokers)
         .named("brokers")
-        .column(Short("Broker"), |it| broker_link(it.id))
-        .by("id", |it| -it.id)
-        .column(Short("State"), |it| it.state.to_string())
+        .column(Short("Broker"), |broker| broker_link(broker.id))
+        .by("id", |broker| -broker.id)
+        .column(Short("State"), |broker| broker.state.to_string())
         .minor()
-        .column(Number("Replicas"), |it| {
-            change(count(it.before.replicas), count(it.after.replicas))
+        .column(Number("Replicas"), |broker| {
+            change(count(broker.before.replicas), count(broker.after.replicas))
         })
-        .by("replicas", |it| it.before.replicas)
-        .column(Number("Leaders"), |it| {
-            change(count(it.before.leaders), count(it.after.leaders))
+        .by("replicas", |broker| broker.before.replicas)
+        .column(Number("Leaders"), |broker| {
+            change(count(broker.before.leaders), count(broker.after.leaders))
         })
-        .by("leaders", |it| it.before.leaders)
+        .by("leaders", |broker| broker.before.leaders)
         .minor()
-        .column(Number("On disk"), |it| {
-            change(size(it.before.bytes as i64), size(it.after.bytes as i64))
+        .column(Number("On disk"), |broker| {
+            change(
+                size(broker.before.bytes as i64),
+                size(broker.after.bytes as i64),
+            )
         })
-        .by("size", |it| it.before.bytes)
+        .by("size", |broker| broker.before.bytes)
         .or(html! {});
+
     let steps = Listing::new(visit, &plan.steps)
         .column(
             Long("Partition"),
-            |it| html! { (link("topics", &it.partition.topic)) " " (it.partition.partition) },
+            |step| html! { (link("topics", &step.partition.topic)) " " (step.partition.partition) },
         )
-        .by("topic", |it| &*it.partition.topic)
-        .column(Short("Replicas"), |it| {
-            change(list(&it.before), list(&it.after))
+        .by("topic", |step| &*step.partition.topic)
+        .column(Short("Replicas"), |step| {
+            change(list(&step.before), list(&step.after))
         })
-        .column(Long("Reason"), |it| it.reason.to_string())
+        .column(Long("Reason"), |step| step.reason.to_string())
         .minor()
-        .column(Number("Size"), |it| size(it.bytes as i64))
-        .by("size", |it| it.bytes)
+        .column(Number("Size"), |step| size(step.bytes as i64))
+        .by("size", |step| step.bytes)
         .or(html! {});
+
     html! {
         @if plan.steps.is_empty() {
             p.notice.verdict.good { strong { "Nothing to move" } span { "No move would make the brokers more even." } }

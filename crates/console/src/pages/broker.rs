@@ -38,6 +38,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let id = found.ok_or_else(|| {
         Problem::missing(format!("Broker {id} is down, or not part of the cluster."))
     })?;
+
     let sample = visit.cluster.sample().await;
     let head = html! {
         nav.tabs aria-label="Broker" {
@@ -47,13 +48,14 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
             }
         }
     };
+
     let body = if visit.fields.get("tab") == "partitions" {
         live("partitions", partitions(visit, id, &sample).await?)
     } else {
         let settings = settings::list(visit, ConfigResource::broker(Some(id))).await;
         let settings = settings
             .map_err(|problem| problem.needing(&[Need::cluster(AclOperation::DescribeConfigs)]));
-        html! { (live("broker", condition(visit, id, &sample))) (section("Settings", settings.unwrap_or_else(|it| alert(&it)))) }
+        html! { (live("broker", condition(visit, id, &sample))) (section("Settings", settings.unwrap_or_else(|problem| alert(&problem)))) }
     };
     Ok(Page {
         head,
@@ -81,7 +83,7 @@ pub(super) fn table_of(
             .filter(|bytes| *bytes >= 0)
             .min()
     };
-    let traffic = |id: &i32, way: usize| sample.nodes.traffic.get(id).map(|it| it[way]);
+    let traffic = |id: &i32, way: usize| sample.nodes.traffic.get(id).map(|rates| rates[way]);
     let leaders = |id: &i32| census.leaders.get(id).copied().unwrap_or(0);
     let state = |id: &i32| match node(id).filter(|node| !node.is_fenced) {
         None => badge(Tone::Bad, "Down"),
@@ -89,6 +91,7 @@ pub(super) fn table_of(
         Some(_) if !troubles(sample, *id).is_empty() => badge(Tone::Warning, "Unwell"),
         Some(_) => html! {},
     };
+
     Listing::new(visit, census.replicas.keys())
         .column(Long("Broker"), |id| html! {
             (broker_link(*id)) (state(id))
@@ -122,8 +125,8 @@ fn troubles(sample: &Sample, id: i32) -> &[String] {
         .nodes
         .conditions
         .get(&id)
-        .and_then(|it| it.known())
-        .map_or(&[], |it| &it.troubles)
+        .and_then(|answer| answer.known())
+        .map_or(&[], |condition| &condition.troubles)
 }
 
 fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
@@ -135,6 +138,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
         .get(&id)
         .cloned()
         .unwrap_or_default();
+
     let columns = [
         Long("Path"),
         Short("State"),
@@ -144,7 +148,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
     ];
     html! {
         @for trouble in troubles(sample, id) { p.notice.warning { (trouble) } }
-        @if sample.nodes.conditions.get(&id).is_some_and(|it| it.known().is_some()) {
+        @if sample.nodes.conditions.get(&id).is_some_and(|answer| answer.known().is_some()) {
             div.columns {
                 (chart("Bytes from producers", &into, per_second, COLLECTING))
                 (chart("Bytes to consumers", &out, per_second, COLLECTING))
@@ -158,33 +162,40 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
 
 async fn partitions(visit: &Visit, id: i32, sample: &Sample) -> Result<Markup> {
     let topics = visit.cluster.topics().await?;
-    let all = topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
-    let own = all.filter(|(_, it)| it.replicas.contains(&id));
+    let all = topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(move |partition| (topic, partition))
+    });
+    let own = all.filter(|(_, partition)| partition.replicas.contains(&id));
     let mut rows: Vec<_> = own
-        .map(|(topic, it)| (topic, it, Health::of(topic, it, sample)))
+        .map(|(topic, partition)| (topic, partition, Health::of(topic, partition, sample)))
         .collect();
-    rows.sort_by_key(|it| std::cmp::Reverse(it.2));
+    rows.sort_by_key(|(_, _, health)| std::cmp::Reverse(*health));
+
     let bytes = |topic: &str, index| sample.partition(&TopicPartition::new(topic, index)).bytes;
     Ok(Listing::new(visit, &rows)
-        .column(
-            Long("Partition"),
-            |it| html! { (link("topics", &it.0.name)) " " (it.1.index) (it.2) },
-        )
-        .by("name", |it| &*it.0.name)
-        .column(Short("Role"), |it| {
-            if it.1.leader == Some(id) {
+        .column(Long("Partition"), |(topic, partition, health)| {
+            html! { (link("topics", &topic.name)) " " (partition.index) (health) }
+        })
+        .by("name", |(topic, ..)| &*topic.name)
+        .column(Short("Role"), |(_, partition, _)| {
+            if partition.leader == Some(id) {
                 "Leader"
             } else {
                 "Follower"
             }
         })
-        .by("role", |it| i32::from(it.1.leader == Some(id)))
-        .column(Number("Size"), |it| {
-            known(bytes(&it.0.name, it.1.index), size)
+        .by("role", |(_, partition, _)| {
+            i32::from(partition.leader == Some(id))
         })
-        .by("size", |it| bytes(&it.0.name, it.1.index))
+        .column(Number("Size"), |(topic, partition, _)| {
+            known(bytes(&topic.name, partition.index), size)
+        })
+        .by("size", |(topic, partition, _)| {
+            bytes(&topic.name, partition.index)
+        })
         .or(empty(
             "No partitions",
             "The broker has no replica that you may see.",

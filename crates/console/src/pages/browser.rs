@@ -62,6 +62,7 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
     let mut found = search(visit, topic).await?;
     let fields = &visit.fields;
     let columns = columns(fields)?;
+
     let is_committed = !fields.has("uncommitted");
     let states = if is_committed {
         States::new()
@@ -73,6 +74,7 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
             .warnings
             .extend(hints::of_search(visit, topic, found.rows.is_empty()).await);
     }
+
     let is_filtered = ["q", "key", "filter"]
         .into_iter()
         .any(|name| fields.has(name));
@@ -84,6 +86,7 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
         (false, false) => "Older records",
     };
     let page_at = |cursor| visit.link(&[("cursor", cursor), ("read", "")]);
+
     Ok(html! {
         (notices(&found))
         @if is_filtered { (progress(visit, &found)?) }
@@ -162,6 +165,7 @@ fn progress(visit: &Visit, found: &Found) -> Result<Markup> {
         .number::<usize>("read")?
         .unwrap_or(0)
         .saturating_add(found.records_read);
+
     let goes_on = visit.fields.has("filter") && !found.cursor.is_empty() && !found.is_at_bound;
     let next =
         goes_on.then(|| visit.link(&[("cursor", &found.cursor), ("read", &read.to_string())]));
@@ -193,6 +197,7 @@ fn column_choices(visit: &Visit, chosen: &[Path], rows: &[Row]) -> Markup {
             offered.push(path);
         }
     }
+
     let with = |paths: Vec<&Path>| {
         visit.link(&[(
             "columns",
@@ -205,7 +210,7 @@ fn column_choices(visit: &Visit, chosen: &[Path], rows: &[Row]) -> Markup {
                 a href=(with(Vec::new())) aria-current=[chosen.is_empty().then_some("true")] { "Whole value" }
                 a href=(with(offered.clone())) { "All fields" }
                 @for &path in &offered {
-                    @let others = chosen.iter().filter(|it| *it != path);
+                    @let others = chosen.iter().filter(|other| *other != path);
                     @let is_chosen = chosen.contains(path);
                     a.field href=(with(others.chain((!is_chosen).then_some(path)).collect()))
                         aria-current=[is_chosen.then_some("true")] { (path) }
@@ -232,13 +237,9 @@ async fn states(visit: &Visit, topic: &str, rows: &[Row]) -> Result<States> {
     for (partition, offset) in
         BTreeSet::from_iter(rows.iter().map(|row| (row.partition, row.offset)))
     {
-        states.extend(
-            picker
-                .pick(partition, offset)
-                .await?
-                .err()
-                .map(|state| ((partition, offset), state)),
-        );
+        if let Err(state) = picker.pick(partition, offset).await? {
+            states.insert((partition, offset), state);
+        }
     }
     Ok(states)
 }

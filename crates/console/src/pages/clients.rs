@@ -14,7 +14,7 @@ use crate::view::table::Column::{Action, Long, Number};
 use crate::view::{Page, empty, form, live};
 use crate::visit::Visit;
 
-/// Stands for everybody without a quota of their own, as in Kafka's tools.
+/// The entity name for all who have no quota of their own, as in Kafka's tools.
 const DEFAULT: &str = "<default>";
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
@@ -27,24 +27,33 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .iter()
         .filter(|((user, id), _)| fields.selects(user) || fields.selects(id));
     let mut rows: Vec<_> = clients
-        .map(|((user, id), it)| (user, id, it.rates, &it.topics_written))
+        .map(|((user, id), client)| (user, id, client.rates, &client.topics_written))
         .collect();
-    let bytes = |rates: Option<[f64; 3]>| rates.map_or(0.0, |it| it[0] + it[1]);
-    rows.sort_by(|first, second| bytes(second.2).total_cmp(&bytes(first.2)));
+    let bytes = |rates: Option<[f64; 3]>| rates.map_or(0.0, |[into, out, _]| into + out);
+    rows.sort_by(|(_, _, first, _), (_, _, second, _)| bytes(*second).total_cmp(&bytes(*first)));
+
     let table = Listing::new(visit, &rows)
         .column(
             Long("Client id"),
-            |it| html! { (text::name(it.1)) small { (text::name(it.0)) } },
+            |&(user, id, ..)| html! { (text::name(id)) small { (text::name(user)) } },
         )
-        .by("client", |it| it.1)
-        .column(Long("Writes to"), |it| text::list(it.3))
+        .by("client", |&(_, id, ..)| id)
+        .column(Long("Writes to"), |&(.., topics)| text::list(topics))
         .minor()
-        .column(Number("In"), |it| known(it.2, |it| per_second(it[0])))
-        .by("in", |it| it.2.map(|it| it[0]))
-        .column(Number("Out"), |it| known(it.2, |it| per_second(it[1])))
-        .by("out", |it| it.2.map(|it| it[1]))
-        .column(Number("Requests/s"), |it| known(it.2, |it| compact(it[2])))
-        .by("requests", |it| it.2.map(|it| it[2]))
+        .column(Number("In"), |&(_, _, rates, _)| {
+            known(rates, |[into, _, _]| per_second(into))
+        })
+        .by("in", |&(_, _, rates, _)| rates.map(|[into, _, _]| into))
+        .column(Number("Out"), |&(_, _, rates, _)| {
+            known(rates, |[_, out, _]| per_second(out))
+        })
+        .by("out", |&(_, _, rates, _)| rates.map(|[_, out, _]| out))
+        .column(Number("Requests/s"), |&(_, _, rates, _)| {
+            known(rates, |[_, _, requests]| compact(requests))
+        })
+        .by("requests", |&(_, _, rates, _)| {
+            rates.map(|[_, _, requests]| requests)
+        })
         .minor()
         .or(if sample.nodes.counters.is_empty() {
             pending()
@@ -54,6 +63,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
                 "Klamm's brokers count their busiest clients.",
             )
         });
+
     let filter = form::filter(fields, "Part of a user or client id", html! {});
     Ok(Page::new(
         "Clients",
@@ -76,24 +86,28 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
         .enumerate()
         .map(|(number, (entity, name, value))| (entity, name, value, number))
         .collect();
+
     let table = Listing::new(visit, &rows)
-        .column(Long("For"), |it| text::name(&it.0.to_string()))
-        .by("entity", |it| it.0.to_string())
-        .column(Long("Quota"), |it| it.1)
-        .by("quota", |it| it.1)
-        .column(Number("On each broker"), |it| {
-            if it.1.ends_with("byte_rate") {
-                per_second(it.2)
+        .column(Long("For"), |&(entity, ..)| text::name(&entity.to_string()))
+        .by("entity", |&(entity, ..)| entity.to_string())
+        .column(Long("Quota"), |&(_, name, ..)| name)
+        .by("quota", |&(_, name, ..)| name)
+        .column(Number("On each broker"), |&(_, name, value, _)| {
+            if name.ends_with("byte_rate") {
+                per_second(value)
             } else {
-                it.2.to_string()
+                value.to_string()
             }
         })
-        .by("value", |it| it.2)
-        .column(Action, |it| removal(it.0, it.1, it.3))
+        .by("value", |&(_, _, value, _)| value)
+        .column(Action, |&(entity, name, _, number)| {
+            removal(entity, name, number)
+        })
         .or(empty(
             "No quotas yet",
             "Every client may use as much as it can.",
         ));
+
     let addition = html! {
         details.card.changes open[fields.has("quota")] {
             summary { "Set a quota" }
@@ -104,7 +118,7 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
                     }
                 }
                 div.row {
-                    (form::select(fields, "quota", "Quota", QUOTAS.map(|it| (it, it))))
+                    (form::select(fields, "quota", "Quota", QUOTAS.map(|quota| (quota, quota))))
                     (form::input(fields, "value", "Per second, on each broker", "10MB"))
                     button.primary { "Set quota" }
                 }
@@ -127,18 +141,20 @@ pub(super) async fn change_quota(visit: &Visit) -> Result<String> {
             "Fill in a user, a client id or an IP address.",
         ));
     }
+
     let value = removed
         .is_none()
         .then(|| parse_quota(quota, fields.get("value").trim()))
         .transpose();
     let value =
         value.map_err(|reason| Problem::invalid(format!("The value is wrong: {reason}.")))?;
+
     visit.record("entity", &entity);
     visit.record(
         "quota",
         format!(
             "{quota}={}",
-            value.map_or("removed".to_owned(), |it| it.to_string())
+            value.map_or("removed".to_owned(), |limit| limit.to_string())
         ),
     );
     visit
@@ -171,7 +187,7 @@ fn entity(fields: &Fields, is_exact: bool) -> QuotaEntity {
 fn removal(entity: &QuotaEntity, quota: &str, number: usize) -> Markup {
     let parts: Vec<_> = entity
         .parts()
-        .map(|(kind, name)| (kind, name.map_or(DEFAULT.into(), |it| format!("={it}"))))
+        .map(|(kind, name)| (kind, name.map_or(DEFAULT.into(), |name| format!("={name}"))))
         .collect();
     let fields: Vec<_> = parts
         .iter()

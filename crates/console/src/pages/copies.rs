@@ -35,29 +35,31 @@ pub(super) async fn mirrors(visit: &Visit) -> Result<Page> {
             topics.len() - policies.len(),
         ))
     };
+
     let content = visit.cluster.slow.get("mirrors", BRIEF, find).await?.map_or_else(pending, |found| {
         let (exact, flows, unseen) = &*found;
         let topics = Listing::new(visit, exact)
-            .column(Long("Topic"), |it| html! { (link("topics", &it.topic)) @if let Some(text) = &it.problem { small { (text) } } })
-            .by("name", |it| &it.topic)
-            .column(Long("Other cluster"), |it| text::name(&it.peer))
-            .by("peer", |it| &it.peer)
+            .column(Long("Topic"), |exact| html! { (link("topics", &exact.topic)) @if let Some(text) = &exact.problem { small { (text) } } })
+            .by("name", |exact| &exact.topic)
+            .column(Long("Other cluster"), |exact| text::name(&exact.peer))
+            .by("peer", |exact| &exact.peer)
             .minor()
             .column(Short("Role"), role)
-            .by("role", |it| it.role.name())
-            .column(Number("Source last seen"), |it| known(it.seen_ms, ago))
+            .by("role", |exact| exact.role.name())
+            .column(Number("Source last seen"), |exact| known(exact.seen_ms, ago))
             .minor()
-            .column(Number("Lag"), |it| known(it.lag, count))
-            .by("lag", |it| it.lag)
+            .column(Number("Lag"), |exact| known(exact.lag, count))
+            .by("lag", |exact| exact.lag)
             .or(empty("No exact mirrors", html! { "Start one with " code { "klamm mirror --exact" } "." }));
+
         let flows = Listing::new(visit, flows)
             .named("flows")
-            .column(Long("Source"), |it| &it.source)
-            .by("source", |it| &it.source)
-            .column(Number("Topics"), |it| count(it.topics))
+            .column(Long("Source"), |flow| &flow.source)
+            .by("source", |flow| &flow.source)
+            .column(Number("Topics"), |flow| count(flow.topics))
             .minor()
-            .column(Number("Last heartbeat"), |it| known(it.heartbeat_ms, ago))
-            .column(Number("Last checkpoint"), |it| known(it.checkpoint_ms, ago))
+            .column(Number("Last heartbeat"), |flow| known(flow.heartbeat_ms, ago))
+            .column(Number("Last checkpoint"), |flow| known(flow.checkpoint_ms, ago))
             .or(empty("No flows into this cluster", "A flow appears here with its topic of checkpoints."));
         html! { (hidden(*unseen)) (section("Exact mirrors", topics)) (section("MirrorMaker 2", flows)) }
     });
@@ -70,14 +72,23 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
         let (topics, policies) = with_policies(&cluster).await?;
         let tiered: Vec<_> = topics
             .iter()
-            .filter(|it| policies.get(&*it.name).is_some_and(|it| it.is_tiered))
+            .filter(|topic| {
+                policies
+                    .get(&*topic.name)
+                    .is_some_and(|policy| policy.is_tiered)
+            })
             .collect();
-        let partitions: Vec<_> = tiered.iter().flat_map(|it| led_partitions(it)).collect();
+        let partitions: Vec<_> = tiered
+            .iter()
+            .flat_map(|topic| led_partitions(topic))
+            .collect();
+
         let list = |spec| list_offsets(&cluster.background, &partitions, spec);
         let starts = list(OffsetSpec::Earliest).await?;
         let local = list(OffsetSpec::EarliestLocal).await?;
         let copied = list(OffsetSpec::LatestTiered).await?;
         let ends = list(OffsetSpec::Latest).await?;
+
         let tiers = tiered.iter().map(|topic| {
             let uncopied = |name| {
                 Some(
@@ -98,25 +109,27 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
         });
         Ok((tiers.collect::<Vec<_>>(), topics.len() - policies.len()))
     };
+
     let (found, sample) = tokio::join!(
         visit.cluster.slow.get("tiers", BRIEF, find),
         visit.cluster.sample()
     );
     let content = found?.map_or_else(pending, |found| {
-        let local = |it: &Tier| sample.topics.get(&it.topic).and_then(TopicSample::bytes);
-        let table = Listing::new(visit, &found.0)
-            .column(Long("Topic"), |it| link("topics", &it.topic))
-            .by("name", |it| &*it.topic)
-            .column(Number("Local size"), |it| known(local(it), size))
+        let local = |tier: &Tier| sample.topics.get(&tier.topic).and_then(TopicSample::bytes);
+        let (tiers, unseen) = &*found;
+        let table = Listing::new(visit, tiers)
+            .column(Long("Topic"), |tier| link("topics", &tier.topic))
+            .by("name", |tier| &*tier.topic)
+            .column(Number("Local size"), |tier| known(local(tier), size))
             .by("size", local)
             .minor()
-            .column(Number("Only remote"), |it| known(it.only_remote, count))
-            .by("remote", |it| it.only_remote)
-            .column(Number("Not yet copied"), |it| known(it.only_local, count))
-            .by("local", |it| it.only_local)
+            .column(Number("Only remote"), |tier| known(tier.only_remote, count))
+            .by("remote", |tier| tier.only_remote)
+            .column(Number("Not yet copied"), |tier| known(tier.only_local, count))
+            .by("local", |tier| tier.only_local)
             .or(empty("No tiered topics", html! { "A topic is tiered with " code { "remote.storage.enable=true" } "." }));
         html! {
-            (hidden(found.1)) (table)
+            (hidden(*unseen)) (table)
             p.muted { "The counts are records. " code { "klamm topic describe" } " shows the sizes in the remote store." }
         }
     });
@@ -126,24 +139,24 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
 /// Shows a topic's Iceberg tables. Their errors can quote records, so they stay on the connector's page.
 pub(super) async fn tables(visit: &Visit, topic: &str) -> Result<Markup> {
     let content = facts::connectors(visit).await?.map_or_else(pending, |connectors| {
-        let tables: Vec<_> = connectors.tables.iter().filter(|it| it.topic == topic).collect();
+        let tables: Vec<_> = connectors.tables.iter().filter(|table| table.topic == topic).collect();
         html! {
             @if tables.is_empty() {
                 (empty("No Iceberg table", html! { "Create one with " code { "klamm table create " (topic) } "." }))
             }
-            @for it in tables {
-                @if it.error.is_some() || !it.warnings.is_empty() {
-                    p.notice.warning { "The table has an error or a warning. See " (link("connectors", &it.connector)) "." }
+            @for table in tables {
+                @if table.error.is_some() || !table.warnings.is_empty() {
+                    p.notice.warning { "The table has an error or a warning. See " (link("connectors", &table.connector)) "." }
                 }
-                (section(if it.table.is_empty() { "Not reported yet" } else { &it.table }, facts(&[
-                    ("State", &state(&it.state)),
-                    ("Behind", &known(it.delay_ms(now_ms()), duration)),
-                    ("Last commit", &known(it.commit_ms, ago)),
-                    ("Rows", &known(it.rows, count)),
-                    ("Files", &known(it.files, count)),
-                    ("Size", &known(it.bytes, size)),
-                    ("Mode", &it.mode),
-                    ("Connector", &link("connectors", &it.connector)),
+                (section(if table.table.is_empty() { "Not reported yet" } else { &table.table }, facts(&[
+                    ("State", &state(&table.state)),
+                    ("Behind", &known(table.delay_ms(now_ms()), duration)),
+                    ("Last commit", &known(table.commit_ms, ago)),
+                    ("Rows", &known(table.rows, count)),
+                    ("Files", &known(table.files, count)),
+                    ("Size", &known(table.bytes, size)),
+                    ("Mode", &table.mode),
+                    ("Connector", &link("connectors", &table.connector)),
                 ])))
             }
         }
@@ -153,7 +166,7 @@ pub(super) async fn tables(visit: &Visit, topic: &str) -> Result<Markup> {
 
 async fn with_policies(cluster: &View) -> Result<(Arc<[Arc<Topic>]>, Policies)> {
     let topics = cluster.topics().await?;
-    let names: Vec<_> = topics.iter().map(|it| it.name.to_string()).collect();
+    let names: Vec<_> = topics.iter().map(|topic| topic.name.to_string()).collect();
     Ok((
         topics,
         policies::of_topics(&cluster.background, &names).await?,

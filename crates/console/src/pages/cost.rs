@@ -15,7 +15,7 @@ use crate::view::table::Column::{Long, Number};
 use crate::view::{Page, empty, facts, form, link, live, section};
 use crate::visit::Visit;
 
-/// The page shows the traffic of so long a time.
+/// The time over which the page measures the traffic.
 const MEASURED: Duration = Duration::from_secs(3);
 
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
@@ -32,6 +32,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
             });
         }
     };
+
     let find = async move { Ok(cost::measure(&cluster.background, MEASURED).await?) };
     let content = match visit
         .cluster

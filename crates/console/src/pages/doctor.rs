@@ -16,16 +16,16 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let content = visit.cluster.slow.get("doctor", LASTING, find).await?.map_or_else(pending, |report| {
         html! {
             @if report.findings.is_empty() { (empty("No findings", "Nothing that was examined is wrong or risky.")) }
-            @for it in &report.findings {
-                @let tone = match it.severity { Severity::Critical => Tone::Bad, Severity::Warning => Tone::Warning, _ => Tone::Plain };
+            @for finding in &report.findings {
+                @let tone = match finding.severity { Severity::Critical => Tone::Bad, Severity::Warning => Tone::Warning, _ => Tone::Plain };
                 article.card.finding.(tone) {
-                    header { (badge(tone, it.severity.name())) h2 { (it.what) } }
-                    p.muted { (it.why) }
-                    @if !it.mend.is_empty() { pre { (it.mend.join("\n")) } }
+                    header { (badge(tone, finding.severity.name())) h2 { (finding.what) } }
+                    p.muted { (finding.why) }
+                    @if !finding.mend.is_empty() { pre { (finding.mend.join("\n")) } }
                 }
             }
             @if !report.unchecked.is_empty() {
-                (section("Not examined", html! { div.card.padded { @for it in &report.unchecked { p { (it) } } } }))
+                (section("Not examined", html! { div.card.padded { @for subject in &report.unchecked { p { (subject) } } } }))
             }
         }
     });

@@ -16,12 +16,13 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let fields = &visit.fields;
     let content = facts::events(visit).await?.map_or_else(pending, |answers| {
         let mut events = nodes::in_order(&answers);
-        events.retain(|it| {
-            (it.is_warning || !fields.has("warnings"))
-                && (fields.selects(&it.text) || fields.selects(&it.kind))
+        events.retain(|event| {
+            (event.is_warning || !fields.has("warnings"))
+                && (fields.selects(&event.text) || fields.selects(&event.kind))
         });
         html! { (gaps(&answers)) (table(visit, &events)) }
     });
+
     let filter = form::filter(
         fields,
         "Part of a text or kind",
@@ -36,18 +37,18 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 pub(super) fn table(visit: &Visit, events: &[Event]) -> Markup {
     Listing::new(visit, events.iter().rev())
         .named("events")
-        .column(Short("When"), |it| html! { span title={ (date_time(it.at_ms)) " UTC" } { (ago(it.at_ms)) } })
-        .by("time", |it| it.at_ms)
+        .column(Short("When"), |event| html! { span title={ (date_time(event.at_ms)) " UTC" } { (ago(event.at_ms)) } })
+        .by("time", |event| event.at_ms)
         .column(
             Short("Kind"),
-            |it| html! { @if it.is_warning { (badge(Tone::Warning, &it.kind)) } @else { (it.kind) } },
+            |event| html! { @if event.is_warning { (badge(Tone::Warning, &event.kind)) } @else { (event.kind) } },
         )
-        .by("kind", |it| &it.kind)
+        .by("kind", |event| &event.kind)
         .minor()
-        .column(Short("Node"), |it| broker_link(it.node))
-        .by("node", |it| it.node)
+        .column(Short("Node"), |event| broker_link(event.node))
+        .by("node", |event| event.node)
         .minor()
-        .column(Long("Event"), |it| cut(&it.text, 1000).into_owned())
+        .column(Long("Event"), |event| cut(&event.text, 1000).into_owned())
         .first_by("time")
         .or(empty("No events", "A broker remembers its latest events since its start."))
 }

@@ -38,28 +38,33 @@ pub(super) async fn connectors(visit: &Visit) -> Result<Option<Arc<Connectors>>>
     if visit.console.connect.is_none() {
         return Ok(Some(Arc::default()));
     }
+
     let own = visit.clone();
     let find = async move {
         let connect = own.connect(AclOperation::Describe).await?;
         let answer = connect
             .call(Method::GET, &["connectors"], Some(tables::QUERY))
             .await?;
-        let all = answer.as_object().into_iter().flatten().map(|(name, it)| {
-            let status = &it["status"];
-            let has_failed = items(&status["tasks"])
-                .iter()
-                .any(|task| task["state"] == "FAILED");
-            let state = if has_failed {
-                "FAILED"
-            } else {
-                text(&status["connector"]["state"])
-            };
-            Connector {
-                name: name.clone(),
-                is_source: status["type"] == "source",
-                state: state.to_owned(),
-            }
-        });
+        let all = answer
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, connector)| {
+                let status = &connector["status"];
+                let has_failed = items(&status["tasks"])
+                    .iter()
+                    .any(|task| task["state"] == "FAILED");
+                let state = if has_failed {
+                    "FAILED"
+                } else {
+                    text(&status["connector"]["state"])
+                };
+                Connector {
+                    name: name.clone(),
+                    is_source: status["type"] == "source",
+                    state: state.to_owned(),
+                }
+            });
         Ok(Connectors {
             all: all.collect(),
             tables: tables::of_connectors(&answer),
@@ -73,6 +78,7 @@ pub(super) async fn connector_topics(visit: &Visit) -> Result<Option<Arc<Vec<(St
     if visit.console.connect.is_none() {
         return Ok(Some(Arc::default()));
     }
+
     let own = visit.clone();
     let find = async move {
         let connect = &own.connect(AclOperation::Describe).await?;
@@ -80,7 +86,7 @@ pub(super) async fn connector_topics(visit: &Visit) -> Result<Option<Arc<Vec<(St
         let names: Vec<_> = items(&names)
             .iter()
             .take(MAPPED_CONNECTORS_MAX)
-            .map(|it| text(it).to_owned())
+            .map(|name| text(name).to_owned())
             .collect();
         let calls = stream::iter(names).map(|name| async move {
             // A worker may have the tracking of topics turned off.
@@ -91,7 +97,7 @@ pub(super) async fn connector_topics(visit: &Visit) -> Result<Option<Arc<Vec<(St
             Vec::from_iter(
                 items(&answer[&name]["topics"])
                     .iter()
-                    .map(|it| (name.clone(), text(it).to_owned())),
+                    .map(|topic| (name.clone(), text(topic).to_owned())),
             )
         });
         Ok(calls.buffered(CONNECT_CALLS_MAX).concat().await)
@@ -110,7 +116,7 @@ pub(super) async fn policies(visit: &Visit) -> Result<Option<Arc<Policies>>> {
             .topics()
             .await?
             .iter()
-            .map(|it| it.name.to_string())
+            .map(|topic| topic.name.to_string())
             .collect();
         Ok(policies::of_topics(&cluster.background, &names).await?)
     };
@@ -137,7 +143,7 @@ pub(super) fn pending() -> Markup {
 /// Names the brokers whose facts are missing, so that an empty list is not taken for a quiet cluster.
 pub(super) fn gaps<T>(answers: &Answers<T>) -> Markup {
     html! {
-        @for (id, reason) in answers.iter().filter_map(|(id, it)| Some((id, it.why_unknown()?))).take(5) {
+        @for (id, reason) in answers.iter().filter_map(|(id, answer)| Some((id, answer.why_unknown()?))).take(5) {
             p.notice.warning { "Broker " (id) " " (reason) "." }
         }
     }

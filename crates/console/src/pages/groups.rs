@@ -26,7 +26,7 @@ struct Position<'g> {
     offset: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
-    /// Offsets that were deleted before the group read them. They are no part of the lag.
+    /// Offsets that were deleted before the group read them. They are not part of the lag.
     lost: i64,
     /// As of the last sample.
     behind_ms: Option<i64>,
@@ -37,10 +37,11 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let mut groups = visit.cluster.admin.list_groups(&[], &[]).await?;
     let sample = visit.cluster.sample().await;
     let fields = &visit.fields;
-    groups.retain(|it| {
-        fields.selects(&it.id)
-            && (fields.get("show") != "troubled" || fault(&sample, &it.id).is_some())
+    groups.retain(|group| {
+        fields.selects(&group.id)
+            && (fields.get("show") != "troubled" || fault(&sample, &group.id).is_some())
     });
+
     let nothing = empty(
         "No groups yet",
         html! { "Start one with " code { "klamm consume TOPIC --group NAME" } },
@@ -49,26 +50,26 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let table = Listing::new(visit, &groups)
         .column(
             Long("Group"),
-            |it| html! { (link("groups", &it.id)) (exception(&sample, &it.id, &it.state)) },
+            |group| html! { (link("groups", &group.id)) (exception(&sample, &group.id, &group.state)) },
         )
-        .by("name", |it| &it.id)
-        .column(Short("Type"), |it| &it.kind)
-        .by("type", |it| &it.kind)
+        .by("name", |group| &group.id)
+        .column(Short("Type"), |group| &group.kind)
+        .by("type", |group| &group.kind)
         .minor()
-        .column(Long("Topics"), |it| {
+        .column(Long("Topics"), |group| {
             text::list(
                 sample
                     .groups
-                    .get(&it.id)
+                    .get(&group.id)
                     .into_iter()
-                    .flat_map(|it| it.lags.keys()),
+                    .flat_map(|sampled| sampled.lags.keys()),
             )
         })
         .minor()
-        .column(Number("Behind"), |it| behind(&sample, &it.id))
-        .by("behind", |it| Some(sample.groups.get(&it.id)?.behind()?.0))
-        .column(Number("Lag"), |it| lag(visit, &sample, &it.id))
-        .by("lag", |it| sample.lag(&it.id))
+        .column(Number("Behind"), |group| behind(&sample, &group.id))
+        .by("behind", |group| Some(sample.groups.get(&group.id)?.behind()?.0))
+        .column(Number("Lag"), |group| lag(visit, &sample, &group.id))
+        .by("lag", |group| sample.lag(&group.id))
         .first_by("name")
         .or(if is_troubled {
             empty(
@@ -78,6 +79,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         } else {
             nothing
         });
+
     let kinds = form::select(
         fields,
         "show",
@@ -99,7 +101,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         .flatten()
         .map(|answers| nodes::in_order(&answers))
         .unwrap_or_default();
-    events.retain(|it| it.kind == "rebalance" && it.subject == id);
+    events.retain(|event| event.kind == "rebalance" && event.subject == id);
+
     let delays = visit
         .cluster
         .history
@@ -110,13 +113,14 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         .unwrap_or_default();
     let lag = positions
         .iter()
-        .filter_map(|it| it.lag)
+        .filter_map(|position| position.lag)
         .reduce(i64::saturating_add);
     let history = visit.cluster.history.lock().of_group(id);
     let lost = positions
         .iter()
         .map(|position| position.lost)
         .fold(0, i64::saturating_add);
+
     let content = html! {
         @if lost > 0 {
             p.notice.warning {
@@ -129,7 +133,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
             ("Behind", &behind(&sample, id)),
             ("Lag", &known(lag, count)),
             ("Members", &group.members.len()),
-            ("Assignor", &text::list(Some(&group.assignor).filter(|it| !it.is_empty()))),
+            ("Assignor", &text::list(Some(&group.assignor).filter(|assignor| !assignor.is_empty()))),
             ("Coordinator", &broker_link(group.coordinator)),
         ]))
         @if lag.is_some() {
@@ -142,6 +146,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         (section("Members", members(visit, &group.members)))
         @if !events.is_empty() { (section("Rebalances", super::events::table(visit, &events))) }
     };
+
     let question =
         "The group's offsets are deleted with it. Its consumers will start by auto.offset.reset.";
     let actions = html! {
@@ -166,7 +171,7 @@ pub(super) fn lag(visit: &Visit, sample: &Sample, id: &str) -> Markup {
 
 pub(super) fn behind(sample: &Sample, id: &str) -> String {
     known(
-        sample.groups.get(id).and_then(|it| it.behind()),
+        sample.groups.get(id).and_then(|group| group.behind()),
         |found| match found {
             (0, true) => "0 s".to_owned(),
             (ms, true) => duration(ms),
@@ -210,11 +215,11 @@ async fn positions<'g>(
         .map(|name| (name.clone(), Vec::new()))
         .collect();
     for member in &group.members {
-        member
-            .assignment
-            .iter()
-            .for_each(|name| all.entry(name.clone()).or_default().push(&member.client_id));
+        for name in &member.assignment {
+            all.entry(name.clone()).or_default().push(&member.client_id);
+        }
     }
+
     let topics: BTreeSet<_> = all
         .keys()
         .take(CALL_PARTITIONS_MAX)
@@ -230,21 +235,22 @@ async fn positions<'g>(
     .collect();
     let starts = list_offsets(admin, &led, OffsetSpec::Earliest).await?;
     let ends = list_offsets(admin, &led, OffsetSpec::Latest).await?;
+
     let positions = all.into_iter().map(|(name, members)| {
         let end = ends.get(&name).copied().or(sample.partition(&name).end);
         let progress = progress.get(&name);
         let start = starts.get(&name).copied().or(sample.partition(&name).start);
-        let offset = progress.and_then(|it| it.offset);
+        let offset = progress.and_then(|progress| progress.offset);
         Position {
             offset,
-            lag: stored_lag(progress.and_then(|it| it.lag(end)), start, end),
+            lag: stored_lag(progress.and_then(|progress| progress.lag(end)), start, end),
             lost: start
                 .zip(offset)
                 .map_or(0, |(start, offset)| start.saturating_sub(offset).max(0)),
             behind_ms: sample
                 .groups
                 .get(&group.id)
-                .and_then(|it| it.behind_in(&name)),
+                .and_then(|sampled| sampled.behind_in(&name)),
             name,
             end,
             members,
@@ -254,27 +260,27 @@ async fn positions<'g>(
 }
 
 fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Markup {
-    let next = |it: &Position<'_>| {
+    let next = |position: &Position<'_>| {
         html! {
-            a href=(browser::address(&it.name, it.offset)) title="The records that the group reads next" { (text::list(it.offset)) }
+            a href=(browser::address(&position.name, position.offset)) title="The records that the group reads next" { (text::list(position.offset)) }
         }
     };
     Listing::new(visit, positions)
         .column(
             Long("Partition"),
-            |it| html! { (link("topics", &it.name.topic)) " " (it.name.partition) },
+            |position| html! { (link("topics", &position.name.topic)) " " (position.name.partition) },
         )
-        .by("name", |it| &*it.name.topic)
-        .column(Long("Client"), |it| text::list(&it.members))
+        .by("name", |position| &*position.name.topic)
+        .column(Long("Client"), |position| text::list(&position.members))
         .minor()
         .column(Number("Committed"), next)
-        .column(Number("End offset"), |it| text::list(it.end))
+        .column(Number("End offset"), |position| text::list(position.end))
         .minor()
-        .column(Number("Behind"), |it| known(it.behind_ms, duration))
-        .by("behind", |it| it.behind_ms)
+        .column(Number("Behind"), |position| known(position.behind_ms, duration))
+        .by("behind", |position| position.behind_ms)
         .minor()
-        .column(Number("Lag"), |it| known(it.lag, count))
-        .by("lag", |it| it.lag)
+        .column(Number("Lag"), |position| known(position.lag, count))
+        .by("lag", |position| position.lag)
         .or(empty(
             "No offsets",
             "The group has committed none, and has no partitions assigned.",
@@ -284,14 +290,16 @@ fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Markup {
 fn members(visit: &Visit, members: &[GroupMember]) -> Markup {
     Listing::new(visit, members)
         .named("members")
-        .column(Long("Client"), |it| text::name(&it.client_id))
-        .by("client", |it| &it.client_id)
-        .column(Short("Host"), |it| it.client_host.trim_start_matches('/'))
-        .by("host", |it| &it.client_host)
-        .column(Number("Partitions"), |it| it.assignment.len())
-        .by("partitions", |it| it.assignment.len())
-        .column(Long("Instance or member id"), |it| {
-            text::name(it.instance_id.as_ref().unwrap_or(&it.id))
+        .column(Long("Client"), |member| text::name(&member.client_id))
+        .by("client", |member| &member.client_id)
+        .column(Short("Host"), |member| {
+            member.client_host.trim_start_matches('/')
+        })
+        .by("host", |member| &member.client_host)
+        .column(Number("Partitions"), |member| member.assignment.len())
+        .by("partitions", |member| member.assignment.len())
+        .column(Long("Instance or member id"), |member| {
+            text::name(member.instance_id.as_ref().unwrap_or(&member.id))
         })
         .minor()
         .or(empty("No members", "No consumer of this group is running."))

@@ -57,7 +57,7 @@ impl Health {
         topic
             .partitions
             .iter()
-            .map(|it| Self::of(topic, it, sample))
+            .map(|partition| Self::of(topic, partition, sample))
             .max()
             .unwrap_or(Self::InSync)
     }
@@ -78,13 +78,15 @@ impl Render for Health {
 impl Census {
     pub(super) fn new(topics: &[Arc<Topic>], nodes: &[ClusterNode], sample: &Sample) -> Self {
         let mut census = Self {
-            replicas: nodes.iter().map(|it| (it.broker.id, 0)).collect(),
+            replicas: nodes.iter().map(|node| (node.broker.id, 0)).collect(),
             ..Self::default()
         };
-        for (topic, partition) in topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
-        {
+        for (topic, partition) in topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(move |partition| (topic, partition))
+        }) {
             let faults = sample.expectations.faults(&topic.name, partition);
             census.partitions += 1;
             if faults.is_offline {
@@ -93,14 +95,13 @@ impl Census {
                 census.under_min_isr += usize::from(faults.is_under_min_isr);
                 census.under_replicated += usize::from(faults.is_under_replicated);
             }
-            partition
-                .leader
-                .iter()
-                .for_each(|id| *census.leaders.entry(*id).or_default() += 1);
-            partition
-                .replicas
-                .iter()
-                .for_each(|id| *census.replicas.entry(*id).or_default() += 1);
+
+            if let Some(leader) = partition.leader {
+                *census.leaders.entry(leader).or_default() += 1;
+            }
+            for id in &partition.replicas {
+                *census.replicas.entry(*id).or_default() += 1;
+            }
         }
         census
     }
@@ -112,11 +113,17 @@ impl Census {
         sample: &Sample,
         connectors: &Result<Option<Arc<Connectors>>>,
     ) -> Markup {
-        let known = || connectors.iter().flatten().flat_map(|it| &it.all);
-        let in_state = |state: &str| known().filter(|it| it.state == state).count();
+        let known = || {
+            connectors
+                .iter()
+                .flatten()
+                .flat_map(|connectors| &connectors.all)
+        };
+        let in_state = |state: &str| known().filter(|connector| connector.state == state).count();
         let is_denied = connectors
             .as_ref()
-            .is_err_and(|it| it.status == StatusCode::FORBIDDEN);
+            .is_err_and(|problem| problem.status == StatusCode::FORBIDDEN);
+
         let with = |fault| {
             sample
                 .groups
@@ -124,14 +131,20 @@ impl Census {
                 .filter(|id| groups::fault(sample, id) == Some(fault))
                 .count()
         };
-        let conditions = sample.nodes.conditions.values().filter_map(|it| it.known());
+        let conditions = sample
+            .nodes
+            .conditions
+            .values()
+            .filter_map(|answer| answer.known());
         let troubled = "/groups?show=troubled";
         let down = self.replicas.len() - nodes.iter().filter(|node| !node.is_fenced).count();
         let dirs = || sample.log_dirs.values().flatten().map(|(dir, _)| dir);
         let full = dirs()
             .filter(|dir| (0..dir.total_bytes / 20).contains(&dir.usable_bytes))
             .count();
+
         let unhealthy = "/topics?show=unhealthy";
+        // The bad faults come first, since the first fault sets the tone.
         let mut faults = vec![
             (
                 Tone::Bad,
@@ -172,7 +185,9 @@ impl Census {
             (Tone::Warning, full, "disk", "over 95 % full", "#brokers"),
             (
                 Tone::Warning,
-                conditions.filter(|it| !it.troubles.is_empty()).count(),
+                conditions
+                    .filter(|condition| !condition.troubles.is_empty())
+                    .count(),
                 "broker",
                 "unwell",
                 "#brokers",
@@ -221,10 +236,11 @@ impl Census {
             ),
         ];
         faults.retain(|(_, count, ..)| *count > 0);
+
         let tone = if sample.lacks_quorum {
             Tone::Bad
         } else {
-            faults.first().map_or(Tone::Good, |fault| fault.0)
+            faults.first().map_or(Tone::Good, |(tone, ..)| *tone)
         };
         let is_checking =
             tone == Tone::Good && (!sample.exists() || matches!(connectors, Ok(None)));

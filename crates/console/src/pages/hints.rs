@@ -29,10 +29,12 @@ async fn open_transactions(visit: &Visit, topic: &Topic) -> Option<String> {
     if visit.fields.has("uncommitted") {
         return None;
     }
+
     let chosen = partitions(topic, visit.fields.get("partitions")).ok()?;
     let led = led_partitions(topic).filter(|name| chosen.binary_search(name).is_ok());
     let led: Vec<_> = led.take(SEARCH_PARTITIONS_MAX).collect();
     let list_ends = |isolation| look_up(&visit.cluster.admin, &led, OffsetSpec::Latest, isolation);
+
     // In this order, a record that arrives between the two calls does not look held back.
     let ends = list_ends(IsolationLevel::ReadUncommitted).await.ok()?;
     let stable_ends = list_ends(IsolationLevel::ReadCommitted).await.ok()?;
@@ -64,6 +66,7 @@ async fn unknown_fields(visit: &Visit, topic: &Topic) -> Option<Vec<String>> {
     if paths.is_empty() {
         return None;
     }
+
     let columns = Vec::from_iter(paths.iter().map(ToString::to_string)).join(", ");
     let mut newest = visit.clone();
     newest.fields = Fields::of(&[
@@ -78,6 +81,7 @@ async fn unknown_fields(visit: &Visit, topic: &Topic) -> Option<Vec<String>> {
         .collect();
     members.sort();
     members.dedup();
+
     let is_unknown = |column: usize| rows.iter().all(|row| row.cells[column].0.0.is_empty());
     let hint = |column: usize| {
         let path = paths[column];

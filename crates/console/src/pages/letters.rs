@@ -34,7 +34,7 @@ pub(super) struct OfConnector<'a> {
 
 /// A letter in a form, as `PARTITION.OFFSET.TIMESTAMP`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct LetterPosition {
     partition: i32,
     offset: i64,
     timestamp_ms: i64,
@@ -64,14 +64,21 @@ pub(super) async fn list(
     .await?;
     let (details, copies) = details(visit, name, &found.rows).await?;
     let is_whole = copies.run(visit).await;
-    let receipt = |row: &Row| visit.console.receipts.get(&Place::of(row).letter(name));
-    let is_unsent = |row: &Row| details[&Place::of(row)].origin.is_some() && receipt(row).is_none();
+
+    let receipt = |row: &Row| {
+        visit
+            .console
+            .receipts
+            .get(&LetterPosition::of(row).letter(name))
+    };
+    let is_unsent =
+        |row: &Row| details[&LetterPosition::of(row)].origin.is_some() && receipt(row).is_none();
     let rows = found.rows.iter().map(|row| {
-        let details = &details[&Place::of(row)];
+        let details = &details[&LetterPosition::of(row)];
         let send = browser::record_address(name, row.partition, row.offset) + "/send";
         cells![
             html! {
-                input.changes type="checkbox" form="ticked" name="letters" value=(Place::of(row).written())
+                input.changes type="checkbox" form="ticked" name="letters" value=(LetterPosition::of(row).written())
                     disabled[!is_unsent(row)] aria-label={ "Choose offset " (row.offset) " of partition " (row.partition) };
                 (browser::time_link(name, row))
                 @if let Some((_, link)) = &details.origin { small { "from " (link) } }
@@ -91,11 +98,12 @@ pub(super) async fn list(
             },
         ]
     });
+
     let unsent: Vec<_> = found
         .rows
         .iter()
         .filter(|row| is_unsent(row))
-        .map(|row| Place::of(row).written())
+        .map(|row| LetterPosition::of(row).written())
         .collect();
     Ok(html! {
         (form::filter(&visit.fields, "In key, value or error", html! {}))
@@ -110,12 +118,13 @@ pub(super) async fn list(
     })
 }
 
-/// Sends the chosen letters back in the order of their offsets, and stops at the first that fails. Letters with
-/// a receipt are passed over, so the same form can be sent again.
+/// Sends the chosen letters back in the order of their offsets, and stops at the first that fails.
+/// Letters with a receipt are skipped, so the same form can be sent again.
 pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
     let topic = visit.cluster.topic(topic).await?;
     let places = posted_places(&visit.fields)?;
     visit.record("letters", places.len());
+
     let sender = Sender::new(visit, &topic.name).await?;
     let mut picker = Picker::new(visit, &topic.name)?;
     let mut sent = Vec::new();
@@ -123,9 +132,10 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
     let mut outcome = Ok(());
     for place in places {
         match send_one(visit, &sender, &mut picker, place, deadline).await {
-            Ok(is_sent) => sent.extend(is_sent.then_some(place)),
+            Ok(true) => sent.push(place),
+            Ok(false) => {}
             Err(mut problem) => {
-                let Place {
+                let LetterPosition {
                     partition, offset, ..
                 } = place;
                 let before = plural(sent.len(), "letter");
@@ -137,6 +147,7 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
             }
         }
     }
+
     visit.record("sent", sent.len());
     // The first and the last offset of each partition fit into one line, and a list of hundreds would not.
     for run in sent.chunk_by(|first, second| first.partition == second.partition) {
@@ -150,6 +161,7 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
             ),
         );
     }
+
     outcome?;
     Ok(match visit.fields.get("connector") {
         "" => done(&["topics", &topic.name, "dead-letters"], "sent"),
@@ -172,6 +184,7 @@ pub(super) async fn sent_notice(
         copies.add(letter.clone(), &origin);
         copies.run(visit).await;
     }
+
     Some(match receipts.get(&letter)? {
         Receipt::Unconfirmed => html! {
             p.notice.warning { "This letter may have been sent back: the broker has not confirmed the copy." }
@@ -202,6 +215,7 @@ async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
         cursor: visit.fields.get("cursor").to_owned(),
         ..Found::default()
     };
+
     loop {
         own.fields = Fields::of(&[
             ("filter", filter),
@@ -229,11 +243,12 @@ async fn details(
     visit: &Visit,
     topic: &str,
     rows: &[Row],
-) -> Result<(BTreeMap<Place, Details>, CopySearch)> {
+) -> Result<(BTreeMap<LetterPosition, Details>, CopySearch)> {
     let mut all: BTreeMap<_, _> = rows
         .iter()
-        .map(|row| (Place::of(row), Details::default()))
+        .map(|row| (LetterPosition::of(row), Details::default()))
         .collect();
+
     let mut picker = Picker::new(visit, topic)?;
     let mut reader = Reader::new(visit, topic).await?;
     let mut copies = CopySearch::default();
@@ -249,6 +264,7 @@ async fn details(
             .headers
             .clone()
             .any(|header| header.key == SENT_FROM.as_bytes());
+
         let Some(origin) = dead_letter::origin(&record) else {
             continue;
         };
@@ -269,7 +285,7 @@ async fn send_one(
     visit: &Visit,
     sender: &Sender<'_>,
     picker: &mut Picker,
-    place: Place,
+    place: LetterPosition,
     deadline: Instant,
 ) -> Result<bool> {
     if Instant::now() >= deadline {
@@ -277,6 +293,7 @@ async fn send_one(
             "The time for one request is up. Send the rest with the next one.",
         ));
     }
+
     let gone = || Problem::invalid("The letter is gone, or not committed.");
     let batch = picker
         .pick(place.partition, place.offset)
@@ -285,6 +302,7 @@ async fn send_one(
     let record =
         record_at(&batch, place.offset).filter(|record| record.timestamp == place.timestamp_ms);
     let record = record.ok_or_else(gone)?;
+
     let unnamed =
         || Problem::invalid("The record's headers do not name the topic that it came from.");
     let target = resend::target(
@@ -298,12 +316,15 @@ async fn send_one(
         .is_some())
 }
 
-fn posted_places(fields: &Fields) -> Result<BTreeSet<Place>> {
+fn posted_places(fields: &Fields) -> Result<BTreeSet<LetterPosition>> {
     let written = fields
         .posted()
         .filter(|(name, _)| *name == "letters")
         .flat_map(|(_, list)| list.split(' '));
-    match written.map(Place::read).collect::<Option<BTreeSet<_>>>() {
+    match written
+        .map(LetterPosition::read)
+        .collect::<Option<BTreeSet<_>>>()
+    {
         Some(places) if (1..=BULK_LETTERS_MAX).contains(&places.len()) => Ok(places),
         _ => Err(Problem::invalid(format!(
             "Tick between 1 and {BULK_LETTERS_MAX} letters."
@@ -377,7 +398,7 @@ pub(super) fn origin_link(origin: &dead_letter::Origin<'_>) -> Markup {
         return crate::view::link("topics", origin.topic);
     };
     let address = browser::record_address(origin.topic, partition, offset);
-    // The narrow column must not part a number from its word.
+    // The narrow column must not separate a number from its word.
     let place = format!(", partition\u{a0}{partition}, offset\u{a0}{offset}");
     html! { a href=(address) { (text::name(origin.topic)) (place) } }
 }
@@ -394,6 +415,7 @@ fn error(seen: &Seen<'_>) -> Markup {
             .find(|(key, _)| is_wanted(key))
             .map(|(_, value)| value)
     };
+
     match header(&MESSAGE_HEADERS) {
         None => html! {},
         Some(Content::Text(message)) => {
@@ -420,7 +442,7 @@ fn with_root_cause(message: &str, trace: &str) -> String {
     }
 }
 
-impl Place {
+impl LetterPosition {
     fn of(row: &Row) -> Self {
         Self {
             partition: row.partition,

@@ -30,44 +30,53 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let unknown = connectors.as_ref().err().cloned();
     let connectors = connectors.ok().flatten().unwrap_or_default();
     let used = used.ok().flatten().unwrap_or_default();
+
     let writers = writers(&sample, &connectors.all, &used);
     let readers = readers(&sample, &connectors.all);
     let parties = || writers.iter().chain(&readers);
-    let connected: BTreeSet<_> = parties().flat_map(|it| it.1.keys()).copied().collect();
-    let sought: BTreeSet<_> = parties()
-        .filter(|it| fields.selects(&it.0.name))
-        .flat_map(|it| it.1.keys())
+    let connected: BTreeSet<_> = parties()
+        .flat_map(|(_, topics)| topics.keys())
         .copied()
         .collect();
+    let sought: BTreeSet<_> = parties()
+        .filter(|(node, _)| fields.selects(&node.name))
+        .flat_map(|(_, topics)| topics.keys())
+        .copied()
+        .collect();
+
     let is_shown = |name: &str| fields.selects(name) || sought.contains(name);
     let mut shown: Vec<_> = all
         .iter()
-        .filter(|it| !topics::is_internal(it) && is_shown(&it.name))
+        .filter(|topic| !topics::is_internal(topic) && is_shown(&topic.name))
         .collect();
-    shown.sort_by_key(|it| !connected.contains(&*it.name));
-    shown.sort_by_cached_key(|it| rate(&sample, &it.name) <= 0.0);
+    shown.sort_by_key(|topic| !connected.contains(&*topic.name));
+    shown.sort_by_cached_key(|topic| rate(&sample, &topic.name) <= 0.0);
     let total = shown.len();
     if total > MAP_TOPICS_MAX {
-        shown.sort_by_cached_key(|it| std::cmp::Reverse(rate(&sample, &it.name).ceil() as u64));
+        shown.sort_by_cached_key(|topic| {
+            std::cmp::Reverse(rate(&sample, &topic.name).ceil() as u64)
+        });
         shown.truncate(MAP_TOPICS_MAX);
     }
     // The order does not depend on the rates, so the boxes stay where they are.
-    shown.sort_by_key(|it| (!connected.contains(&*it.name), it.name.clone()));
-    let names: Vec<&str> = shown.iter().map(|it| &*it.name).collect();
+    shown.sort_by_key(|topic| (!connected.contains(&*topic.name), topic.name.clone()));
+
+    let names: Vec<&str> = shown.iter().map(|topic| &*topic.name).collect();
     let nodes = names.iter().map(|name| {
         let rate = sample
             .topics
             .get(*name)
-            .and_then(|it| it.records_per_second);
+            .and_then(|topic| topic.records_per_second);
         node(
             "",
             name,
-            known(rate, |it| format!("{}/s", compact(it))),
+            known(rate, |rate| format!("{}/s", compact(rate))),
             path(&["topics", name]),
         )
     });
     let (writers, more_writers) = around(writers, &names);
     let (readers, more_readers) = around(readers, &names);
+
     let content = html! {
         @if let Some(problem) = unknown { p.notice.warning { "Connectors are not drawn. " (problem.text) } }
         @if !sample.exists() { p.notice.plain { "Asking the cluster… Producers and readers are not drawn yet." } }
@@ -98,34 +107,36 @@ fn writers<'a>(
     used: &'a [(String, String)],
 ) -> Vec<Party<'a>> {
     let mut parties: BTreeMap<(&str, &str), Party<'a>> = BTreeMap::new();
-    let sources = || connectors.iter().filter(|it| it.is_source);
+    let sources = || connectors.iter().filter(|connector| connector.is_source);
     for source in sources() {
         let topics = used
             .iter()
-            .filter(|it| it.0 == source.name)
+            .filter(|(name, _)| *name == source.name)
             .map(|(_, topic)| (&**topic, rate(sample, topic)));
         parties.insert(
             ("source", &source.name),
             (connector("Source", source), topics.collect()),
         );
     }
+
     let applications: Vec<_> = sample
         .groups
         .iter()
-        .filter(|(_, it)| it.is_streams)
+        .filter(|(_, group)| group.is_streams)
         .map(|(id, _)| id)
         .collect();
     for ((user, id), client) in &sample.nodes.clients {
-        let is_task = |it: &Connector| {
+        let is_task = |source: &Connector| {
             id.rsplit_once('-')
                 .unwrap_or_default()
                 .0
                 .strip_prefix("connector-producer-")
-                == Some(&it.name)
+                == Some(&source.name)
         };
         if client.topics_written.is_empty() || sources().any(is_task) {
             continue;
         }
+
         // The client ids of a Streams application begin with its id, unless it sets its own.
         let is_own = |name: &&&String| {
             id.strip_prefix(name.as_str())
@@ -147,22 +158,20 @@ fn writers<'a>(
                     node(
                         "Producer",
                         id,
-                        known(client.rates, |it| per_second(it[0])),
+                        known(client.rates, |[bytes_in, ..]| per_second(bytes_in)),
                         href,
                     ),
                 )
             }
         };
-        let is_busy = client.rates.is_some_and(|it| it[0] > 0.0);
+
+        let is_busy = client.rates.is_some_and(|[bytes_in, ..]| bytes_in > 0.0);
         let topics = client
             .topics_written
             .iter()
-            .map(|it| (&**it, if is_busy { rate(sample, it) } else { 0.0 }));
-        parties
-            .entry(key)
-            .or_insert((node, BTreeMap::new()))
-            .1
-            .extend(topics);
+            .map(|topic| (&**topic, if is_busy { rate(sample, topic) } else { 0.0 }));
+        let (_, written) = parties.entry(key).or_insert((node, BTreeMap::new()));
+        written.extend(topics);
     }
     parties.into_values().collect()
 }
@@ -172,12 +181,13 @@ fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
     let parties = own.map(|(id, group)| {
         let sink = id
             .strip_prefix("connect-")
-            .and_then(|name| connectors.iter().find(|it| it.name == name));
+            .and_then(|name| connectors.iter().find(|connector| connector.name == name));
         let detail = format!(
             "{}/s · lag {}",
             compact(group.rates.values().sum()),
-            known(sample.lag(id), |it| compact(it as f64))
+            known(sample.lag(id), |lag| compact(lag as f64))
         );
+
         let mut node = match sink {
             Some(sink) if sink.state == "RUNNING" => Node {
                 detail,
@@ -187,6 +197,7 @@ fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
             None if group.is_streams => node("Streams", id, detail, path(&["streams", id])),
             None => node("Group", id, detail, path(&["groups", id])),
         };
+
         node.tone = node
             .tone
             .max(groups::fault(sample, id).map_or(Tone::Plain, |_| Tone::Warning));
@@ -215,6 +226,7 @@ fn around(parties: Vec<Party<'_>>, topics: &[&str]) -> (Vec<Node>, usize) {
         })
         .filter(|node| !node.edges.is_empty())
     };
+
     let mut nodes: Vec<_> = parties.into_iter().filter_map(place).collect();
     nodes.sort_by_key(|node| std::cmp::Reverse(node.tone));
     let more = nodes.len().saturating_sub(MAP_NEIGHBOURS_MAX);
@@ -222,8 +234,8 @@ fn around(parties: Vec<Party<'_>>, topics: &[&str]) -> (Vec<Node>, usize) {
     (nodes, more)
 }
 
-fn connector(kind: &'static str, it: &Connector) -> Node {
-    let tone = if it.state == "FAILED" {
+fn connector(kind: &'static str, connector: &Connector) -> Node {
+    let tone = if connector.state == "FAILED" {
         Tone::Bad
     } else {
         Tone::Plain
@@ -232,9 +244,9 @@ fn connector(kind: &'static str, it: &Connector) -> Node {
         tone,
         ..node(
             kind,
-            &it.name,
-            it.state.to_lowercase(),
-            path(&["connectors", &it.name]),
+            &connector.name,
+            connector.state.to_lowercase(),
+            path(&["connectors", &connector.name]),
         )
     }
 }
@@ -254,6 +266,6 @@ fn rate(sample: &Sample, topic: &str) -> f64 {
     sample
         .topics
         .get(topic)
-        .and_then(|it| it.records_per_second)
+        .and_then(|sampled| sampled.records_per_second)
         .unwrap_or(0.0)
 }

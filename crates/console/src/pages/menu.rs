@@ -42,11 +42,18 @@ async fn closed_sections(visit: &Visit) -> Result<Vec<&'static str>> {
         .flat_map(|(_, sections)| *sections)
         .copied()
         .collect();
+
     if !rights.contains(&AclOperation::Describe) {
-        closed.extend((!registry_decides(visit).await).then_some("schemas"));
+        if !registry_decides(visit).await {
+            closed.push("schemas");
+        }
+
         // A worker that does not answer counts as open, as a registry does.
         let decides = timeout(CALL_TIMEOUT / 4, visit.connect_decides()).await;
-        closed.extend(matches!(decides, Ok(Ok(false))).then_some("connectors"));
+        if matches!(decides, Ok(Ok(false))) {
+            closed.push("connectors");
+        }
+
         // Asking for the rights on a topic that is hidden would put a denial into the brokers' audit log.
         let sees_backups = visit
             .cluster
@@ -54,7 +61,9 @@ async fn closed_sections(visit: &Visit) -> Result<Vec<&'static str>> {
             .await?
             .iter()
             .any(|topic| &*topic.name == backups::TOPIC);
-        closed.extend((!sees_backups).then_some("backups"));
+        if !sees_backups {
+            closed.push("backups");
+        }
     }
     Ok(closed)
 }

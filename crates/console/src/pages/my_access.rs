@@ -65,6 +65,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         ("Connectors", connectors),
         ("Masks", masks),
     ];
+
     let body = html! {
         p.muted {
             @match &visit.user.name {
@@ -110,6 +111,7 @@ async fn connectors(visit: &Visit) -> Result<Option<Markup>> {
     if !visit.connect_decides().await? {
         return Ok(None);
     }
+
     let names = visit
         .connect(AclOperation::Describe)
         .await?
@@ -132,6 +134,7 @@ async fn groups(visit: &Visit) -> Result<Option<Markup>> {
     all.retain(|group| visit.fields.selects(&group.id));
     let page = Paged::by("groups", visit, &all);
     let rights = rights_on_groups(&visit.cluster.admin, page.items).await?;
+
     let nothing = empty(
         "No groups",
         "A group appears here once it exists and you have DESCRIBE on it.",
@@ -181,6 +184,7 @@ impl Kind {
             .authorized_operations_on_names(&resources)
             .await?
             .into_iter();
+
         let advice = format!(
             "One appears here once you have DESCRIBE on the topic name {}NAME.",
             self.prefix
@@ -207,6 +211,7 @@ async fn rights_on_groups(
         request.include_authorized_operations = true;
         request.groups.push(group.id.as_str().into());
     }
+
     let mut rights = BTreeMap::new();
     for (coordinator, request) in requests {
         let connection = admin.connection(Some(coordinator)).await?;

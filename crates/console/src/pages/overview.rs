@@ -36,6 +36,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         .flatten()
         .map(|(_, bytes)| *bytes)
         .reduce(i64::saturating_add);
+
     let content = html! {
         (census.verdict(&cluster.brokers, &sample, &connectors))
         (facts(&[
@@ -81,14 +82,18 @@ fn busiest(visit: &Visit, all: &[Arc<Topic>], sample: &Sample) -> Markup {
     if own.is_empty() {
         return topics::none_yet();
     }
+
     own.sort_by_cached_key(|topic| {
-        Reverse(sample.topics.get(&topic.name).map(|it| {
+        Reverse(sample.topics.get(&topic.name).map(|sampled| {
             (
-                it.records_per_second.map(|it| (it * 1000.0) as i64),
-                it.bytes(),
+                sampled
+                    .records_per_second
+                    .map(|rate| (rate * 1000.0) as i64),
+                sampled.bytes(),
             )
         }))
     });
+
     let row = |topic: &Arc<Topic>| {
         cells![
             link("topics", &topic.name),
@@ -104,7 +109,7 @@ fn busiest(visit: &Visit, all: &[Arc<Topic>], sample: &Sample) -> Markup {
 fn furthest_behind(visit: &Visit, sample: &Sample) -> Markup {
     let order = |id: &str| {
         Some(Reverse((
-            sample.groups[id].behind().map(|it| it.0),
+            sample.groups[id].behind().map(|(behind_ms, _)| behind_ms),
             sample.lag(id)?,
         )))
     };
@@ -120,6 +125,7 @@ fn furthest_behind(visit: &Visit, sample: &Sample) -> Markup {
             "A group appears here once its offsets were sampled.",
         );
     }
+
     lags.sort();
     let rows = lags.iter().take(RANKED).map(|(_, id)| {
         cells![

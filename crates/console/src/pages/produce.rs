@@ -24,7 +24,7 @@ const FORMATS: [(&str, &str); 4] = [
 /// The box that confirms a key or value without its schema.
 const WITHOUT_SCHEMA: &str = "without-schema";
 
-/// A registry's knowledge of the subject of keys or values.
+/// Whether the registry has the subject of a topic's keys or values.
 #[derive(Clone, Copy, PartialEq)]
 enum Subject {
     Missing,
@@ -49,6 +49,7 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
             formats(visit),
         )
     };
+
     html! {
         form.card.padded.stack.narrow method="post" {
             h2 { "Produce a record" }
@@ -91,6 +92,7 @@ pub(super) async fn has_schema(visit: &Visit, topic: &str, part: &str) -> bool {
 pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
     // A producer would create a missing topic.
     visit.cluster.topic(topic).await?;
+
     let key = if visit.fields.has("key") {
         encode(visit, topic, "key").await?
     } else {
@@ -104,6 +106,7 @@ pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
         })
         .collect();
     let partition = visit.fields.number("partition")?;
+
     let record = ProducerRecord {
         topic,
         partition,
@@ -182,6 +185,7 @@ pub(super) async fn encode(visit: &Visit, topic: &str, part: &str) -> Result<Opt
     if matches!(format, "" | "hex") && !visit.fields.has(WITHOUT_SCHEMA) {
         check_without_schema(visit, topic, part).await?;
     }
+
     match (format, &visit.registry()) {
         ("", _) => Ok(Some(text.into_bytes())),
         ("null", _) => Ok(None),

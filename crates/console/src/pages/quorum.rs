@@ -26,6 +26,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         }
         quorum => quorum?,
     };
+
     let levels = features
         .finalized
         .iter()
@@ -48,31 +49,31 @@ fn nodes(visit: &Visit, quorum: &Quorum) -> Markup {
     let end = |node: &QuorumReplica| Some(node.log_end_offset).filter(|end| *end >= 0);
     let lag = |node: &QuorumReplica| Some(leader(quorum, node).log_end_offset - end(node)?);
     Listing::new(visit, quorum.voters.iter().chain(&quorum.observers))
-        .column(Short("Node"), |it| format!("Node {}", it.id))
-        .by("id", |it| -it.id)
-        .column(Short("Role"), |it| role(quorum, it))
-        .by("role", |it| role(quorum, it))
-        .column(Short("State"), |it| {
-            let (tone, name) = state(quorum, it);
+        .column(Short("Node"), |node| format!("Node {}", node.id))
+        .by("id", |node| -node.id)
+        .column(Short("Role"), |node| role(quorum, node))
+        .by("role", |node| role(quorum, node))
+        .column(Short("State"), |node| {
+            let (tone, name) = state(quorum, node);
             badge(tone, name)
         })
-        .by("state", |it| state(quorum, it).0 as usize)
-        .column(Long("Address"), |it| {
+        .by("state", |node| state(quorum, node).0 as usize)
+        .column(Long("Address"), |node| {
             list(
                 quorum
                     .endpoints
-                    .get(&it.id)
+                    .get(&node.id)
                     .into_iter()
                     .flatten()
                     .map(|(host, port)| format!("{host}:{port}")),
             )
         })
-        .column(Number("Log end"), |it| list(end(it)))
+        .column(Number("Log end"), |node| list(end(node)))
         .by("end", end)
-        .column(Number("Lag"), |it| known(lag(it), count))
+        .column(Number("Lag"), |node| known(lag(node), count))
         .by("lag", lag)
-        .column(Number("Last fetch"), |it| ago(it.last_fetch_ms))
-        .by("fetch", |it| -it.last_fetch_ms)
+        .column(Number("Last fetch"), |node| ago(node.last_fetch_ms))
+        .by("fetch", |node| -node.last_fetch_ms)
         .or(html! {})
 }
 
@@ -81,7 +82,7 @@ fn leader<'q>(quorum: &'q Quorum, node: &'q QuorumReplica) -> &'q QuorumReplica 
     quorum
         .voters
         .iter()
-        .find(|it| it.id == quorum.leader)
+        .find(|voter| voter.id == quorum.leader)
         .unwrap_or(node)
 }
 
@@ -96,9 +97,11 @@ fn state(quorum: &Quorum, node: &QuorumReplica) -> (Tone, &'static str) {
 }
 
 fn role(quorum: &Quorum, node: &QuorumReplica) -> &'static str {
-    match quorum.voters.contains(node) {
-        true if node.id == quorum.leader => "Leader",
-        true => "Voter",
-        false => "Observer",
+    if !quorum.voters.contains(node) {
+        "Observer"
+    } else if node.id == quorum.leader {
+        "Leader"
+    } else {
+        "Voter"
     }
 }

@@ -36,6 +36,7 @@ pub(super) async fn show(
         .await?
         .read(name.partition, &record)
         .await;
+
     let (key, value) = tokio::join!(
         part(
             visit,
@@ -54,6 +55,7 @@ pub(super) async fn show(
             &seen.mask
         ),
     );
+
     let origin = dead_letter::origin(&record);
     let state = uncommitted(visit, &batch, record.offset).await?;
     let sent = letters::sent_notice(visit, topic, name.partition, &record).await;
@@ -62,6 +64,7 @@ pub(super) async fn show(
             (if origin.is_some() { "Send back…" } else { "Send again…" })
         }
     };
+
     // The article is also what a row of a list unfolds to.
     let body = html! {
         (place(name, &record))
@@ -79,6 +82,7 @@ pub(super) async fn show(
             div.again { (send) }
         }
     };
+
     let actions = html! {
         a.button href=(browser::address(name, Some(record.offset))) { "Read on from here" }
         (send)
@@ -102,6 +106,7 @@ pub(super) async fn download(
             "The record is masked for you, so its bytes cannot be downloaded.",
         ));
     }
+
     let bytes = if part == "key" {
         record.key
     } else {
@@ -150,7 +155,8 @@ pub(super) fn uncommitted_notice(state: Option<Uncommitted>) -> Markup {
     }
 }
 
-/// Of the payload only the size and the schema's id are shown, and the size not if it has masked fields.
+/// Shows a key or a value. Of the payload only the size and the schema's id are shown, and not even
+/// the size if it has masked fields.
 async fn part(
     visit: &Visit,
     topic: &str,
@@ -168,6 +174,7 @@ async fn part(
     let Some(payload) = payload else {
         return section(title, content.preview());
     };
+
     let (kind, (shown, is_cut)) = match content {
         Content::Null | Content::Masked => {
             return section(title, html! { div { (content.preview()) } });
@@ -185,6 +192,7 @@ async fn part(
             )
         }
     };
+
     let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes));
     let schema = match id.filter(|_| matches!(content, Content::Decoded(_))) {
         Some(id) => {
@@ -192,6 +200,7 @@ async fn part(
         }
         None => html! {},
     };
+
     html! {
         section {
             div.summary {

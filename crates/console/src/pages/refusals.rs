@@ -22,11 +22,13 @@ pub(super) async fn explained(
     let Some(kind) = problem.denied else {
         return problem;
     };
+
     let mut missing: Vec<_> = needs(visit)
         .into_iter()
         .filter(|need| need.kind == kind)
         .collect();
     missing.truncate(PAGE_ROWS);
+
     if kind == AclResourceType::Topic && !missing.is_empty() {
         let names: Vec<_> = missing.iter().map(|need| need.name.clone()).collect();
         let Ok(granted) = visit
@@ -44,6 +46,7 @@ pub(super) async fn explained(
                 .is_some_and(|rights| !rights.contains(&need.operation))
         });
     }
+
     problem.needing(&missing)
 }
 

@@ -55,6 +55,7 @@ pub(super) async fn show(
     } else {
         "Send a record again"
     };
+
     let posted = visit
         .fields
         .posted()
@@ -63,15 +64,19 @@ pub(super) async fn show(
     let target = posted
         .or(origin.as_ref().map(|origin| origin.topic))
         .unwrap_or(topic);
+
     let state = uncommitted(visit, &batch, record.offset).await?;
     let sent = letters::sent_notice(visit, topic, index, &record).await;
     let mut reader = Reader::new(visit, topic).await?;
     let is_masked = !reader.mask_of(&record).is_empty();
-    let editor = match visit.fields.has("edit") {
-        true if is_masked => return Err(masked_edit()),
-        true => Some(editor(visit, target, &reader.read(index, &record).await.value).await?),
-        false => None,
+    let editor = if !visit.fields.has("edit") {
+        None
+    } else if is_masked {
+        return Err(masked_edit());
+    } else {
+        Some(editor(visit, target, &reader.read(index, &record).await.value).await?)
     };
+
     let address = browser::record_address(topic, index, record.offset);
     let body = html! {
         (place(batch.partition(), &record))
@@ -118,6 +123,7 @@ pub(super) async fn send(
             "The record is not committed, and its copy would be. Nothing was sent.",
         ));
     }
+
     let target = target(visit, fields.required("topic")?).await?;
     visit.record("target", &target.name);
     let sender = Sender {
@@ -130,6 +136,7 @@ pub(super) async fn send(
     } else {
         Value::Same
     };
+
     let delivered = sender
         .send(batch.partition().partition, &record, &target, value)
         .await?;
@@ -170,6 +177,7 @@ impl<'v> Sender<'v> {
     ) -> Result<Option<Delivered>> {
         let origin = dead_letter::origin(record).filter(|origin| origin.topic == &*target.name);
         let mask = self.check_masks(record, &target.name, origin.is_none())?;
+
         let mut headers: Vec<Header<'_>> = record.headers.collect();
         let value = match &value {
             Value::Same => record.value,
@@ -180,6 +188,7 @@ impl<'v> Sender<'v> {
                 bytes.as_deref()
             }
         };
+
         let letter = origin
             .is_some()
             .then(|| LetterId::new(self.topic, partition, record.offset, record.timestamp));
@@ -192,6 +201,7 @@ impl<'v> Sender<'v> {
                 value: Some(id.as_bytes()),
             });
         }
+
         let own = (*target.name == *self.topic).then_some(partition);
         let partition = origin.map_or(own, |origin| origin.partition);
         let copy = ProducerRecord {
@@ -221,6 +231,7 @@ impl<'v> Sender<'v> {
         if before.is_some() && !self.repeats {
             return Ok(None);
         }
+
         let outcome = self.write(copy, mask).await;
         match &outcome {
             Ok(Delivered {
@@ -236,6 +247,8 @@ impl<'v> Sender<'v> {
                 };
                 receipts.set(letter, Some(receipt));
             }
+            // A refusal wrote no copy, so the claim is taken back. After any other failure the copy
+            // may exist.
             Err(problem) if problem.status.is_client_error() => receipts.set(letter, before),
             Err(_) => {}
         }
@@ -255,7 +268,7 @@ impl<'v> Sender<'v> {
             })
     }
 
-    /// Returns the record's mask.
+    /// Returns the record's mask. Fails if the target might not mask the record by the same rules.
     fn check_masks(&self, record: &Record<'_>, target: &str, keeps_origins: bool) -> Result<Mask> {
         let sight = &self.reader.sight;
         let mask = self.reader.mask_of(record);
@@ -290,11 +303,13 @@ async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Mark
         Content::Text(text) => (if has_schema { "schema" } else { "" }, (*text).to_owned()),
         Content::Bytes(bytes, _) => ("hex", hex(bytes)),
     };
+
     if text.len() > SHOWN_BYTES_MAX {
         return Err(Problem::invalid(
             "The value is too large to edit here. Download it, and use klamm produce.",
         ));
     }
+
     let stored = Fields::of(&[("value", &text), ("value-format", format)]);
     let fields = if visit.fields.posted().next().is_some() {
         &visit.fields

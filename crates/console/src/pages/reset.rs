@@ -32,6 +32,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let committed = GroupOffsets::new(admin, id, &group.protocol_type)
         .list()
         .await?;
+
     let preview = if fields.has("to") {
         plan(visit, &committed)
             .await
@@ -39,10 +40,11 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     } else {
         Ok(html! { p.muted { "Nothing changes until you confirm the preview." } })
     };
+
     let topics: BTreeSet<_> = committed.keys().map(|name| &*name.topic).collect();
     let topics = [("", "All of the group")]
         .into_iter()
-        .chain(topics.iter().map(|it| (*it, *it)));
+        .chain(topics.iter().map(|topic| (*topic, *topic)));
     let head = html! {
         p.summary { span { "Group " (link("groups", id)) } }
         @if !group.members.is_empty() {
@@ -70,8 +72,10 @@ pub(super) async fn apply(visit: &Visit, id: &str) -> Result<String> {
     let admin = &visit.cluster.admin;
     let plan = read_plan(visit.fields.get("plan"))
         .ok_or_else(|| Problem::invalid("Preview the reset first."))?;
-    plan.iter()
-        .for_each(|(name, offset)| visit.record("offset", format!("{name}={offset}")));
+    for (name, offset) in &plan {
+        visit.record("offset", format!("{name}={offset}"));
+    }
+
     let group = admin.describe_group(id).await?;
     let outcomes = GroupOffsets::new(admin, id, &group.protocol_type)
         .alter(plan)
@@ -83,11 +87,12 @@ pub(super) async fn apply(visit: &Visit, id: &str) -> Result<String> {
     let Some(&(_, refusal)) = refused.first() else {
         return Ok(done(&["groups", id], "reset"));
     };
+
     let mut problem = Problem::from(refusal.clone());
     if refused.len() < outcomes.len() {
         problem.text += &format!(
             " All partitions were reset except {}.",
-            text::list(refused.iter().map(|it| it.0))
+            text::list(refused.iter().map(|(name, _)| name))
         );
     }
     Err(problem)
@@ -110,6 +115,7 @@ async fn plan(visit: &Visit, committed: &Offsets) -> Result<Vec<Reset>> {
             .number::<i64>("at")?
             .ok_or_else(|| Problem::invalid("Fill in the number."))
     };
+
     let target = match fields.get("to") {
         "earliest" => Target::Earliest,
         "latest" => Target::Latest,
@@ -130,6 +136,7 @@ async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<Top
             .collect(),
         topic => [topic.to_owned()].into(),
     };
+
     let mut partitions = Vec::new();
     for (_, topic) in visit.cluster.admin.describe_topics(topics).await? {
         partitions.extend(crate::records::partitions(
@@ -140,6 +147,7 @@ async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<Top
     if visit.fields.get("topic").is_empty() && visit.fields.get("partitions").trim().is_empty() {
         partitions.retain(|name| committed.contains_key(name));
     }
+
     match partitions.len() {
         0 => Err(Problem::invalid("The group has no offsets to reset.")),
         1..=CALL_PARTITIONS_MAX => Ok(partitions),
@@ -153,11 +161,15 @@ async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<Top
 fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
     let moves = || {
         plan.iter()
-            .filter_map(|it| Some(it.after.saturating_sub(it.before?)))
+            .filter_map(|reset| Some(reset.after.saturating_sub(reset.before?)))
     };
-    let clamped = plan.iter().filter(|it| it.out_of_range.is_some()).count();
+    let clamped = plan
+        .iter()
+        .filter(|reset| reset.out_of_range.is_some())
+        .count();
     let [again, skipped] =
         [-1, 1].map(|sign| count(moves().map(|by| i128::from(by * sign).max(0)).sum::<i128>()));
+
     let columns = [
         Long("Topic"),
         Number("Partition"),
@@ -167,8 +179,9 @@ fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
     ];
     let written: Vec<_> = plan
         .iter()
-        .map(|it| format!("{}:{}", it.partition, it.after))
+        .map(|reset| format!("{}:{}", reset.partition, reset.after))
         .collect();
+
     html! {
         @if clamped > 0 {
             p.notice.warning {
@@ -176,13 +189,13 @@ fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
                 ". The nearest offset is used there."
             }
         }
-        (Paged::new(visit, plan).table(columns, html! {}, |it| {
-            let change = known(it.before, |old| format!("{:+}", it.after.saturating_sub(old)));
+        (Paged::new(visit, plan).table(columns, html! {}, |reset| {
+            let change = known(reset.before, |old| format!("{:+}", reset.after.saturating_sub(old)));
             let new = html! {
-                (it.after)
-                @if let Some(wanted) = it.out_of_range { " " span.muted { "(not " (wanted) ")" } }
+                (reset.after)
+                @if let Some(wanted) = reset.out_of_range { " " span.muted { "(not " (wanted) ")" } }
             };
-            cells![it.partition.topic, it.partition.partition, text::list(it.before), new, change]
+            cells![reset.partition.topic, reset.partition.partition, text::list(reset.before), new, change]
         }))
         form.pager method="post" {
             (form::hidden("plan", &written.join(" ")))
@@ -201,7 +214,7 @@ fn read_plan(text: &str) -> Option<Offsets> {
         let (topic, partition) = name.rsplit_once('-')?;
         Some((
             TopicPartition::new(topic, partition.parse().ok()?),
-            offset.parse().ok().filter(|it| *it >= 0)?,
+            offset.parse().ok().filter(|offset| *offset >= 0)?,
         ))
     };
     text.split(' ').map(entry).collect()

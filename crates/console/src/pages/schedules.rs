@@ -31,6 +31,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             .map(|inbox| schedules::describe(admin, inbox, now_ms())),
     )
     .await;
+
     let nothing = empty(
         "No inboxes",
         html! { "Make one with " code { "klamm schedule create TOPIC" } "." },
@@ -66,6 +67,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
     let inbox = Inbox::named(&*visit.cluster.topic(name).await?.name);
     let schedule = schedules::describe(&visit.cluster.admin, &inbox, now_ms()).await?;
+
     let summary = html! {
         @if schedule.state() == State::Unserved {
             p.notice.bad { "Nothing is delivered until " code { "klamm schedule run" } " serves this inbox." }
@@ -83,6 +85,7 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
             ("Dead letters", &html! { (count(schedule.dead_letters)) " in " (link("topics", &inbox.dead_letters())) }),
         ]))
     };
+
     let records = pending(visit, &inbox, &schedule)
         .await
         .unwrap_or_else(|problem| alert(&problem));
@@ -111,6 +114,7 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
     );
     let shows_key = mask.shows_key();
     let shows_id = mask.shows_header(klamm_client::schedule::SCHEDULE_ID);
+
     let wanted = |name: &str| {
         visit
             .fields
@@ -118,13 +122,16 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
             .then(|| visit.fields.get(name).as_bytes().to_vec())
     };
     let mut selection = Selection::default();
-    (selection.key, selection.id) = (wanted("key"), wanted("id"));
-    (selection.limit, selection.bytes_max) = (PAGE_ROWS, SCHEDULE_LISTING_BYTES_MAX);
+    selection.key = wanted("key");
+    selection.id = wanted("id");
+    selection.limit = PAGE_ROWS;
+    selection.bytes_max = SCHEDULE_LISTING_BYTES_MAX;
     if (selection.key.is_some() && !shows_key) || (selection.id.is_some() && !shows_id) {
         return Err(Problem::forbidden(
             "That field is masked for you, so you cannot search by it.",
         ));
     }
+
     let _turn = visit.search_turn().await;
     let Listing {
         records, has_more, ..
@@ -142,6 +149,7 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
             "Records appear here once a scheduler has read them.",
         ));
     }
+
     sight.record_seeing(Some(&topics.map(str::to_owned)));
     let shown = |bytes: &Option<Vec<u8>>, is_shown: bool| match bytes {
         _ if !is_shown => "[masked]".to_owned(),
@@ -182,6 +190,7 @@ pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
             "You need WRITE on the topic {name} for this."
         )));
     }
+
     let inbox = Inbox::named(name);
     if !schedules::list(&visit.cluster.admin)
         .await?
@@ -189,6 +198,7 @@ pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
     {
         return Err(Problem::missing("That topic is no inbox."));
     }
+
     let position: schedules::Position = visit
         .fields
         .required("entry")?

@@ -39,25 +39,26 @@ pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Mark
             .await?,
     )?;
     entries.retain(|entry| visit.fields.selects(&entry.name));
-    entries.sort_by_cached_key(|it| {
+    entries.sort_by_cached_key(|entry| {
         (
-            it.source != ConfigSource::DynamicTopic,
-            !EVERYDAY.contains(&&*it.name),
-            !it.is_set(),
-            it.name.clone(),
+            entry.source != ConfigSource::DynamicTopic,
+            !EVERYDAY.contains(&&*entry.name),
+            !entry.is_set(),
+            entry.name.clone(),
         )
     });
+
     let meaning = |entry: &ConfigEntry| {
         klamm_config::table::find(scope, &entry.name).map(|setting| setting.doc.replace('`', ""))
     };
     let table = Listing::new(visit, &entries)
-        .column(Long("Setting"), |it| html! { span title=[meaning(it)] { (it.name) } })
-        .by("name", |it| &it.name)
+        .column(Long("Setting"), |entry| html! { span title=[meaning(entry)] { (entry.name) } })
+        .by("name", |entry| &entry.name)
         .column(Long("Value"), value)
         .column(Short("Source"), source)
-        .by("source", |it| source_name(it).1)
-        .column(Action, |it| {
-            html! { @if scope == Scope::Topic && !it.is_read_only { (editor(it, meaning(it).as_deref())) } }
+        .by("source", |entry| source_name(entry).1)
+        .column(Action, |entry| {
+            html! { @if scope == Scope::Topic && !entry.is_read_only { (editor(entry, meaning(entry).as_deref())) } }
         })
         .or(html! {});
     Ok(

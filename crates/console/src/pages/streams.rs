@@ -22,6 +22,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         group.kind.eq_ignore_ascii_case("streams") && visit.fields.selects(&group.id)
     });
     let sample = visit.cluster.sample().await;
+
     let advice = html! {
         "Applications with " code { "group.protocol=streams" } " appear here, all others under " a
             href="/groups" { "Groups" } "."
@@ -29,13 +30,13 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let table = Listing::new(visit, &groups)
         .column(
             Long("Application"),
-            |it| html! { (link("streams", &it.id)) (groups::exception(&sample, &it.id, &it.state)) },
+            |group| html! { (link("streams", &group.id)) (groups::exception(&sample, &group.id, &group.state)) },
         )
-        .by("name", |it| &it.id)
-        .column(Number("Behind"), |it| groups::behind(&sample, &it.id))
-        .by("behind", |it| Some(sample.groups.get(&it.id)?.behind()?.0))
-        .column(Number("Lag"), |it| groups::lag(visit, &sample, &it.id))
-        .by("lag", |it| sample.lag(&it.id))
+        .by("name", |group| &group.id)
+        .column(Number("Behind"), |group| groups::behind(&sample, &group.id))
+        .by("behind", |group| Some(sample.groups.get(&group.id)?.behind()?.0))
+        .column(Number("Lag"), |group| groups::lag(visit, &sample, &group.id))
+        .by("lag", |group| sample.lag(&group.id))
         .or(empty("No Streams applications yet", advice));
     let filter = form::filter(&visit.fields, "Part of an application id", html! {});
     Ok(Page::new(
@@ -47,6 +48,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let application = visit.cluster.admin.describe_streams_application(id).await?;
     let sample = visit.cluster.sample().await;
+
     let columns = [
         Long("Thread"),
         Short("Host"),
@@ -79,7 +81,7 @@ fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagr
         let tasks = application
             .members
             .iter()
-            .flat_map(|it| &it.tasks.active)
+            .flat_map(|member| &member.tasks.active)
             .filter(|(of, _)| *of == subtopology.id);
         let name = format!("Subtopology {}", subtopology.id);
         let detail = plural(tasks.count(), "active task");
@@ -90,27 +92,29 @@ fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagr
             class: "subtopology",
             href: None,
         });
+
         let repartitioned = subtopology
             .repartition_sources
             .iter()
-            .map(|it| (&it.name, "repartition"));
+            .map(|source| (&source.name, "repartition"));
         for (name, role) in subtopology
             .source_topics
             .iter()
-            .map(|it| (it, "input"))
+            .map(|name| (name, "input"))
             .chain(repartitioned)
         {
             let source = diagram.add(topic(id, name, role, sample));
             diagram.connect(source, own);
         }
+
         let changelogs = subtopology
             .changelogs
             .iter()
-            .map(|it| (&it.name, "changelog"));
+            .map(|changelog| (&changelog.name, "changelog"));
         for (name, role) in subtopology
             .repartition_sinks
             .iter()
-            .map(|it| (it, "repartition"))
+            .map(|name| (name, "repartition"))
             .chain(changelogs)
         {
             let sink = diagram.add(topic(id, name, role, sample));
@@ -121,18 +125,22 @@ fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagr
 }
 
 fn topic(application: &str, name: &str, role: &'static str, sample: &Sample) -> Node {
-    let rate = sample.topics.get(name).and_then(|it| it.records_per_second);
+    let rate = sample
+        .topics
+        .get(name)
+        .and_then(|sampled| sampled.records_per_second);
     let lag = sample
         .groups
         .get(application)
         .and_then(|group| group.lags.get(name));
     let figures = [
-        rate.map(|it| format!(" · {}/s", compact(it))),
-        lag.map(|it| format!(" · lag {}", compact(*it as f64))),
+        rate.map(|rate| format!(" · {}/s", compact(rate))),
+        lag.map(|lag| format!(" · lag {}", compact(*lag as f64))),
     ];
+
     let short = name
         .strip_prefix(&format!("{application}-"))
-        .and_then(|it| it.strip_suffix(&format!("-{role}")));
+        .and_then(|rest| rest.strip_suffix(&format!("-{role}")));
     Node {
         name: name.to_owned(),
         label: short.unwrap_or(name).to_owned(),

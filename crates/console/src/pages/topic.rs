@@ -37,6 +37,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         visit.cluster.sample(),
         visit.cluster.admin.authorized_topic_operations(name)
     );
+
     // Without an answer the buttons are offered, and the cluster decides.
     let may = |operation| {
         rights
@@ -54,6 +55,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         }
         _ => true,
     };
+
     let body = match tab {
         "" => browser::results(visit, &topic).await,
         "dead-letters" => letters::list(visit, &topic, None).await,
@@ -65,6 +67,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         "delete" => Ok(deletion_form(visit, name)),
         _ => return Err(no_such_page()),
     };
+
     let base = path(&["topics", name]);
     let head = html! {
         p.summary {
@@ -85,6 +88,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         }
         @if tab.is_empty() { (browser::form(visit)) }
     };
+
     let actions = html! {
         @if tab == "settings" && may(AclOperation::Delete) { a.button.danger.changes href={ (base) "/delete" } { "Delete topic…" } }
         @if tab != "produce" && may(AclOperation::Write) { a.button.primary.changes href={ (base) "/produce" } { "Produce record" } }
@@ -103,6 +107,7 @@ pub(super) async fn add_partitions(visit: &Visit, name: &str) -> Result<String> 
         .number("total")?
         .ok_or_else(|| Problem::invalid("Fill in the new total."))?;
     visit.record("total", total);
+
     let wanted = [(
         name.to_owned(),
         NewPartitions {
@@ -143,31 +148,33 @@ async fn partitions(
     let led: Vec<_> = led_partitions(topic).collect();
     let starts = list_offsets(&visit.cluster.admin, &led, OffsetSpec::Earliest).await?;
     let ends = list_offsets(&visit.cluster.admin, &led, OffsetSpec::Latest).await?;
+
     let name = |index| TopicPartition::new(&topic.name, index);
     let table = Listing::new(visit, all.iter().copied())
-        .column(Short("Partition"), |it| {
-            let address = browser::address(&name(it.index), None);
-            html! { a href=(address) { "Partition " (it.index) } (Health::of(topic, it, sample)) }
+        .column(Short("Partition"), |partition| {
+            let address = browser::address(&name(partition.index), None);
+            html! { a href=(address) { "Partition " (partition.index) } (Health::of(topic, partition, sample)) }
         })
-        .by("index", |it| -it.index)
-        .column(Short("Leader"), |it| list(it.leader))
-        .by("leader", |it| it.leader.map(|id| -id))
-        .column(Short("Replicas"), |it| list(&it.replicas))
-        .column(Short("In sync"), |it| list(&it.isr))
-        .by("isr", |it| it.isr.len())
-        .column(Number("Start offset"), |it| {
-            known(starts.get(&name(it.index)), i64::to_string)
+        .by("index", |partition| -partition.index)
+        .column(Short("Leader"), |partition| list(partition.leader))
+        .by("leader", |partition| partition.leader.map(|id| -id))
+        .column(Short("Replicas"), |partition| list(&partition.replicas))
+        .column(Short("In sync"), |partition| list(&partition.isr))
+        .by("isr", |partition| partition.isr.len())
+        .column(Number("Start offset"), |partition| {
+            known(starts.get(&name(partition.index)), i64::to_string)
         })
-        .by("start", |it| starts.get(&name(it.index)).copied())
-        .column(Number("End offset"), |it| {
-            known(ends.get(&name(it.index)), i64::to_string)
+        .by("start", |partition| starts.get(&name(partition.index)).copied())
+        .column(Number("End offset"), |partition| {
+            known(ends.get(&name(partition.index)), i64::to_string)
         })
-        .by("end", |it| ends.get(&name(it.index)).copied())
-        .column(Number("Size"), |it| {
-            known(sample.partition(&name(it.index)).bytes, size)
+        .by("end", |partition| ends.get(&name(partition.index)).copied())
+        .column(Number("Size"), |partition| {
+            known(sample.partition(&name(partition.index)).bytes, size)
         })
-        .by("size", |it| sample.partition(&name(it.index)).bytes)
+        .by("size", |partition| sample.partition(&name(partition.index)).bytes)
         .or(html! {});
+
     let rates = visit.cluster.history.lock().of_topic(&topic.name);
     let question =
         "Keys will map to other partitions afterwards, and partitions cannot be removed again.";
@@ -196,11 +203,12 @@ fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
         ),
         None => empty("The readers are not known yet", COLLECTING),
     };
+
     let table = Listing::new(visit, &readers)
-        .column(Long("Group"), |it| link("groups", it.0))
-        .by("name", |it| it.0)
-        .column(Number("Lag on this topic"), |it| count(it.1))
-        .by("lag", |it| it.1)
+        .column(Long("Group"), |&(id, _)| link("groups", id))
+        .by("name", |&(id, _)| id)
+        .column(Number("Lag on this topic"), |&(_, lag)| count(lag))
+        .by("lag", |&(_, lag)| lag)
         .or(nothing);
     let content = html! {
         @if let Some(all) = sample.group_count.filter(|all| *all > sample.groups.len()) {

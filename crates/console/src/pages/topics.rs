@@ -32,62 +32,68 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let all = all?;
     let fields = &visit.fields;
     let policies = policies.ok().flatten().unwrap_or_default();
+
     let (is_shown, nothing): (fn(&Topic, &Sample) -> bool, _) = match fields.get("show") {
         "all" => (|_, _| true, none_yet()),
         "unhealthy" => (
-            |it, sample| Health::of_topic(it, sample) != Health::InSync,
+            |topic, sample| Health::of_topic(topic, sample) != Health::InSync,
             empty("No unhealthy topics", "All replicas are in sync."),
         ),
-        _ => (|it, _| !is_internal(it), none_yet()),
+        _ => (|topic, _| !is_internal(topic), none_yet()),
     };
+
     let figures = |topic: &Topic| sample.topics.get(&topic.name);
     let policy = |topic: &Topic| policies.get(&*topic.name);
     let name = |topic: &Topic| {
         html! {
             (link("topics", &topic.name)) (Health::of_topic(topic, &sample))
-            @if let Some(it) = policy(topic) {
-                @if it.is_compacted { (badge(Tone::Plain, "compacted")) }
-                @if it.is_tiered { (badge(Tone::Plain, "tiered")) }
-                @if let Some(mirror) = &it.mirror { (badge(Tone::Plain, mirror.role.name())) }
+            @if let Some(policy) = policy(topic) {
+                @if policy.is_compacted { (badge(Tone::Plain, "compacted")) }
+                @if policy.is_tiered { (badge(Tone::Plain, "tiered")) }
+                @if let Some(mirror) = &policy.mirror { (badge(Tone::Plain, mirror.role.name())) }
             }
         }
     };
+
     let table = Listing::new(
         visit,
         all.iter()
-            .map(|it| &**it)
-            .filter(|it| is_shown(it, &sample) && fields.selects(&it.name)),
+            .map(|topic| &**topic)
+            .filter(|topic| is_shown(topic, &sample) && fields.selects(&topic.name)),
     )
     .column(Long("Topic"), name)
-    .by("name", |it| &*it.name)
-    .column(Number("Partitions"), |it| count(it.partitions.len()))
-    .by("partitions", |it| it.partitions.len())
+    .by("name", |topic| &*topic.name)
+    .column(Number("Partitions"), |topic| count(topic.partitions.len()))
+    .by("partitions", |topic| topic.partitions.len())
     .minor()
     .column(Number("Replicas"), replication_factor)
     .by("replicas", replication_factor)
     .minor()
-    .column(Number("Retention"), |it| {
-        known(policy(it), |it| {
-            it.retention_ms.map_or("unlimited".into(), duration)
+    .column(Number("Retention"), |topic| {
+        known(policy(topic), |policy| {
+            policy.retention_ms.map_or("unlimited".into(), duration)
         })
     })
-    .by("retention", |it| {
-        policy(it).map(|it| it.retention_ms.unwrap_or(i64::MAX))
+    .by("retention", |topic| {
+        policy(topic).map(|policy| policy.retention_ms.unwrap_or(i64::MAX))
     })
     .minor()
-    .column(Number("Records"), |it| {
-        known(figures(it).and_then(TopicSample::records), count)
+    .column(Number("Records"), |topic| {
+        known(figures(topic).and_then(TopicSample::records), count)
     })
-    .by("records", |it| figures(it)?.records())
+    .by("records", |topic| figures(topic)?.records())
     .minor()
-    .column(Number("Size"), |it| {
-        known(figures(it).and_then(TopicSample::bytes), size)
+    .column(Number("Size"), |topic| {
+        known(figures(topic).and_then(TopicSample::bytes), size)
     })
-    .by("size", |it| figures(it)?.bytes())
-    .column(Number("Records/s"), |it| rate(visit, &sample, &it.name))
-    .by("rate", |it| figures(it)?.records_per_second)
+    .by("size", |topic| figures(topic)?.bytes())
+    .column(Number("Records/s"), |topic| {
+        rate(visit, &sample, &topic.name)
+    })
+    .by("rate", |topic| figures(topic)?.records_per_second)
     .first_by("name")
     .or(nothing);
+
     let choices = form::select(fields, "show", "Show", KINDS);
     let body = html! { (form::filter(fields, "Part of a name", choices)) (live("topics", table)) };
     Ok(Page::new("Topics", body)
@@ -114,6 +120,7 @@ pub(super) async fn create(visit: &Visit) -> Result<String> {
     let fields = &visit.fields;
     let name = visit.fields.required("name")?;
     visit.record("topic", name);
+
     let mut topic = NewTopic {
         partitions: fields.number("partitions")?,
         replication_factor: fields.number("replicas")?,
@@ -125,6 +132,7 @@ pub(super) async fn create(visit: &Visit) -> Result<String> {
             .insert(name.to_owned(), settings::without_unit(name, value));
     }
     only(visit.cluster.admin.create_topics(&[topic], false).await?)?;
+
     let appears = async {
         while visit.cluster.topic(name).await.is_err() {
             tokio::time::sleep(PROPAGATION_PAUSE).await;
@@ -141,7 +149,7 @@ pub(super) fn rate(visit: &Visit, sample: &Sample, topic: &str) -> Markup {
     let rate = sample
         .topics
         .get(topic)
-        .and_then(|it| it.records_per_second);
+        .and_then(|sampled| sampled.records_per_second);
     sparkline(
         &visit.cluster.history.lock().of_topic(topic),
         &known(rate, compact),

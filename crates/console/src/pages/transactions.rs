@@ -21,20 +21,21 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .admin
         .list_transactions(&TransactionFilter::default())
         .await?;
-    all.retain(|it| visit.fields.selects(&it.transactional_id));
-    all.sort_by_key(|it| it.state != OPEN);
+    all.retain(|listed| visit.fields.selects(&listed.transactional_id));
+    all.sort_by_key(|listed| listed.state != OPEN);
+
     let table = Listing::new(visit, &all)
-        .column(Long("Transactional id"), |it| link("transactions", &it.transactional_id))
-        .by("name", |it| &it.transactional_id)
+        .column(Long("Transactional id"), |listed| link("transactions", &listed.transactional_id))
+        .by("name", |listed| &listed.transactional_id)
         .column(
             Short("State"),
-            |it| html! { @if it.state == "CompleteCommit" { (it.state) } @else { (state(&it.state)) } },
+            |listed| html! { @if listed.state == "CompleteCommit" { (listed.state) } @else { (state(&listed.state)) } },
         )
-        .by("state", |it| &it.state)
-        .column(Short("Coordinator"), |it| broker_link(it.coordinator))
+        .by("state", |listed| &listed.state)
+        .column(Short("Coordinator"), |listed| broker_link(listed.coordinator))
         .minor()
-        .column(Number("Producer id"), |it| it.producer_id)
-        .by("producer", |it| it.producer_id)
+        .column(Number("Producer id"), |listed| listed.producer_id)
+        .by("producer", |listed| listed.producer_id)
         .minor()
         .or(empty("No transactions yet", "Producers with a transactional.id appear here."));
     let filter = form::filter(&visit.fields, "Part of a transactional id", html! {});
@@ -54,6 +55,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         .describe_producers(page.items)
         .await
         .unwrap_or_default();
+
     let nothing = empty(
         "No open transaction",
         "No read_committed consumer is waiting for this producer.",
@@ -68,8 +70,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
                 .flat_map(|(_, states)| states)
                 .flatten();
             let first = states
-                .find(|it| it.producer_id == transaction.producer_id)
-                .and_then(|it| it.current_transaction_start_offset);
+                .find(|producer| producer.producer_id == transaction.producer_id)
+                .and_then(|producer| producer.current_transaction_start_offset);
             cells![
                 link("topics", &name.topic),
                 name.partition,
@@ -77,6 +79,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
             ]
         },
     );
+
     let facts = facts(&[
         ("State", &state(&transaction.state)),
         ("Began", &known(transaction.start_ms, ago)),
@@ -85,6 +88,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         ("Epoch", &transaction.producer_epoch),
         ("Coordinator", &broker_link(transaction.coordinator)),
     ]);
+
     let began = form::hidden("began", &transaction.start_ms.unwrap_or(-1).to_string());
     let question = "This fences the producer, which then has to be restarted, and aborts its open transaction.";
     let actions = html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, began)) } };

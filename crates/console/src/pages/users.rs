@@ -23,9 +23,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .await?;
     let users = users.iter().filter(|(name, _)| visit.fields.selects(name));
     let rows: Vec<_> = users
-        .flat_map(|(name, all)| all.iter().map(move |it| (name, it)))
+        .flat_map(|(name, all)| all.iter().map(move |credential| (name, credential)))
         .enumerate()
         .collect();
+
     let nothing = empty(
         "No SCRAM users yet",
         "Users of PLAIN, OAuth, Kerberos and certificates are kept outside the cluster.",
@@ -33,12 +34,18 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let table = Listing::new(visit, &rows)
         .column(Long("User"), |(_, (name, _))| text::name(name))
         .by("name", |(_, (name, _))| *name)
-        .column(Short("Mechanism"), |(_, (_, it))| {
-            it.mechanism.mechanism_name()
+        .column(Short("Mechanism"), |(_, (_, credential))| {
+            credential.mechanism.mechanism_name()
         })
-        .by("mechanism", |(_, (_, it))| it.mechanism.mechanism_name())
-        .column(Short("Iterations"), |(_, (_, it))| it.iterations)
-        .by("iterations", |(_, (_, it))| f64::from(it.iterations))
+        .by("mechanism", |(_, (_, credential))| {
+            credential.mechanism.mechanism_name()
+        })
+        .column(Short("Iterations"), |(_, (_, credential))| {
+            credential.iterations
+        })
+        .by("iterations", |(_, (_, credential))| {
+            f64::from(credential.iterations)
+        })
         .column(Short("Rights"), |(_, (name, _))| {
             let query = Fields::default().query_with(&[("q", &format!("User:{name}"))]);
             html! { a href={ "/acls" (query) } { "ACLs" } }
@@ -82,7 +89,7 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
 fn mechanism(fields: &Fields) -> Result<ScramMechanism> {
     let found = ScramMechanism::ALL
         .iter()
-        .find(|it| it.mechanism_name() == fields.get("mechanism"));
+        .find(|mechanism| mechanism.mechanism_name() == fields.get("mechanism"));
     found
         .copied()
         .ok_or_else(|| Problem::invalid("Choose a mechanism."))
@@ -91,7 +98,7 @@ fn mechanism(fields: &Fields) -> Result<ScramMechanism> {
 fn addition(fields: &Fields) -> Markup {
     let mechanisms = ScramMechanism::ALL
         .iter()
-        .map(|it| (it.mechanism_name(), it.mechanism_name()));
+        .map(|mechanism| (mechanism.mechanism_name(), mechanism.mechanism_name()));
     html! {
         details.card.changes open[fields.has("mechanism")] {
             summary { "Add a user or change a password" }

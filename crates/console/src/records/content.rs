@@ -127,6 +127,8 @@ impl Decoder {
         let Some(payload) = payload else {
             return Content::Null;
         };
+
+        // The prefix is the byte 0 with an id of 4 bytes, or the byte 1 with a GUID of 16.
         let id = match payload.header.unwrap_or(payload.bytes) {
             // No schema has the id 0, and most 64-bit counters begin like this.
             [0, 0, 0, 0, 0, ..] => None,
@@ -137,6 +139,7 @@ impl Decoder {
         let Some(id) = id else {
             return Content::plain(Some(payload.bytes));
         };
+
         match self.with_schema(id, payload).await {
             Ok(json) => Content::Decoded(json),
             Err(reason) => Content::Bytes(payload.bytes, Some(reason)),
@@ -150,12 +153,14 @@ impl Decoder {
         if payload.bytes.len() > DECODED_BYTES_MAX {
             return Err("it is too large; use klamm consume --schema".to_owned());
         }
+
         let registry = self.registry.as_mut().map_err(|reason| reason.clone())?;
         let decoded = tokio::time::timeout(CALL_TIMEOUT / 2, registry.to_json_text(payload)).await;
         let error = match decoded.unwrap_or_else(|late| Err(Error::Unreachable(late.to_string()))) {
             Ok(json) => return Ok(json),
             Err(error) => error,
         };
+
         if !matches!(
             error,
             Error::Value(..)
@@ -175,7 +180,10 @@ impl Decoder {
             {
                 self.unknown_schemas.insert(id.to_vec(), error.to_string());
             }
-            _ => (self.registry, self.outage) = (Err(error.to_string()), Some(error.to_string())),
+            _ => {
+                self.registry = Err(error.to_string());
+                self.outage = Some(error.to_string());
+            }
         }
         Err(error.to_string())
     }

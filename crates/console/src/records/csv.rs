@@ -33,6 +33,7 @@ pub(super) fn text(text: &str) -> String {
     )
 }
 
+/// Whether a spreadsheet holds this number without rounding it.
 fn is_held(number: &str) -> bool {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, ""));
     significant_digits(number).is_some_and(|count| count <= DIGITS_MAX)
@@ -40,7 +41,8 @@ fn is_held(number: &str) -> bool {
         && exponent.trim_start_matches(['+', '-']).len() <= EXPONENT_DIGITS_MAX
 }
 
-/// A text that begins with an apostrophe gets another, so that a program can always take one away.
+/// Whether a spreadsheet would change the text. A text that begins with an apostrophe counts too
+/// and gets another, so that a program can always take one away.
 fn is_converted(text: &str) -> bool {
     let start = text.trim_start_matches(|c: char| c.is_whitespace() || c.is_control());
     if text.starts_with(['\t', '\r', '\n', '\''])
@@ -48,12 +50,13 @@ fn is_converted(text: &str) -> bool {
     {
         return true;
     }
+
     let lower = start.trim_end().to_lowercase();
     let mut words = lower
         .split(|c: char| !c.is_alphabetic())
         .filter(|word| !word.is_empty());
     let fits_a_number =
-        |word: &str| MARKS.contains(&word) || MONTHS.iter().any(|it| word.starts_with(it));
+        |word: &str| MARKS.contains(&word) || MONTHS.iter().any(|month| word.starts_with(month));
     matches!(&*lower, "true" | "false")
         || lower.contains(char::is_numeric)
             && !lower.starts_with(['{', '['])

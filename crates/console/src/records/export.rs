@@ -1,7 +1,8 @@
 //! All matches of a search as a file, sent while it is read.
 //!
-//! A file is complete or its download fails: all that is known to be left out refuses the export before it
-//! begins, and a later failure breaks the connection off. Records come oldest first within each partition.
+//! A file is complete, or its download fails. An omission that is known in advance refuses the
+//! export before it begins, and a later failure breaks the connection off. Records come oldest
+//! first within each partition.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -38,7 +39,7 @@ pub(crate) enum Format {
 struct Export {
     query: Query,
     consumer: Consumer,
-    /// The ends of the partitions that are not read to them yet.
+    /// The end offsets of the partitions that are not read to their end yet.
     ends: BTreeMap<TopicPartition, i64>,
     format: Format,
     deadline: Instant,
@@ -55,6 +56,7 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
     let first = export.head() + &piece;
     line.begin();
     line.records = export.written;
+
     let rest = stream::try_unfold((export, line), |(export, mut line)| async move {
         if export.ends.is_empty() {
             line.end(None);
@@ -67,6 +69,7 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
         line.records = export.written;
         Ok::<_, std::io::Error>(Some((piece, (export, line))))
     });
+
     let (media_type, extension) = match format {
         Format::JsonLines => ("application/jsonl; charset=utf-8", "jsonl"),
         Format::Csv => ("text/csv; charset=utf-8", "csv"),
@@ -97,6 +100,7 @@ impl Export {
                 "The export would not be complete. {warning}"
             )));
         }
+
         let mut ranges = query.ranges(visit).await?;
         ranges.retain(|_, range| !range.is_empty());
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
@@ -107,6 +111,7 @@ impl Export {
                 count(query.read_max)
             )));
         }
+
         let consumer = consumer(visit, query.isolation, SHORT_WAIT_MS)?;
         consumer.assign(
             ranges
@@ -169,6 +174,7 @@ impl Export {
                 Event::EndOfPartition { partition, offset } => (partition, offset),
                 _ => continue,
             };
+
             if self
                 .ends
                 .get(&partition)
@@ -185,13 +191,17 @@ impl Export {
         let Some(&end) = self.ends.get(records.partition()) else {
             return Ok(());
         };
-        oversize_note(records).map_or(Ok(()), |note| Err(Problem::invalid(note)))?;
+        if let Some(note) = oversize_note(records) {
+            return Err(Problem::invalid(note));
+        }
+
         self.query.reader.refresh().await?;
         for record in records {
             let record = record?;
             if record.offset >= end {
                 break;
             }
+
             let seen = self
                 .query
                 .reader
@@ -207,6 +217,7 @@ impl Export {
                     "Records cannot be decoded: {reason}."
                 )));
             }
+
             let is_match = self.query.admits(&seen);
             if let Some(gap) = self
                 .query
@@ -226,6 +237,7 @@ impl Export {
                     "A record has more than {HEADERS_MAX} headers."
                 )));
             }
+
             let _ = match self.format {
                 Format::JsonLines => {
                     writeln!(lines, "{}", json_line(&records.partition().topic, &seen))
@@ -280,6 +292,7 @@ impl Export {
             };
             cells.extend([csv_part(&seen.value), headers]);
         }
+
         let fields = seen.fields();
         let cell = |path| {
             selected(&fields, path)

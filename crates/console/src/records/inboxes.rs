@@ -18,6 +18,7 @@ pub(super) async fn sources(visit: &Visit, topic: &str) -> Result<Feeds> {
     // Asking for topics by name would log a refusal for each one that the visitor may not see.
     let topics = visit.cluster.topics().await?;
     let is_listed = |name: &str| topics.iter().any(|listed| *listed.name == *name);
+
     let mut feeds = Feeds::new();
     for inbox in candidates(topic) {
         let [pending, ids, totals] = inbox.changelogs();
@@ -25,18 +26,22 @@ pub(super) async fn sources(visit: &Visit, topic: &str) -> Result<Feeds> {
         if !has_state && topic != pending && topic != ids {
             continue;
         }
+
         let rights = visit
             .cluster
             .admin
             .authorized_operations_on_names(std::slice::from_ref(&totals))
             .await?
             .concat();
-        let targets = match has_state {
-            true if rights.contains(&AclOperation::Read) => targets(visit, &inbox).await,
+        let targets = if has_state && rights.contains(&AclOperation::Read) {
+            targets(visit, &inbox).await
+        } else if !has_state && rights.contains(&AclOperation::Describe) && !is_listed(&totals) {
             // The visitor would see the totals if there were any, so this is some other program's changelog.
-            false if rights.contains(&AclOperation::Describe) && !is_listed(&totals) => continue,
-            _ => [None].into(),
+            continue;
+        } else {
+            [None].into()
         };
+
         for name in [topic, inbox.name()] {
             feeds
                 .entry(name.to_owned())

@@ -51,6 +51,7 @@ pub(crate) async fn read_at(
     let (Ok(index), Ok(offset @ 0..)) = (partition.parse::<i32>(), offset.parse::<i64>()) else {
         return Err(missing());
     };
+
     if visit
         .cluster
         .topic(topic)
@@ -65,6 +66,7 @@ pub(crate) async fn read_at(
             "Partition {index} has no leader."
         )));
     }
+
     let _turn = visit.search_turn().await;
     let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
     consumer.assign([(TopicPartition::new(topic, index), StartAt::Offset(offset))])?;
@@ -74,6 +76,7 @@ pub(crate) async fn read_at(
     if let Some(note) = oversize_note(&records) {
         return Err(Problem::invalid(note));
     }
+
     let first = records
         .iter()
         .next()

@@ -55,6 +55,7 @@ impl Picker {
         if offset >= self.last_stable_offset(&name).await? {
             return Ok(Err(Uncommitted::Undecided));
         }
+
         let is_fetched = self.fetched.as_ref().is_some_and(|(from, batch)| {
             *batch.partition() == name && (*from..batch.next_offset()).contains(&offset)
         });
@@ -65,6 +66,7 @@ impl Picker {
                 _ => None,
             };
         }
+
         let batch = self.fetched.as_ref().map(|(_, batch)| batch);
         Ok(batch
             .filter(|batch| batch.header().base_offset <= offset)
@@ -85,6 +87,7 @@ impl Picker {
             .await?;
             self.last_stable_offsets.extend(found);
         }
+
         let unknown =
             || Problem::unavailable(format!("The leader of {name} does not name its end."));
         self.last_stable_offsets

@@ -27,7 +27,7 @@ pub(super) struct Query {
     /// The fields that are shown in the place of the value.
     pub(super) columns: Vec<Path>,
     pub(super) filter: Option<Filter>,
-    /// A search with a filter pauses after so many records, and an export takes no more.
+    /// A search with a filter pauses after this many records, and an export takes no more.
     pub(super) read_max: usize,
     /// Reasons why the result may be incomplete.
     pub(super) warnings: Vec<String>,
@@ -59,12 +59,13 @@ impl Query {
         let (mut partitions, offline): (Vec<_>, Vec<_>) =
             partitions(topic, fields.get("partitions"))?
                 .into_iter()
-                .partition(|it| {
+                .partition(|name| {
                     topic
                         .partitions
-                        .get(it.partition as usize)
-                        .is_some_and(|it| it.leader.is_some())
+                        .get(name.partition as usize)
+                        .is_some_and(|partition| partition.leader.is_some())
                 });
+
         let mut warnings = Vec::new();
         if !offline.is_empty() {
             warnings.push(format!(
@@ -72,13 +73,17 @@ impl Query {
                 offline.len()
             ));
         }
-        if let Some(next) = partitions.get(SEARCH_PARTITIONS_MAX).map(|it| it.partition) {
+        if let Some(next) = partitions
+            .get(SEARCH_PARTITIONS_MAX)
+            .map(|name| name.partition)
+        {
             let remedy = format!("For the next ones, enter “{next}-” as partitions.");
             warnings.push(format!(
                 "{SEARCH_PARTITIONS_MAX} partitions are read at a time. {remedy}"
             ));
             partitions.truncate(SEARCH_PARTITIONS_MAX);
         }
+
         let query = Self {
             partitions,
             isolation: if fields.has("uncommitted") {
@@ -98,6 +103,7 @@ impl Query {
             key: fields.has("key").then(|| fields.get("key").to_owned()),
             text: fields.has("q").then(|| Phrase::new(fields.get("q"))),
         };
+
         match query.masked_part(query.reader.mask()) {
             Some(part) => Err(Problem::forbidden(format!(
                 "The {part} is masked for you, so it cannot be searched."
@@ -141,10 +147,11 @@ impl Query {
             }
             _ => starts.clone(),
         };
+
         let range = |(partition, end): (TopicPartition, i64)| {
             let start = positions
                 .get(&partition)
-                .map_or(end, |it| *it)
+                .map_or(end, |position| *position)
                 .max(*starts.get(&partition)?);
             Some((partition, start.min(end)..end))
         };
@@ -157,6 +164,7 @@ impl Query {
         if !self.admits(&seen) {
             return None;
         }
+
         let fields = seen.fields();
         let members = if let Json::Object(members) = fields.value() {
             &members[..]
@@ -167,6 +175,7 @@ impl Query {
             .iter()
             .map(|(name, _)| name)
             .filter(|name| name.len() < PREVIEW_BYTES / 2);
+
         Some(Row {
             partition,
             offset: seen.offset,
@@ -189,18 +198,19 @@ impl Query {
 
     pub(super) fn admits(&mut self, seen: &Seen<'_>) -> bool {
         // Dead letters bring masks that their topic does not have.
-        if let Some(part) = (!seen.mask.is_empty())
-            .then(|| self.masked_part(&seen.mask))
-            .flatten()
+        if !seen.mask.is_empty()
+            && let Some(part) = self.masked_part(&seen.mask)
         {
             self.masked_in_some = Some(part);
             return false;
         }
+
         for content in [&seen.key, &seen.value] {
             if let Some(reason) = content.decoding_failure() {
                 self.decoding_failure.get_or_insert_with(|| reason.clone());
             }
         }
+
         let headers = seen
             .headers
             .iter()
@@ -222,9 +232,15 @@ impl Query {
                     self.masked_in_some = Some(format!("field {path}"));
                     return false;
                 }
+
                 self.has_opaque_records |= filter.is_blind_to(&fields);
-                let verdict = filter.matches(&fields);
-                verdict.inspect_err(|error| self.given_up = Some(error.to_string())) == Ok(true)
+                match filter.matches(&fields) {
+                    Ok(is_match) => is_match,
+                    Err(error) => {
+                        self.given_up = Some(error.to_string());
+                        false
+                    }
+                }
             })
     }
 
@@ -247,6 +263,7 @@ impl Query {
             .or(self.decoding_failure);
         self.warnings
             .extend(failure.map(|reason| format!("Some records are not decoded: {reason}.")));
+
         let left_out =
             |part| format!("Some records are left out, since their {part} is masked for you.");
         self.warnings.extend(self.masked_in_some.map(left_out));
@@ -259,6 +276,7 @@ impl Query {
                 "Some records are not JSON, so the condition finds no fields in them.".into(),
             );
         }
+
         let unmarked = self.reader.schemas.failure.take();
         self.warnings.extend(
             unmarked.map(|reason| format!("Some records are masked whole, since {reason}.")),
@@ -339,6 +357,7 @@ pub(crate) fn partitions(topic: &Topic, list: &str) -> Result<Vec<TopicPartition
         };
         (from <= to && to <= last).then_some(from..=to)
     };
+
     let ranges: Option<Vec<_>> = list
         .split([',', ' '])
         .filter(|item| !item.is_empty())
@@ -352,6 +371,7 @@ pub(crate) fn partitions(topic: &Topic, list: &str) -> Result<Vec<TopicPartition
                 topic.name
             ))
         })?;
+
     let chosen = (0..=last)
         .filter(|index| ranges.is_empty() || ranges.iter().any(|range| range.contains(index)));
     Ok(chosen
@@ -377,7 +397,7 @@ pub(super) fn read_cursor(topic: &str, cursor: &str) -> Result<Offsets> {
         let (partition, offset) = item.split_once('-')?;
         Some((
             TopicPartition::new(topic, partition.parse().ok()?),
-            offset.parse().ok().filter(|it| *it >= 0)?,
+            offset.parse().ok().filter(|offset| *offset >= 0)?,
         ))
     };
     let positions: Option<_> = cursor.split_terminator('.').map(position).collect();

@@ -76,6 +76,7 @@ impl Reader {
             tokio::task::yield_now().await;
             self.paused = Instant::now();
         }
+
         let key_payload = Payload::key_of(record);
         let value_payload = Payload::value_of(record);
         let key = self.decoder.decode(key_payload).await;
@@ -96,6 +97,7 @@ impl Reader {
             has_more_headers: record.headers.len() > HEADERS_MAX,
             mask: self.mask_of(record),
         };
+
         if !seen.mask.is_empty() {
             let key_schema = self
                 .describe(key_payload.filter(|_| seen.mask.shows_key()), &mut seen.key)
@@ -130,6 +132,7 @@ impl Seen<'_> {
                 .and_then(|text| Cover::new(&self.mask, value_schema).value(text));
             self.value = masked.map_or(Content::Masked, Content::Decoded);
         }
+
         let cover = Cover::new(&self.mask, key_schema).beside(value_schema);
         hide_beside_value(&cover, &mut self.key, self.mask.shows_key());
         let cover = Cover::new(&self.mask, None).beside(value_schema);
@@ -177,6 +180,7 @@ pub(super) fn is_masked_at(record: &klamm_filter::Record<'_>, path: &Path) -> bo
             _ => false,
         }
     }
+
     // A value that is masked whole counts as one that is not JSON.
     let names: Vec<&str> = path.names().collect();
     *path.part() == Part::Value

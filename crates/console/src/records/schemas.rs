@@ -48,6 +48,7 @@ impl Schemas {
                 self.failure
                     .get_or_insert_with(|| format!("the tags of schema {id} are unknown: {error}"));
             }
+
             if self.known.len() >= MARKED_SCHEMAS_MAX {
                 self.known.clear();
             }
@@ -90,6 +91,7 @@ async fn subjects(registry: &Client, id: SchemaId) -> Result<BTreeSet<String>, E
             ids[0]["id"].to_string()
         }
     };
+
     let versions = registry
         .request(
             "GET",
@@ -102,6 +104,7 @@ async fn subjects(registry: &Client, id: SchemaId) -> Result<BTreeSet<String>, E
         .iter()
         .map(|version| text(&version["subject"]).to_owned())
         .collect();
+
     if subjects.len() > SUBJECTS_OF_SCHEMA_MAX {
         Err(Error::Schema(format!(
             "more than {SUBJECTS_OF_SCHEMA_MAX} subjects have it"

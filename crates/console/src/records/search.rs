@@ -20,7 +20,7 @@ use crate::visit::Visit;
 /// The first window is small, since records may be huge and partitions many.
 const WINDOW_FIRST: i64 = 4;
 const WINDOW_GROWTH: i64 = 4;
-/// Windows stop growing after a round of so many bytes, since an unfinished window is read again.
+/// Windows stop growing after a round of this many bytes, since an unfinished window is read again.
 const ROUND_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
@@ -81,6 +81,7 @@ pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
         found: Found::default(),
     };
     search.position(visit, &topic.name).await?;
+
     let deadline = Instant::now() + SEARCH_TIME;
     let scan = async move {
         tokio::time::timeout_at(deadline, search.fill_page())
@@ -104,6 +105,7 @@ impl Search {
                 .iter()
                 .map(|(partition, range)| (partition, range.end)),
         );
+
         for (partition, Range { start, end }) in ranges {
             self.found.offsets_total += end - start;
             let unread = match cursor.as_ref().map(|cursor| cursor.get(&partition)) {
@@ -133,6 +135,7 @@ impl Search {
             .filter
             .as_ref()
             .map(|_| Instant::now() + FILTER_STEP);
+
         while self.found.rows.len() < PAGE_ROWS {
             if self.lanes.values().any(|lane| lane.lacks(1)) {
                 self.found.is_at_bound = self.found.records_read >= self.read_max;
@@ -177,12 +180,14 @@ impl Search {
         let mut windows: BTreeMap<_, _> = lacking()
             .map(|(partition, lane)| (partition.clone(), lane.window(self.is_backward, size_max)))
             .collect();
+
         self.consumer.assign(
             windows
                 .iter()
-                .map(|(name, it)| (name.clone(), StartAt::Offset(it.range.start))),
+                .map(|(name, window)| (name.clone(), StartAt::Offset(window.range.start))),
         )?;
         self.consumer.resume(&self.consumer.assignment())?;
+
         let mut bytes = BTreeMap::<_, usize>::new();
         let share = ROUND_BYTES / windows.len().min(16);
         while !windows.is_empty() {
@@ -201,6 +206,7 @@ impl Search {
                 Event::EndOfPartition { partition, .. } => partition,
                 _ => continue,
             };
+
             if let Some((window, lane)) = windows
                 .remove(&partition)
                 .zip(self.lanes.get_mut(&partition))
@@ -213,6 +219,7 @@ impl Search {
                     lane.window_size = lane.window_size.saturating_mul(WINDOW_GROWTH);
                 }
             }
+
             // The seek frees the batches that were fetched ahead.
             self.consumer.seek(&partition, StartAt::Offset(0))?;
             self.consumer.pause(&[partition])?;
@@ -231,6 +238,7 @@ impl Search {
             tokio::task::yield_now().await;
             return Ok(0);
         }
+
         let mut bytes = 0;
         for record in records {
             let record = record?;
@@ -248,6 +256,7 @@ impl Search {
 
     fn finish(mut self) -> Found {
         while self.found.rows.len() < PAGE_ROWS && self.take_next() {}
+
         let open = self
             .lanes
             .iter()

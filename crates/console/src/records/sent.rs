@@ -56,9 +56,11 @@ impl CopySearch {
             .values_mut()
             .filter(|range| range.end - range.start > share)
         {
-            (range.start, is_whole) = (range.end - share, false);
+            range.start = range.end - share;
+            is_whole = false;
         }
         ranges.retain(|_, range| !range.is_empty());
+
         // Copies are in no transaction, so an open one must not hide them.
         let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
         consumer.assign(
@@ -66,6 +68,7 @@ impl CopySearch {
                 .iter()
                 .map(|(name, range)| (name.clone(), StartAt::Offset(range.start))),
         )?;
+
         while !ranges.is_empty() {
             let (partition, position) = match consumer.next().await? {
                 Event::Records(batch) => {
@@ -75,6 +78,7 @@ impl CopySearch {
                 Event::EndOfPartition { partition, offset } => (partition, offset),
                 _ => continue,
             };
+
             if ranges
                 .get(&partition)
                 .is_some_and(|range| position >= range.end)
@@ -98,6 +102,7 @@ impl CopySearch {
             .cloned()
             .collect();
         let rights = admin.authorized_operations_on_names(&names).await?;
+
         let mut starts = BTreeMap::new();
         let mut searched = BTreeSet::new();
         for (name, _) in names
@@ -124,6 +129,7 @@ impl CopySearch {
             }
             searched.insert(name);
         }
+
         let partitions: Vec<_> = starts.keys().cloned().collect();
         let list = |spec| look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted);
         let log_starts = list(OffsetSpec::Earliest).await?;
@@ -132,14 +138,12 @@ impl CopySearch {
             let log_start = *log_starts.get(&name)?;
             let end = *ends.get(&name)?;
             // An original beyond the end was in an earlier topic of this name.
-            Some((
-                name,
-                if start > end {
-                    log_start
-                } else {
-                    start.max(log_start)
-                }..end,
-            ))
+            let start = if start > end {
+                log_start
+            } else {
+                start.max(log_start)
+            };
+            Some((name, start..end))
         });
         Ok((ranges.collect(), searched.len() == self.starts.len()))
     }

@@ -41,7 +41,7 @@ pub(super) struct Reach {
 }
 
 impl Sight {
-    /// Asks nobody if the console has no rules.
+    /// Finds the visitor's rights on the rules. It sends no request if the console has no rules.
     pub(crate) async fn of(visit: &Visit) -> Result<Self> {
         let all = &visit.console.config.masks.0;
         let hidden = hidden_rules(visit, Mask(all.clone())).await?;
@@ -51,6 +51,7 @@ impl Sight {
                 .cloned()
                 .collect(),
         );
+
         let feeds = match visit.connect_unchecked().filter(|_| !all.is_empty()) {
             Some(connect) => connect.dead_letter_feeds().await,
             None => Some(Feeds::new()),
@@ -116,9 +117,11 @@ impl Sight {
     /// topic.
     pub(crate) fn record_seeing(&self, topics: Option<&[String]>) {
         match topics {
-            Some(topics) => topics
-                .iter()
-                .for_each(|topic| self.record(topic, &self.reaching(&self.lifted, topic))),
+            Some(topics) => {
+                for topic in topics {
+                    self.record(topic, &self.reaching(&self.lifted, topic));
+                }
+            }
             None => self.record("*", &self.lifted),
         }
     }
@@ -140,6 +143,7 @@ impl Sight {
             self.record(topic, &self.lifted);
             return self.hidden.clone();
         }
+
         self.record(
             topic,
             &self.with_origins(&self.lifted, &reach.lifted, record),
@@ -148,10 +152,9 @@ impl Sight {
     }
 
     fn record(&self, topic: &str, lifted: &Mask) {
-        lifted
-            .0
-            .iter()
-            .for_each(|rule| self.visit.record_unmasked(topic, &rule.name));
+        for rule in &lifted.0 {
+            self.visit.record_unmasked(topic, &rule.name);
+        }
     }
 
     /// Returns those of `rules` that reach a topic.
@@ -159,6 +162,7 @@ impl Sight {
         let Some(feeds) = &self.feeds else {
             return rules.clone();
         };
+
         let mut open = vec![topic];
         let mut seen = BTreeSet::new();
         while let Some(topic) = open.pop() {
@@ -175,10 +179,12 @@ impl Sight {
                 };
                 open.push(source);
             }
+
             // An inbox, its dead letters and its changelogs hold the records of its target.
             open.extend(topic.rfind(INBOX_SUFFIX).map(|end| &topic[..end]));
             open.extend(dead_letter::origin_by_name(topic));
         }
+
         Mask(
             rules
                 .0
@@ -208,15 +214,19 @@ async fn hidden_rules(visit: &Visit, all: Mask) -> Result<Mask> {
     if all.is_empty() {
         return Ok(all);
     }
+
     let names = [all.resources(), vec![UNNAMED.to_owned()]].concat();
     let operations = visit
         .cluster
         .admin
         .authorized_operations_on_names(&names)
         .await?;
+
     let may_alter = |index: usize| operations[index].contains(&AclOperation::Alter);
     let mut hidden = Mask::default();
     for (index, rule) in all.0.iter().enumerate() {
+        // The last name is `UNNAMED`. If even that is allowed, the rule also needs an ACL that
+        // matches it.
         let is_granted =
             may_alter(index) && (!may_alter(all.0.len()) || has_acl(visit, &names[index]).await?);
         if !is_granted {
@@ -239,6 +249,7 @@ async fn has_acl(visit: &Visit, name: &str) -> Result<bool> {
     {
         return Ok(false);
     }
+
     let filter = AclFilter {
         resource_type: Some(AclResourceType::Topic),
         resource_name: Some(name.to_owned()),

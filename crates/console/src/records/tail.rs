@@ -41,6 +41,7 @@ impl Tail {
         let _share = visit.take(&visit.console.budgets.tails)?;
         let query = Query::new(visit, &*visit.cluster.topic(topic).await?).await?;
         let consumer = consumer(visit, query.isolation, TAIL_INTERVAL.as_millis() as i32)?;
+
         let mut tail = Self {
             query,
             consumer,
@@ -76,6 +77,7 @@ impl Tail {
 
     async fn read(&mut self) -> Result<News> {
         self.query.reader.refresh().await?;
+
         let deadline = Instant::now() + TAIL_INTERVAL;
         let mut news = News {
             columns: self.query.columns.clone(),
@@ -89,12 +91,14 @@ impl Tail {
             let Event::Records(records) = event? else {
                 continue;
             };
+
             if let Some(note) = oversize_note(&records) {
                 news.oversize_note = Some(note);
                 self.positions
                     .insert(records.partition().clone(), records.next_offset());
                 break;
             }
+
             for record in &records {
                 let Some(row) = self
                     .query
@@ -109,11 +113,13 @@ impl Tail {
                 }
                 news.rows.push_front(row);
             }
+
             news.has_gap |= bytes > TAIL_BYTES_MAX;
             bytes += records.size();
             self.positions
                 .insert(records.partition().clone(), records.next_offset());
         }
+
         sleep_until(deadline).await;
         if news.has_gap {
             self.seek(Offsets::new()).await?;
@@ -131,6 +137,7 @@ impl Tail {
             query.isolation,
         )
         .await?;
+
         for (partition, end) in &mut self.positions {
             *end = wanted
                 .get(partition)

@@ -52,6 +52,7 @@ impl Diagram {
                 "klamm streams describe lists its topics.",
             );
         }
+
         let corners = self.corners();
         let width = corners.iter().map(|(x, _)| x + WIDTH).max().unwrap_or(0);
         let height = corners.iter().map(|(_, y)| y + HEIGHT).max().unwrap_or(0);
@@ -74,11 +75,11 @@ impl Diagram {
     /// Returns each node's top left corner. A layer is centred, and ordered by its nodes' predecessors.
     fn corners(&self) -> Vec<(usize, usize)> {
         let mut layers = vec![Vec::new(); self.nodes.len()];
-        self.depths()
-            .into_iter()
-            .enumerate()
-            .for_each(|(node, depth)| layers[depth].push(node));
+        for (node, depth) in self.depths().into_iter().enumerate() {
+            layers[depth].push(node);
+        }
         layers.retain(|layer| !layer.is_empty());
+
         let widest = layers.iter().map(Vec::len).max().unwrap_or(0);
         let mut corners = vec![(0, 0); self.nodes.len()];
         for (row, layer) in layers.iter_mut().enumerate() {
@@ -107,11 +108,12 @@ impl Diagram {
                 depths[to] = depths[to].max(depths[from] + 1).min(self.nodes.len() - 1);
             }
         }
+
         for &(from, to) in &self.edges {
             if self
                 .edges
                 .iter()
-                .filter(|edge| edge.0 == from || edge.1 == from)
+                .filter(|(start, end)| *start == from || *end == from)
                 .count()
                 == 1
             {
@@ -123,8 +125,10 @@ impl Diagram {
 }
 
 fn arrow(from: (usize, usize), to: (usize, usize)) -> String {
-    let (x1, y1) = (from.0 + WIDTH / 2, from.1 + HEIGHT);
-    let (x2, y2) = (to.0 + WIDTH / 2, to.1);
+    let x1 = from.0 + WIDTH / 2;
+    let y1 = from.1 + HEIGHT;
+    let x2 = to.0 + WIDTH / 2;
+    let y2 = to.1;
     let middle = y1.midpoint(y2);
     format!("M{x1} {y1}C{x1} {middle} {x2} {y1} {x2} {y2}m-4 -7l4 6l4 -6")
 }

@@ -26,6 +26,7 @@ pub(crate) fn diff(old: &str, new: &str) -> Markup {
     let Some(last) = shown.last() else {
         return html! { p.notice.plain { "The texts are the same." } };
     };
+
     let gap = |count: usize| html! { @if count > 0 { span.skipped { (plural(count, "unchanged line")) } } };
     html! {
         div.card.diff {
@@ -49,7 +50,7 @@ pub(crate) fn diff(old: &str, new: &str) -> Markup {
 
 /// Finds the longest common subsequence. If the changed middle is too large, all of it counts as replaced.
 fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
-    // A line of JSON gets a comma when another is added behind it, which is no change of its own.
+    // A line of JSON gets a comma when another is added after it. That does not count as a change.
     let is_same =
         |(old, new): &(&&str, &&str)| old.trim_end_matches(',') == new.trim_end_matches(',');
     let start = old.iter().zip(new).take_while(is_same).count();
@@ -61,6 +62,9 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
         .count();
     let before = &old[start..old.len() - end];
     let after = &new[start..new.len() - end];
+
+    // `common[i * width + j]` is the length of the longest common subsequence of `before[i..]` and
+    // `after[j..]`.
     let width = after.len() + 1;
     let is_small = before.len() * after.len() <= DIFF_PAIRS_MAX;
     let mut common = vec![
@@ -81,6 +85,7 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
             };
         }
     }
+
     let mut lines: Vec<_> = new[..start]
         .iter()
         .map(|line| (Change::Kept, *line))
@@ -104,11 +109,10 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
                 after[j]
             },
         ));
-        (i, j) = (
-            i + usize::from(change != Change::Added),
-            j + usize::from(change != Change::Removed),
-        );
+        i += usize::from(change != Change::Added);
+        j += usize::from(change != Change::Removed);
     }
+
     lines.extend(
         new[new.len() - end..]
             .iter()

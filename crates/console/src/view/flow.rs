@@ -29,7 +29,7 @@ pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Marku
         for (nodes, places) in [writers, readers].iter().zip(&mut places) {
             let own = nodes
                 .iter()
-                .filter(|node| node.edges.first().is_some_and(|edge| edge.0 == topic));
+                .filter(|node| node.edges.first().is_some_and(|(first, _)| *first == topic));
             let before = places.len();
             places.extend(own.zip(next..));
             height = height.max(places.len() - before);
@@ -37,6 +37,7 @@ pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Marku
         middle.push((own, next + (height - 1) / 2));
         next += height;
     }
+
     let lines = |side: &[(&Node, usize)], is_writing: bool| {
         html! { svg viewBox={ "0 0 100 " (next * ROW) } height=(next * ROW) preserveAspectRatio="none" aria-hidden="true" {
             @for (node, row) in side { @for (topic, rate) in &node.edges {
@@ -46,6 +47,7 @@ pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Marku
             } }
         } }
     };
+
     html! {
         div.card.map {
             h2 { "Writers" } span {} h2 { "Topics" } span {} h2 { "Readers" }

@@ -7,14 +7,14 @@ use crate::limits::SHOWN_BYTES_MAX;
 
 const INDENT_LEVELS_MAX: usize = 16;
 
-/// `None` if the text is no JSON object or array, or too large to show whole.
+/// `None` if the text is not a JSON object or array, or is too large to show whole.
 pub(crate) fn pretty(text: &str) -> Option<Markup> {
     let paint = |class: &str, token: &str| match class {
         "" => html! { (token) }.0,
         _ => html! { span.(class) { (token) } }.0,
     };
     lay_out(
-        Some(text).filter(|it| it.trim().len() <= SHOWN_BYTES_MAX)?,
+        Some(text).filter(|text| text.trim().len() <= SHOWN_BYTES_MAX)?,
         paint,
     )
     .map(PreEscaped)
@@ -28,6 +28,7 @@ pub(crate) fn indented(text: &str) -> Option<String> {
 /// `write` gets each token with its class.
 fn lay_out(text: &str, write: impl Fn(&str, &str) -> String) -> Option<String> {
     let text = Some(text.trim()).filter(|text| text.starts_with(['{', '[']))?;
+
     let mut out = String::new();
     let mut depth = 0;
     let mut previous = None;
@@ -37,6 +38,7 @@ fn lay_out(text: &str, write: impl Fn(&str, &str) -> String) -> Option<String> {
         let is_further_item =
             !has_opened && !closes && !matches!(previous, None | Some(Token::Name { .. }));
         depth = depth + usize::from(has_opened) - usize::from(closes);
+
         if is_further_item {
             out.push(',');
         }
@@ -45,6 +47,7 @@ fn lay_out(text: &str, write: impl Fn(&str, &str) -> String) -> Option<String> {
             out.push('\n');
             out.push_str(&"  ".repeat(depth.min(INDENT_LEVELS_MAX)));
         }
+
         out.push_str(&match token {
             Token::BeginArray | Token::BeginObject | Token::End => write("", spelling),
             Token::Name { .. } => write("name", spelling) + ": ",

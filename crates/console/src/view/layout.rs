@@ -147,11 +147,13 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
         .find(|(segment, ..)| *segment == current);
     let is_below = visit.path.len() > 1 || list.is_some();
     let parent = section.filter(|_| is_below);
+
     let done = CONFIRMATIONS
         .iter()
         .find(|(key, _)| *key == visit.fields.get("done"));
     let closed = visit.cluster.closed_sections.lock().clone();
     let is_open = |segment: &str| segment == first || !closed.contains(&segment);
+
     let body = html! {
         body.console.read-only[visit.console.config.is_read_only] {
             a.skip href="#main" { "Skip to the content" }
@@ -189,6 +191,7 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
             }
         }
     };
+
     let cluster = visit.console.name.as_ref().map(|name| format!(" · {name}"));
     document(
         &format!("{}{}", page.title, cluster.unwrap_or_default()),

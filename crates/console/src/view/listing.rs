@@ -27,12 +27,12 @@ pub(crate) enum Key {
 pub(crate) struct Listing<'a, T> {
     visit: &'a Visit,
     rows: Vec<&'a T>,
-    columns: Vec<Entry<'a, T>>,
+    columns: Vec<ListedColumn<'a, T>>,
     page_field: &'static str,
     default_order: &'static str,
 }
 
-struct Entry<'a, T> {
+struct ListedColumn<'a, T> {
     column: Column,
     order: Option<(&'static str, Of<'a, T, Key>)>,
     cell: Of<'a, T, Markup>,
@@ -74,7 +74,7 @@ impl<'a, T> Listing<'a, T> {
         cell: impl Fn(&'a T) -> C + 'a,
     ) -> Self {
         let cell = Box::new(move |row| cell(row).render());
-        self.columns.push(Entry {
+        self.columns.push(ListedColumn {
             column,
             order: None,
             cell,
@@ -111,12 +111,13 @@ impl<'a, T> Listing<'a, T> {
             format!("{}-sort", self.page_field)
         };
         let order = Some(self.visit.fields.get(&field))
-            .filter(|it| !it.is_empty())
+            .filter(|order| !order.is_empty())
             .unwrap_or(self.default_order);
         let (chosen, is_turned) = order
             .strip_prefix('-')
             .map_or((order, false), |name| (name, true));
         let ascends = self.sort(chosen, is_turned);
+
         let heads = html! {
             @for entry in &self.columns {
                 @let (class, label) = entry.column.class_and_label();
@@ -133,7 +134,9 @@ impl<'a, T> Listing<'a, T> {
                 }
             }
         };
-        let has_cards = self.columns.iter().filter(|it| !it.is_minor).count() > PHONE_COLUMNS_MAX;
+
+        let has_cards =
+            self.columns.iter().filter(|entry| !entry.is_minor).count() > PHONE_COLUMNS_MAX;
         let page = Paged::by(self.page_field, self.visit, &self.rows);
         page.around(nothing, || {
             frame(
@@ -146,7 +149,7 @@ impl<'a, T> Listing<'a, T> {
 
     /// Returns whether the rows ascend; `None` if no column has this name.
     fn sort(&mut self, chosen: &str, is_turned: bool) -> Option<bool> {
-        let mut orders = self.columns.iter().filter_map(|it| it.order.as_ref());
+        let mut orders = self.columns.iter().filter_map(|entry| entry.order.as_ref());
         let (_, key) = orders.find(|(name, _)| *name == chosen)?;
         let mut keyed: Vec<_> = self.rows.iter().map(|row| (key(row), *row)).collect();
         let ascends = keyed.iter().any(|(key, _)| matches!(key, Key::Text(_))) != is_turned;

@@ -48,7 +48,7 @@ pub(crate) fn table<const N: usize>(
     rows: impl IntoIterator<Item = [Markup; N]>,
 ) -> Markup {
     let heads = html! {
-        @for (class, label) in columns.iter().map(|it| it.class_and_label()) { th.(class) scope="col" { (label) } }
+        @for (class, label) in columns.iter().map(|column| column.class_and_label()) { th.(class) scope="col" { (label) } }
     };
     frame(
         heads,
@@ -62,7 +62,10 @@ pub(super) fn frame(heads: Markup, rows: Markup, has_cards: bool) -> Markup {
 }
 
 pub(crate) fn row(columns: &[Column], cells: &[Markup]) -> Markup {
-    let cells = columns.iter().map(|it| it.class_and_label()).zip(cells);
+    let cells = columns
+        .iter()
+        .map(|column| column.class_and_label())
+        .zip(cells);
     html! { tr { @for ((class, label), cell) in cells { td.(class) data-label=(label) { (cell) } } } }
 }
 

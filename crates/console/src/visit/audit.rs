@@ -141,7 +141,7 @@ impl<'v> Change<'v> {
 
     /// A problem's text can repeat what was posted, so the line has only its status.
     pub(crate) fn end(mut self, problem: Option<&Problem>) {
-        self.result = match problem.map(|it| it.status) {
+        self.result = match problem.map(|problem| problem.status) {
             None => "done".to_owned(),
             Some(status) if status.is_server_error() => format!("unknown ({status})"),
             Some(status) => format!("refused ({status})"),
@@ -179,7 +179,7 @@ pub(crate) fn session(
     let user = quoted(user);
     let host = peer(request);
     let cluster = quoted(&console.label());
-    let result = quoted(problem.map_or("done", |it| &it.text));
+    let result = quoted(problem.map_or("done", |problem| &problem.text));
     tracing::info!(target: TARGET, "console {event} user={user} host={host} cluster={cluster} result={result}");
 }
 

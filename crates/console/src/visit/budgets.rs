@@ -1,7 +1,8 @@
 //! Limits each user's share of the process: live pages, tails, exports, searches, and time on the threads.
 //!
-//! All clusters of a console share these. What a user holds for as long as she likes is a [`Budget`], and one more
-//! is refused. What ends soon is waited for in a [`Queue`], in which users take turns.
+//! All clusters of a console share these. A resource that a user may hold for any time is a
+//! [`Budget`], and a request beyond it is refused. A resource that is soon free again is waited for
+//! in a [`Queue`], in which users take turns.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -35,8 +36,8 @@ pub(crate) struct Budgets {
     update_cost: Mutex<Duration>,
 }
 
-/// A number of places, for which a user waits behind her own requests first, and then behind a few of each other
-/// user.
+/// A number of places. A user's request waits behind that user's own requests first, and then
+/// behind a few of each other user.
 pub(super) struct Queue {
     all: Arc<Semaphore>,
     of_user_max: usize,
@@ -89,6 +90,7 @@ impl Visit {
         tokio::time::sleep(UPDATE_PAUSE_MIN.max(cost * UPDATE_PAUSE_FACTOR)).await;
         // An update may wait long for the cluster, and only its work on this thread holds the next one up.
         drop(turn);
+
         let mut update = pin!(update);
         poll_fn(|context| {
             let began = Instant::now();
@@ -126,6 +128,7 @@ impl Queue {
         if let Some(places) = users.get(user).and_then(Weak::upgrade) {
             return places;
         }
+
         users.retain(|_, places| places.strong_count() > 0);
         let places = Arc::new(Semaphore::new(self.of_user_max));
         users.insert(user.to_owned(), Arc::downgrade(&places));

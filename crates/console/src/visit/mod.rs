@@ -14,7 +14,7 @@ use std::sync::Arc;
 use klamm_client::AclOperation;
 
 pub(crate) use self::budgets::Budgets;
-use self::place::Place;
+use self::place::PathPrefix;
 use self::receipts::Receipts;
 pub(crate) use self::scan::ScansAllowed;
 use self::sessions::Sessions;
@@ -34,7 +34,7 @@ pub(crate) struct Console {
     pub(crate) budgets: Arc<Budgets>,
     pub(crate) sessions: Sessions,
     pub(crate) receipts: Receipts,
-    pub(crate) place: Place,
+    pub(crate) path_prefix: PathPrefix,
 }
 
 /// The part of a [`Config`] that pages may use. The clients in it would act as the console and not as the visitor,
@@ -103,7 +103,8 @@ impl Visit {
         Some(own.map_or_else(|| registry.clone(), |own| registry.with_authorization(&own)))
     }
 
-    /// Returns Connect if it checks the visitor's rights itself, or else if she has this right on the cluster.
+    /// Returns Connect if it checks the visitor's rights itself, or else if the visitor has this
+    /// right on the cluster.
     pub(crate) async fn connect(&self, needed: AclOperation) -> Result<Connect> {
         if !self.connect_decides().await? {
             self.require_for_connect(needed).await?;
@@ -133,6 +134,7 @@ impl Visit {
         if self.connect_decides().await? {
             return self.on_connector(name).await;
         }
+
         let may_alter = self
             .cluster
             .admin
@@ -155,7 +157,8 @@ impl Visit {
         }
     }
 
-    /// Requires a right on the cluster. A refusal must not ask for that right if the worker would refuse her anyway.
+    /// Requires a right on the cluster. A refusal must not ask for that right if the worker would
+    /// refuse the visitor anyway.
     async fn require_for_connect(&self, needed: AclOperation) -> Result<()> {
         match (self.require(needed).await, self.connect_unchecked()) {
             (Err(problem), Some(connect)) => Err(connect.lack_of_login().await.unwrap_or(problem)),

@@ -17,8 +17,9 @@ const ADDRESS_ATTRIBUTES: [&str; 6] = [
     " data-href",
 ];
 
+/// The part of an address that comes before a page's own path.
 #[derive(Clone, Default)]
-pub(crate) struct Place {
+pub(crate) struct PathPrefix {
     /// The proxy's path, without a `/` at its end.
     pub(crate) base: String,
     /// `/clusters/NAME` on a console with several.
@@ -50,7 +51,7 @@ pub(crate) fn split_cluster(path: &str) -> (Option<&str>, &str) {
     (Some(name), if rest.is_empty() { "/" } else { rest })
 }
 
-impl Place {
+impl PathPrefix {
     pub(crate) fn new(public: Option<&Url>, cluster: Option<&str>) -> Self {
         Self {
             base: public
@@ -117,7 +118,7 @@ mod tests {
 
     #[test]
     fn addresses_move_and_data_stays() {
-        let place = Place::new(
+        let place = PathPrefix::new(
             Some(&public_url("https://ops.invalid/kafka/").unwrap()),
             Some("eu"),
         );

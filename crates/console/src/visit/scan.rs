@@ -52,6 +52,7 @@ async fn run<T: Send + 'static>(
             (!*is_stopped)
                 .then(move || (scan.as_mut().poll(&mut Context::from_waker(&waker)), scan))
         });
+
         let failed = |error| {
             Problem::new(
                 StatusCode::INTERNAL_SERVER_ERROR,

@@ -23,6 +23,7 @@ impl Seal {
                 "klamm.console.oidc.session.secret needs at least {SESSION_SECRET_BYTES_MIN} random characters"
             )));
         }
+
         let key = hmac::sign(
             &hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()),
             format!("{LABEL} {purpose}").as_bytes(),

@@ -85,12 +85,18 @@ impl Sessions {
             refusal_timeout_ms: Some(0),
             ..config.client.clone()
         };
+
         let has_sasl = client
             .security
             .get("security.protocol")
-            .is_some_and(|it| it.starts_with("SASL_"));
-        let check_passwords =
-            |all: &[&str]| !all.is_empty() && all.iter().all(|it| PASSWORD_MECHANISMS.contains(it));
+            .is_some_and(|protocol| protocol.starts_with("SASL_"));
+        let check_passwords = |all: &[&str]| {
+            !all.is_empty()
+                && all
+                    .iter()
+                    .all(|mechanism| PASSWORD_MECHANISMS.contains(mechanism))
+        };
+
         let mut mechanisms = Vec::new();
         let mut provider = None;
         let mut everybody = None;
@@ -116,6 +122,7 @@ impl Sessions {
                 return Err(ServerError::OpenId(reason.to_owned()));
             }
         }
+
         let logins = Semaphore::new(LOGINS_MAX);
         Ok(Self {
             client,
@@ -145,6 +152,7 @@ impl Sessions {
             return Ok(cookie(request, &self.cookie_name)
                 .and_then(|text| Token::from_str_radix(&text, 16).ok()));
         }
+
         let Some((token, stored)) = self.unseal(request) else {
             return Ok(None);
         };
@@ -152,6 +160,7 @@ impl Sessions {
         if ends <= Instant::now() || self.ended.lock().contains_key(&token) {
             return Ok(None);
         }
+
         if let Some(Session {
             user,
             grant: Some(grant),
@@ -178,6 +187,7 @@ impl Sessions {
                 value: token.map(|token| format!("{token:032x}")),
             }];
         };
+
         let mut text = String::new();
         if let Some(token) = token
             && let Some(Session {
@@ -190,6 +200,7 @@ impl Sessions {
             stored["session"] = format!("{token:x}").into();
             stored["ends_ms"] = Grant::wall_ms(ends).into();
             text = seal.close(&stored).unwrap_or_default();
+            // A session that is too large for its cookies loses its least needed members first.
             for member in Grant::OPTIONAL {
                 if text.len() > COOKIES_OF_SESSION_MAX * COOKIE_BYTES_MAX {
                     stored[member] = Value::Null;
@@ -197,6 +208,7 @@ impl Sessions {
                 }
             }
         }
+
         let mut pieces = text
             .as_bytes()
             .chunks(COOKIE_BYTES_MAX)
@@ -232,6 +244,7 @@ impl Sessions {
                 .await?
                 .map_or(Standing::Ended, Standing::Valid));
         }
+
         let session = token
             .and_then(|token| self.session(token))
             .filter(|session| now < session.ends);
@@ -243,6 +256,7 @@ impl Sessions {
         else {
             return Ok(Standing::Ended);
         };
+
         let grant = grant.lock().await;
         let due = grant.stale + (grant.expires - grant.stale).mul_f64(delay / 2.0);
         Ok(if now < due {
@@ -263,6 +277,7 @@ impl Sessions {
         let Some((token, session)) = found else {
             return Ok(self.everybody.clone());
         };
+
         let mut ending = None;
         if let Some((provider, grant)) = self.provider.clone().zip(session.grant) {
             // A provider may take each refresh token only once, so a visitor who leaves must not cut this short.
@@ -277,6 +292,7 @@ impl Sessions {
                 .entry(token)
                 .and_modify(|session| session.checked = now);
         }
+
         let Some(reason) = ending else {
             return Ok(Some(session.user));
         };
@@ -297,6 +313,7 @@ impl Sessions {
         if name.is_empty() || password.is_empty() || !self.mechanisms.contains(&mechanism) {
             return Err(Problem::invalid("Fill in user, password and mechanism."));
         }
+
         let client = self.client_of(name, password, mechanism);
         let _turn = self.logins.acquire().await;
         if let Some(reason) = refusal(&client).await? {
@@ -307,6 +324,7 @@ impl Sessions {
             )
             .await);
         }
+
         let basic = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
         let token = random()?;
         let user = User::new(Some(name.to_owned()), client, Some(basic));
@@ -329,6 +347,7 @@ impl Sessions {
             let explanation = provider.explain(&grant, &reason);
             return Err(refuse(&grant.name, &reason.to_string(), &explanation).await);
         }
+
         let token = random()?;
         self.begin_with_grant(token, Instant::now() + SESSION_LIFE, grant)
             .map(|()| token)
@@ -419,6 +438,7 @@ impl Sessions {
         {
             new.user = twin.user.clone();
         }
+
         let oldest = own
             .iter()
             .min_by_key(|(_, session)| session.ends)
@@ -431,6 +451,7 @@ impl Sessions {
                 "The console has too many sessions. Try again later.",
             ));
         }
+
         // Two requests may resume one session at once, and must not both spend its refresh token.
         open.entry(token).or_insert(new);
         Ok(())
@@ -513,7 +534,8 @@ pub(crate) fn cookie(request: &Parts, name: &str) -> Option<String> {
         .collect();
     let cookies = headers.iter().flat_map(|header| header.split(';'));
     let mut pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
-    Some(pairs.find(|(known, _)| *known == name)?.1.to_owned())
+    let (_, value) = pairs.find(|(known, _)| *known == name)?;
+    Some(value.to_owned())
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
             advice,
         ));
     }
+
     // Connectors may share the topic. A letter without headers could be anybody's.
     let filter = format!(
         "@header.__connect.errors.connector.name in ({}, null)",
@@ -39,6 +40,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     let list = list
         .await
         .map_err(|problem| problem.needing(&[Need::topic(AclOperation::Read, name)]))?;
+
     let search = path(&["topics", name]) + &Fields::default().query_with(&[("filter", &filter)]);
     Ok(html! {
         @if !text(&connector.config[CONTEXT]).trim().eq_ignore_ascii_case("true") {

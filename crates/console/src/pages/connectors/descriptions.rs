@@ -3,7 +3,8 @@
 //! Connect's REST API has no descriptions, and the worker may be Kafka's. So the console knows the classes that
 //! Klamm's worker offers, whichever worker runs them.
 
-/// By the last part of the class name. A class whose last part another one has too stands after it, with its package.
+/// The key is the last part of the class name. If two classes share that part, the second has its
+/// package too.
 const DESCRIPTIONS: &[(&str, &str)] = &[
     (
         "exec-sink",

@@ -1,7 +1,8 @@
 //! A connector's settings as its form has them, and the settings that they stand for.
 //!
-//! The form never gets a stored secret. It has [`HIDDEN`] in its place, and a field that comes back as it was
-//! shown keeps the stored value exactly. The address has no say, since validation may dial the hosts in it.
+//! The form never gets a stored secret. It has [`HIDDEN`] in its place, and a field that comes back
+//! as it was shown keeps the stored value exactly. The query of the address is ignored, since
+//! validation may dial the hosts in the settings.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,7 @@ impl Draft {
             .as_object()
             .into_iter()
             .flatten()
-            .map(|(name, it)| (name.clone(), text(it).into()));
+            .map(|(name, value)| (name.clone(), text(value).into()));
         let shown = secrets.shown().clone();
         Self {
             typed: shown.clone(),
@@ -68,11 +69,12 @@ impl Draft {
         if typed.is_empty() {
             return self;
         }
+
         let posted = |wanted| {
             fields
                 .posted()
                 .find(|(name, _)| *name == wanted)
-                .map_or("", |it| it.1)
+                .map_or("", |(_, value)| value)
                 .to_owned()
         };
         Self {
@@ -131,6 +133,7 @@ impl Draft {
                 settings.insert(name.clone(), value.clone());
             }
         }
+
         for (name, value) in
             Fields::of(&[("further settings", &self.further)]).pairs("further settings")?
         {
@@ -143,6 +146,7 @@ impl Draft {
                 )));
             }
         }
+
         settings.extend(self.name.clone().map(|name| ("name".to_owned(), name)));
         Ok(settings)
     }

@@ -22,6 +22,7 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
     if draft.class().is_empty() {
         return plugins(&connect).await;
     }
+
     let settings = draft.settings();
     let is_thorough = draft.is_posted && visit.fields.posted().any(|(name, _)| name == "thorough");
     let (validation, problem) = match validate(&connect, &draft, settings, is_thorough).await {
@@ -44,6 +45,7 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
         },
     };
     let (validation, secrets) = validation;
+
     let fields = fields(&draft, &validation, &secrets);
     let verdict = match &problem {
         Some(problem) => html! { p.bad { (problem.text) } },
@@ -52,6 +54,7 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
         }
         None => html! { p.muted { "Connect checks the settings while you type." } },
     };
+
     let title = name.map_or_else(
         || format!("New {}", short_name(draft.class())),
         |name| format!("Edit {name}"),
@@ -71,6 +74,7 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
             "Somebody has changed the settings meanwhile. {advice}"
         )));
     }
+
     let (validation, secrets) = validate(&connect, &draft, draft.settings(), false).await?;
     let settings = draft.settings()?;
     let new_name = settings.get("name").map_or("", |name| name.trim());
@@ -81,6 +85,7 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
             "Nothing was saved. The form marks the settings that are wrong.",
         ));
     }
+
     let saved = match name {
         Some(name) => {
             connect
@@ -104,11 +109,13 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
     Ok(done(&["connectors", name.unwrap_or(new_name)], "saved"))
 }
 
-/// A validation can make the worker dial any host with stored secrets, so it needs the right to change.
+/// Returns the worker and the form's draft. A validation can make the worker dial any host with
+/// stored secrets, so this needs the right to change.
 async fn open(visit: &Visit, name: Option<&str>) -> Result<(Connect, Draft)> {
     if visit.console.config.is_read_only {
         return Err(Problem::forbidden("This console is read-only."));
     }
+
     let connect = match name {
         Some(name) => visit.connector(AclOperation::AlterConfigs, name).await?,
         None => visit.connect(AclOperation::Alter).await?,
@@ -151,10 +158,11 @@ fn secrets(settings: &Settings, validation: &Value) -> Secrets {
     let definitions = || {
         items(&validation["configs"])
             .iter()
-            .map(|it| &it["definition"])
+            .map(|config| &config["definition"])
     };
     Secrets::of(settings, |name| {
-        definitions().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+        definitions()
+            .any(|definition| definition["name"] == name && definition["type"] == "PASSWORD")
     })
 }
 
@@ -164,7 +172,7 @@ fn without_findings(mut validation: Value) -> Value {
         .and_then(Value::as_array_mut)
         .into_iter()
         .flatten();
-    for value in configs.filter_map(|it| it.get_mut("value")?.as_object_mut()) {
+    for value in configs.filter_map(|config| config.get_mut("value")?.as_object_mut()) {
         value.retain(|name, _| name != "errors" && name != "warnings");
     }
     validation
@@ -220,7 +228,7 @@ fn verdict(
     let problems = items(&validation["problems"]);
     html! {
         @if !wrong.is_empty() {
-            p.bad { strong { (plural(wrong.len(), "setting")) " to fix: " } (list(wrong.iter().map(|it| it.name))) }
+            p.bad { strong { (plural(wrong.len(), "setting")) " to fix: " } (list(wrong.iter().map(|field| field.name))) }
         } @else if is_thorough && validation["problems"].is_null() {
             p.good { "The settings are valid. This worker cannot test the connection." }
         } @else if is_thorough && problems.is_empty() {

@@ -40,26 +40,30 @@ pub(super) fn fields<'a>(
     let mut fields: Vec<Field<'a>> = Vec::new();
     let found = items(&validation["configs"])
         .iter()
-        .map(|it| (text(&it["value"]["name"]), it));
+        .map(|config| (text(&config["value"]["name"]), config));
     for (name, config) in found.chain(draft.typed.keys().map(|name| (&**name, &Value::Null))) {
-        // A new form is not scolded for what nobody has filled in yet.
+        // A new form shows no errors, since nothing is filled in yet.
         let messages = |kind: &str| {
             let all = items(&config["value"][kind])
                 .iter()
                 .filter(|_| draft.is_posted || draft.name.is_some());
-            Vec::from_iter(all.map(|it| cut(&secrets.redact(text(it)), 2000).into_owned()))
+            Vec::from_iter(
+                all.map(|message| cut(&secrets.redact(text(message)), 2000).into_owned()),
+            )
         };
         if let Some(known) = fields.iter_mut().find(|field| field.name == name) {
             known.errors.extend(messages("errors"));
             continue;
         }
+
         let definition = &config["definition"];
         let typed = draft.typed.get(name);
         let is_fixed = name == CLASS || name == "name" && draft.name.is_some();
         // Converters require this setting, and the worker supplies it.
         let is_offered =
             config["value"]["visible"] != false && !name.ends_with(".converter.converter.type");
-        let has_value = typed.is_some_and(|it| !it.is_empty() || draft.is_stored(name));
+        let has_value = typed.is_some_and(|typed| !typed.is_empty() || draft.is_stored(name));
+
         let mut errors = messages("errors");
         // A value that does not parse is reported once more, as a missing one.
         errors.dedup_by(|later, _| later.starts_with(&format!("{INVALID_VALUE} null for")));
@@ -89,8 +93,8 @@ pub(super) fn groups(fields: &[Field<'_>]) -> Markup {
     }
     html! {
         @for name in names {
-            @let own: Vec<_> = fields.iter().filter(|it| it.is_shown && it.group() == name).collect();
-            @let is_open = name == MAIN || own.iter().any(|it| !it.typed.is_empty() || !it.errors.is_empty());
+            @let own: Vec<_> = fields.iter().filter(|field| field.is_shown && field.group() == name).collect();
+            @let is_open = name == MAIN || own.iter().any(|field| !field.typed.is_empty() || !field.errors.is_empty());
             details.card data-group=(name) open[is_open] {
                 summary { (name) " " span.muted { (plural(own.len(), "setting")) } }
                 div.settings { @for field in own { (field.markup()) } }
@@ -114,6 +118,7 @@ impl Field<'_> {
         let is_important = is_login
             || self.definition["required"] == true
             || self.definition["importance"] == "HIGH";
+
         match text(&self.definition["group"]) {
             _ if self.name.contains(".converter.") => "Converters",
             _ if is_important && !is_nested => MAIN,
@@ -142,7 +147,7 @@ impl Field<'_> {
         let name = format!("{PREFIX}{}", self.name);
         let kind = text(&self.definition["type"]);
         let default = Some(text(&self.definition["default_value"]))
-            .filter(|it| !it.is_empty() && *it != HIDDEN);
+            .filter(|default| !default.is_empty() && *default != HIDDEN);
         let is_long = self.typed.contains(['\n', '\r'])
             || matches!(kind, "STRING" | "PASSWORD")
                 && LONG_TEXTS.iter().any(|part| self.name.ends_with(part));
@@ -156,6 +161,7 @@ impl Field<'_> {
         // A URL counts as a password since it may hold one, but nobody can type it blindly.
         let is_obscured =
             kind == "PASSWORD" && !self.name.ends_with(".url") && !self.name.ends_with(".uri");
+
         html! {
             @if is_long {
                 textarea name=(name) rows="3" placeholder=[default] aria-invalid=[invalid] spellcheck="false" {

@@ -60,6 +60,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             empty("No Connect cluster is configured", advice),
         ));
     }
+
     let connect = visit.connect(AclOperation::Describe).await?;
     let answer = connect
         .call(Method::GET, &["connectors"], Some("expand=status"))
@@ -68,9 +69,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .as_object()
         .into_iter()
         .flatten()
-        .map(|(name, it)| (name, &it["status"]));
+        .map(|(name, connector)| (name, &connector["status"]));
     let mut all: Vec<_> = all.filter(|(name, _)| visit.fields.selects(name)).collect();
     all.sort_by_key(|(name, _)| *name);
+
     let table = Listing::new(visit, &all)
         .column(Long("Connector"), |(name, _)| link("connectors", name))
         .by("name", |(name, _)| *name)
@@ -86,6 +88,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             "No connectors yet",
             html! { a.changes href="/new-connector" { "Create one" } },
         ));
+
     let filter = form::filter(&visit.fields, "Part of a name", html! {});
     let actions = html! { a.button.primary.changes href="/new-connector" { "Create connector" } };
     Ok(Page::new("Connectors", html! { (filter) (live("connectors", table)) }).actions(actions))
@@ -104,6 +107,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
                 .await
         }
     };
+
     let class = text(&connector.config["connector.class"]);
     let base = path(&["connectors", name]);
     let head = html! {
@@ -115,6 +119,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         // The buttons follow the state, so they are in the live part, and only their form is here.
         form #control method="post" action=(base) hidden {}
     };
+
     let question =
         "Delete this connector? Its offsets stay, so a new one of the same name goes on from them.";
     let actions = html! {
@@ -125,6 +130,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
             a.button.changes href={ (base) "/edit" } { "Edit settings" }
         }
     };
+
     let problem = body.as_ref().err().cloned();
     Ok(Page {
         head,
@@ -143,6 +149,7 @@ pub(super) async fn change(visit: &Visit, name: &str) -> Result<String> {
     };
     let connect = visit.connector(needed, name).await?;
     visit.record("do", wanted);
+
     let (method, call, query) = match wanted {
         call @ ("pause" | "resume" | "stop") => (Method::PUT, call, None),
         "restart" => (Method::POST, "restart", Some("includeTasks=true")),
@@ -163,6 +170,7 @@ pub(super) async fn change(visit: &Visit, name: &str) -> Result<String> {
             ));
         }
     };
+
     connect
         .call(method, &["connectors", name, call], query)
         .await?;
@@ -233,12 +241,14 @@ impl<'a> Connector<'a> {
                 "No tasks",
                 "The connector is stopped, or has not asked for any.",
             ));
+
         let rows = self.secrets.shown().iter().map(|(name, shown)| {
             let value = Some(text(&self.config[name]))
                 .filter(|stored| is_reference(stored))
                 .unwrap_or(shown);
             cells![name, html! { code { (cut(value, 4000)) } }]
         });
+
         let has_messages = self
             .parts()
             .any(|part| part["trace"].is_string() || !items(&part["warnings"]).is_empty());
@@ -291,7 +301,7 @@ impl<'a> Connector<'a> {
             }
         };
         html! {
-            @for part in self.parts().filter(|it| it["trace"].is_string()).take(ERRORS_SHOWN_MAX) {
+            @for part in self.parts().filter(|part| part["trace"].is_string()).take(ERRORS_SHOWN_MAX) {
                 section {
                     h2 { "Error of " @if part["id"].is_null() { "the connector" } @else { "task " (part["id"]) } }
                     @if let Some((name, offset)) = self.failed_record(text(&part["trace"])) {

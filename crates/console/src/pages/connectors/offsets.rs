@@ -27,23 +27,25 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
             "A source's offsets can hold values of fields that are masked for you.",
         ));
     }
+
     let mut all = stored(connector).await?;
-    all.sort_by_cached_key(|it| (partition_of(it), it["partition"].to_string()));
+    all.sort_by_cached_key(|stored| (partition_of(stored), stored["partition"].to_string()));
     let is_stopped = connector.status["connector"]["state"] == "STOPPED";
     let page = Paged::new(connector.visit, &all);
     let nothing = empty("No offsets", "The connector has committed none.");
     let table = if connector.is_sink() {
         sink_table(connector, &page, nothing, is_stopped).await
     } else {
-        page.table([Long("Partition"), Long("Offset"), Action], nothing, |it| {
-            let [partition, offset] = ["partition", "offset"].map(|part| connector.secrets.redact(&it[part].to_string()));
+        page.table([Long("Partition"), Long("Offset"), Action], nothing, |stored| {
+            let [partition, offset] = ["partition", "offset"].map(|part| connector.secrets.redact(&stored[part].to_string()));
             let field = html! { label { "Offset as JSON; null removes it" textarea name="offset" rows="6" { "\n" (offset) } } };
             // A text with a hidden secret would be stored with the mark in it.
-            let is_exact = offset == it["offset"].to_string().as_str() && offset.len() < SHOWN_BYTES_MAX;
+            let is_exact = offset == stored["offset"].to_string().as_str() && offset.len() < SHOWN_BYTES_MAX;
             let code = |text: &str| html! { code { (cut(text, 4000)) } };
-            cells![code(&partition), code(&offset), editor(it, is_stopped && is_exact, field)]
+            cells![code(&partition), code(&offset), editor(stored, is_stopped && is_exact, field)]
         })
     };
+
     let control = |value: &str, label: &str| {
         html! {
             form method="post" action=(path(&["connectors", connector.name])) {
@@ -83,13 +85,15 @@ pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
             .map(|_| next)
             .map_err(redacted);
     }
+
     // The form names the partition by a hash, since a source's partition may hold a secret.
     let all = stored(&connector).await?;
     let stored = all
         .iter()
-        .find(|it| fingerprint(&it["partition"]) == visit.fields.get("partition"));
+        .find(|offset| fingerprint(&offset["partition"]) == visit.fields.get("partition"));
     let stored =
         stored.ok_or_else(|| Problem::invalid("The connector has no offset of this partition."))?;
+
     let offset = if connector.is_sink() {
         let offset = visit
             .fields
@@ -106,6 +110,7 @@ pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
             .get()
             .to_owned()
     };
+
     let body = format!(
         r#"{{"offsets":[{{"partition":{},"offset":{offset}}}]}}"#,
         stored["partition"]
@@ -145,16 +150,17 @@ async fn sink_table(
     )
     .await
     .unwrap_or_default();
-    page.table([Long("Topic"), Number("Partition"), Number("Next offset"), Number("Lag"), Action], nothing, |it| {
-        let name = partition_of(it);
-        let offset = it["offset"]["kafka_offset"].as_i64();
+
+    page.table([Long("Topic"), Number("Partition"), Number("Next offset"), Number("Lag"), Action], nothing, |stored| {
+        let name = partition_of(stored);
+        let offset = stored["offset"]["kafka_offset"].as_i64();
         let field = html! { label { "Next offset of " (name) input name="offset" value=[offset] inputmode="numeric"; } };
         cells![
             link("topics", &name.topic),
             name.partition,
-            html! { a href=(browser::address(&name, offset)) { (known(offset, |it| it.to_string())) } },
+            html! { a href=(browser::address(&name, offset)) { (known(offset, |offset| offset.to_string())) } },
             known(ends.get(&name).zip(offset), |(end, offset)| count((end - offset).max(0))),
-            editor(it, is_stopped, field),
+            editor(stored, is_stopped, field),
         ]
     })
 }

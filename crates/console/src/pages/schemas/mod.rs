@@ -41,13 +41,15 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             empty("No schema registry is configured", advice),
         ));
     }
+
     let registry = Registry::of(visit, AclOperation::Describe).await?;
     let answer = registry.get(&["subjects"], "").await?;
     let mut names: Vec<_> = items(&answer)
         .iter()
         .map(text)
-        .filter(|it| visit.fields.selects(it))
+        .filter(|name| visit.fields.selects(name))
         .collect();
+
     // Each subject costs two calls, so only those of this page are asked about.
     names.sort_by_key(|name| name.to_lowercase());
     if visit.fields.get("sort") == "-name" {
@@ -61,13 +63,14 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .await;
     let of = |name: &str, member: &str| match shown
         .iter()
-        .position(|it| *it == name)
+        .position(|listed| *listed == name)
         .map(|at| &summaries[at][member])
     {
         Some(Value::String(text)) => text.clone(),
         Some(Value::Number(number)) => number.to_string(),
         _ => UNKNOWN.to_owned(),
     };
+
     let table = Listing::new(visit, &names)
         .column(Long("Subject"), |name| link("schemas", name))
         .by("name", |name| *name)
@@ -82,6 +85,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             "No schemas yet",
             "Serializers register theirs with their first record.",
         ));
+
     let body = html! { (form::filter(&visit.fields, "Part of a subject", html! {})) (table) };
     let actions = html! { a.button.primary.changes href="/new-schema" { "Register schema" } };
     Ok(Page::new("Schemas", body).actions(actions))
@@ -98,6 +102,7 @@ pub(super) async fn guarded_subjects(visit: &Visit) -> Result<Option<Vec<String>
     {
         return Ok(None);
     }
+
     let answer = Registry(client).get(&["subjects"], "").await?;
     Ok(Some(
         items(&answer)
@@ -125,6 +130,7 @@ pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Ma
             .await
             .ok()
     };
+
     let versions = timeout(CALL_TIMEOUT / 4, versions)
         .await
         .ok()
@@ -132,7 +138,7 @@ pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Ma
         .unwrap_or_default();
     let version = items(&versions)
         .iter()
-        .find(|it| it["subject"] == expected)
+        .find(|version| version["subject"] == expected)
         .or(items(&versions).first());
     html! {
         span {
@@ -154,6 +160,7 @@ impl Registry {
         if !decides {
             visit.require(needed).await?;
         }
+
         client
             .map(Self)
             .ok_or_else(|| Problem::missing("No schema registry is configured."))
@@ -193,10 +200,10 @@ impl Registry {
             .unwrap_or_default();
         let config = self.find(&["config", subject], "").await;
         serde_json::json!({
-            "format": schema(&latest).ok().map(|it| format_name(&it.schema_type).to_owned()),
+            "format": schema(&latest).ok().map(|schema| format_name(&schema.schema_type).to_owned()),
             "version": latest["version"],
             "id": latest["id"],
-            "level": config.ok().map(|own| own.map_or("".into(), |it| it["compatibilityLevel"].clone())),
+            "level": config.ok().map(|own| own.map_or("".into(), |config| config["compatibilityLevel"].clone())),
         })
     }
 }
@@ -247,12 +254,15 @@ fn compared(schema: &Schema) -> String {
     let references = schema
         .references
         .iter()
-        .map(|it| format!("\nreference {}", register::line(it)));
+        .map(|reference| format!("\nreference {}", register::line(reference)));
     let metadata = schema
         .metadata
         .iter()
-        .map(|it| format!("\nmetadata {:#}", serde_json::json!(it)));
-    let rules = schema.rule_set.iter().map(|it| format!("\nrules {it:#}"));
+        .map(|metadata| format!("\nmetadata {:#}", serde_json::json!(metadata)));
+    let rules = schema
+        .rule_set
+        .iter()
+        .map(|rules| format!("\nrules {rules:#}"));
     [laid_out(schema).trim_end().to_owned()]
         .into_iter()
         .chain(references)

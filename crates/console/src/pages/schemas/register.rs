@@ -34,6 +34,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page> {
     let Some((_, latest)) = latest else {
         return Ok(page(&visit.fields, html! {}));
     };
+
     let references = Vec::from_iter(latest.references.iter().map(line)).join("\n");
     let format = latest.schema_type.to_string();
     let text = laid_out(&latest);
@@ -62,6 +63,7 @@ pub(crate) async fn register(visit: &Visit) -> Result<String> {
     let subject = visit.fields.required("subject")?;
     let schema = posted(&visit.fields)?;
     visit.record("subject", subject);
+
     let answer = registry
         .call(
             "POST",
@@ -71,6 +73,7 @@ pub(crate) async fn register(visit: &Visit) -> Result<String> {
         )
         .await?;
     visit.record("id", &answer["id"]);
+
     // An earlier version may have this schema. Older registries do not name the version.
     let version = answer["version"]
         .as_i64()
@@ -102,10 +105,12 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
         .call("POST", &["subjects", subject], "", json!(new))
         .await
         .ok();
+
     // The registry adds its settings and the whole old schema to the reasons; the diff shows more.
     let reasons = items(&answer["messages"]).iter().map(text);
-    let reasons =
-        reasons.filter(|it| !it.starts_with("{oldSchema:") && !it.starts_with("{validateFields"));
+    let reasons = reasons.filter(|reason| {
+        !reason.starts_with("{oldSchema:") && !reason.starts_with("{validateFields")
+    });
     Ok(html! {
         @if let Some(same) = same {
             p.notice.plain role="status" { "This schema is registered already: " (version_link(subject, &same["version"])) "." }
@@ -155,7 +160,7 @@ async fn latest(registry: &Registry, subject: &str) -> Result<Option<(Value, Sch
         .find(&["subjects", subject, "versions", "latest"], "")
         .await?;
     latest
-        .map(|it| Ok((it["version"].clone(), schema(&it)?)))
+        .map(|version| Ok((version["version"].clone(), schema(&version)?)))
         .transpose()
 }
 
@@ -166,6 +171,7 @@ fn posted(fields: &Fields) -> Result<Schema> {
         "JSON" => SchemaType::Json,
         _ => return Err(Problem::invalid("Choose the schema's format.")),
     };
+
     let reference = |(name, target): (&str, &str)| {
         let (subject, version) = target.rsplit_once(':')?;
         Some(Reference {
@@ -181,6 +187,7 @@ fn posted(fields: &Fields) -> Result<Schema> {
         .collect();
     let references = references
         .ok_or_else(|| Problem::invalid("Write each reference as name=subject:version."))?;
+
     // Browsers send every line break as CRLF.
     Ok(Schema {
         references,

@@ -61,6 +61,7 @@ pub(super) async fn forms(
     let others: Vec<_> = others
         .filter(|(name, _)| !["compatibilityLevel", "normalize"].contains(&&***name))
         .collect();
+
     let head = |title: &str, is_own: bool| {
         html! { div.summary { h2 { (title) } @if !is_own { (badge(Tone::Plain, "Inherited")) } } }
     };
@@ -72,6 +73,7 @@ pub(super) async fn forms(
             }
         }
     };
+
     Ok(html! {
         form.card.padded.stack.narrow method="post" {
             (head("Compatibility", has_config))
@@ -105,6 +107,7 @@ pub(crate) async fn change(visit: &Visit, subject: Option<&str>) -> Result<Strin
     let fields = &visit.fields;
     let call =
         async |method, setting, body| registry.call(method, &at(setting, subject), "", body).await;
+
     match (fields.get("save"), fields.get("inherit"), subject) {
         ("config", ..) => {
             let level = chosen(visit, "level", &LEVELS)?;

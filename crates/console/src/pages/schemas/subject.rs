@@ -53,12 +53,14 @@ pub(crate) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         name,
         versions,
     };
+
     let body = match tab {
         "" => subject.version().await,
         "changes" => subject.changes().await,
         "users" => users::show(&subject).await,
         _ => settings::forms(visit, &subject.registry, Some(name)).await,
     };
+
     let head = html! {
         p.summary {
             @if subject.versions.is_empty() { (badge(Tone::Warning, "Deleted")) }
@@ -125,6 +127,7 @@ impl Subject<'_> {
                 "Records that name their schemas can still be read.",
             ));
         };
+
         let version = self.fetch(number).await?;
         let schema = schema(&version)?;
         let is_live = self.versions.contains(&number);
@@ -140,6 +143,7 @@ impl Subject<'_> {
                 .iter()
                 .map(|time| ("Registered (UTC)", time as &dyn maud::Render)),
         );
+
         let question = format!(
             "Delete version {number}? Producers can no longer look it up. Its records stay readable by their id."
         );
@@ -148,7 +152,7 @@ impl Subject<'_> {
             (facts(&known))
             (text(&schema))
             (self.references(&schema))
-            @if let Some(metadata) = schema.metadata.as_ref().and_then(|it| serde_json::to_string(it).ok()) {
+            @if let Some(metadata) = schema.metadata.as_ref().and_then(|metadata| serde_json::to_string(metadata).ok()) {
                 (section("Metadata", html! { pre.card { (json::pretty(&metadata).unwrap_or_default()) } }))
             }
             @if is_live {
@@ -178,13 +182,16 @@ impl Subject<'_> {
             .name
             .strip_prefix(":.")
             .and_then(|rest| Some(&self.name[..rest.find(':')? + 3]));
-        let rows = schema.references.iter().map(|it| {
+        let rows = schema.references.iter().map(|reference| {
             let context = context
-                .filter(|_| !it.subject.starts_with(":."))
+                .filter(|_| !reference.subject.starts_with(":."))
                 .unwrap_or_default();
             cells![
-                html! { code { (it.name) } },
-                version_link(&format!("{context}{}", it.subject), it.version)
+                html! { code { (reference.name) } },
+                version_link(
+                    &format!("{context}{}", reference.subject),
+                    reference.version
+                )
             ]
         });
         html! {
@@ -208,6 +215,7 @@ impl Subject<'_> {
                 "A subject has changes from its second version on.",
             ));
         };
+
         let old = schema(&self.fetch(from).await?)?;
         let new = schema(&self.fetch(to).await?)?;
         let numbers: Vec<_> = self.versions.iter().rev().map(i64::to_string).collect();
@@ -216,7 +224,7 @@ impl Subject<'_> {
                 &chosen.to_string(),
                 name,
                 label,
-                numbers.iter().map(|it| (&**it, &**it)),
+                numbers.iter().map(|number| (&**number, &**number)),
             )
         };
         Ok(html! {

@@ -23,6 +23,7 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
     let topics = topics(subject).await?;
     let sample = subject.visit.cluster.sample().await;
     let connectors = connectors(subject.visit).await;
+
     let rows = topics.iter().take(PAGE_ROWS).map(|(topic, part)| {
         let groups = sample
             .groups
@@ -43,6 +44,7 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
             },
         ]
     });
+
     let columns = [
         Long("Topic"),
         Short("As"),
@@ -51,6 +53,7 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
     ];
     let no_topic =
         "A topic uses the subjects TOPIC-key, TOPIC-value and TOPIC-RECORD, and associated ones.";
+
     let (referrers, is_complete) = referrers(subject).await?;
     let referring = referrers
         .iter()
@@ -70,8 +73,9 @@ async fn topics(subject: &Subject<'_>) -> Result<BTreeMap<String, String>> {
     let name = subject
         .name
         .strip_prefix(":.")
-        .and_then(|it| it.split_once(':'))
-        .map_or(subject.name, |it| it.1);
+        .and_then(|rest| rest.split_once(':'))
+        .map_or(subject.name, |(_context, name)| name);
+
     let mut found = BTreeMap::new();
     for topic in subject.visit.cluster.topics().await?.iter() {
         let part = match name
@@ -84,15 +88,16 @@ async fn topics(subject: &Subject<'_>) -> Result<BTreeMap<String, String>> {
         };
         found.insert(topic.name.to_string(), part.to_owned());
     }
+
     // Older registries have no associations, and refuse the call in several ways.
     let associations = subject
         .registry
         .get(&["associations", "subjects", subject.name], "")
         .await;
-    for it in items(&associations.unwrap_or_default()) {
+    for association in items(&associations.unwrap_or_default()) {
         found.insert(
-            text(&it["resourceName"]).to_owned(),
-            text(&it["associationType"]).to_owned(),
+            text(&association["resourceName"]).to_owned(),
+            text(&association["associationType"]).to_owned(),
         );
     }
     Ok(found)
@@ -105,6 +110,7 @@ async fn connectors(visit: &Visit) -> Option<Vec<(String, Vec<String>)>> {
         .call(Method::GET, &["connectors"], Some("expand=info"))
         .await
         .ok()?;
+
     let topics = |config: &Value| {
         ["topics", "topic", "kafka.topic"]
             .map(|name| named_topics(config, name))
@@ -113,7 +119,7 @@ async fn connectors(visit: &Visit) -> Option<Vec<(String, Vec<String>)>> {
     Some(
         all.as_object()?
             .iter()
-            .map(|(name, it)| (name.clone(), topics(&it["info"]["config"])))
+            .map(|(name, connector)| (name.clone(), topics(&connector["info"]["config"])))
             .collect(),
     )
 }
@@ -143,6 +149,7 @@ async fn referrers(subject: &Subject<'_>) -> Result<(BTreeSet<(i64, String, i64)
             items(&ids).iter().map(|id| (own, id.to_string())),
         ))
     };
+
     let calls: Vec<_> = versions
         .iter()
         .rev()
@@ -153,20 +160,21 @@ async fn referrers(subject: &Subject<'_>) -> Result<(BTreeSet<(i64, String, i64)
         .buffered(REGISTRY_CALLS_MAX)
         .try_concat()
         .await?;
+
     let query = form_urlencoded::Serializer::new(String::new())
         .append_pair("subject", name)
         .finish();
     let mut found = BTreeSet::new();
     for (own, id) in ids.iter().take(PAGE_ROWS) {
-        for it in items(
+        for referrer in items(
             &registry
                 .get(&["schemas", "ids", id, "versions"], &query)
                 .await?,
         ) {
             found.insert((
                 *own,
-                text(&it["subject"]).to_owned(),
-                it["version"].as_i64().unwrap_or_default(),
+                text(&referrer["subject"]).to_owned(),
+                referrer["version"].as_i64().unwrap_or_default(),
             ));
         }
     }
