@@ -96,6 +96,7 @@ impl Launch {
         )
         .await;
         let server = started.map_err(Error::new)?;
+
         // Validation comes before any announcement, or the first records would find no registry.
         #[cfg(feature = "services")]
         if let Some(services) = &self.services {
@@ -104,6 +105,7 @@ impl Launch {
         for step in self.when_serving {
             step(&server);
         }
+
         Ok(Node {
             #[cfg(feature = "services")]
             services: self.services.map(|services| services.start(&server)),

@@ -22,7 +22,8 @@ const PUBLIC_PASSWORD: &str = "bitnami";
 /// A user's name and password.
 type Login = (String, String);
 
-/// Whether the variables were written for Bitnami's image. A stray `KAFKA_CFG_*` beside Apache's is not enough.
+/// Returns whether the variables were written for Bitnami's image. A stray `KAFKA_CFG_*` beside
+/// Apache's is not enough.
 pub(super) fn is_meant(variables: &Variables) -> bool {
     let has = |name| variables.get(name).is_some();
     let has_own =
@@ -55,7 +56,10 @@ pub(super) fn unrun_scripts(root: &Path) -> Option<String> {
 
 /// Adds the settings that the image derives from its own variables.
 pub(super) fn complete(plan: &mut Plan) -> Result<(), Error> {
-    ONE_REPLICA.iter().for_each(|name| plan.default(name, "1"));
+    for name in ONE_REPLICA {
+        plan.default(name, "1");
+    }
+
     let listeners = listeners(plan);
     if listeners.values().any(|protocol| protocol.has_tls()) {
         complete_tls(plan)?;
@@ -67,7 +71,7 @@ pub(super) fn complete(plan: &mut Plan) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the node's listeners, and the controllers' that it dials.
+/// Returns the node's listeners, and those of the controllers that it dials.
 fn listeners(plan: &Plan) -> BTreeMap<String, SecurityProtocol> {
     let list = |name| {
         plan.get(name)
@@ -75,11 +79,13 @@ fn listeners(plan: &Plan) -> BTreeMap<String, SecurityProtocol> {
             .flat_map(|list| list.split(','))
             .map(str::trim)
     };
-    let pairs = list("listener.security.protocol.map").filter_map(|it| it.split_once(':'));
+
+    let pairs = list("listener.security.protocol.map").filter_map(|pair| pair.split_once(':'));
     let map: BTreeMap<_, _> = pairs
-        .map(|(name, it)| (name.trim().to_uppercase(), it.trim()))
+        .map(|(name, protocol)| (name.trim().to_uppercase(), protocol.trim()))
         .collect();
-    let names = list("listeners").filter_map(|it| Some(it.split_once("://")?.0));
+
+    let names = list("listeners").filter_map(|listener| Some(listener.split_once("://")?.0));
     let protocol = |name: &str| {
         SecurityProtocol::from_name(
             &map.get(&name.to_uppercase())
@@ -117,6 +123,7 @@ pub(super) fn take_client_auth(plan: &mut Plan) {
             .filter(|value| plan.is_bitnami || *value != "none")?;
         Some((name, value.to_owned(), variable.to_owned()))
     };
+
     let all: Vec<_> = plan.variables.names().filter_map(made).collect();
     for (name, value, variable) in all {
         plan.put_missing(&name, &value, &variable);
@@ -138,7 +145,11 @@ pub(super) fn unread(variables: &Variables) -> Option<String> {
         .into_iter()
         .filter(|name| variables.get(name).is_some())
         .collect();
-    let set = Some(set.join(", ")).filter(|set| !set.is_empty())?;
+    if set.is_empty() {
+        return None;
+    }
+
+    let set = set.join(", ");
     Some(format!(
         "these variables are read only beside KAFKA_CFG_PROCESS_ROLES, and have no effect: {set}"
     ))
@@ -177,10 +188,12 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
             )));
         }
     };
+
     for (name, file) in files {
         if plan.get(name).is_some() {
             continue;
         }
+
         let named = plan
             .variables
             .get("KAFKA_TLS_TRUSTSTORE_FILE")
@@ -198,6 +211,7 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
         };
         plan.put_missing(name, &value, "KAFKA_TLS_TYPE");
     }
+
     plan.put_missing("ssl.keystore.type", &kind, "KAFKA_TLS_TYPE");
     plan.put_missing("ssl.truststore.type", &kind, "KAFKA_TLS_TYPE");
     if let Some(password) = plan
@@ -205,14 +219,15 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
         .get("KAFKA_CERTIFICATE_PASSWORD")
         .map(str::to_owned)
     {
-        passwords
-            .iter()
-            .for_each(|name| plan.put_missing(name, &password, "KAFKA_CERTIFICATE_PASSWORD"));
+        for name in passwords {
+            plan.put_missing(name, &password, "KAFKA_CERTIFICATE_PASSWORD");
+        }
     }
     Ok(())
 }
 
-/// The controllers' listener takes only the controllers' user. All others take the clients' users.
+/// Adds the users and login modules of a SASL listener. The controllers' listener takes only the
+/// controllers' user. All others take the clients' users.
 fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
     let prefix = format!("listener.name.{}", listener.to_lowercase());
     let mut controllers = plan
@@ -234,6 +249,7 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
             "sasl.mechanism.inter.broker.protocol",
         )
     };
+
     let mut own = None;
     if is_of_controllers || is_of_brokers {
         let unset = || {
@@ -254,25 +270,29 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
         }
         own = Some(login);
     }
+
     let clients = if is_of_controllers {
         Vec::new()
     } else {
         clients(plan)?
     };
+
     let mechanisms = plan
         .get(&format!("{prefix}.{MECHANISMS}"))
         .or(plan.get(MECHANISMS))
         .unwrap_or_default();
     let mechanisms: Vec<_> = mechanisms
         .split(',')
-        .map(|it| it.trim().to_owned())
+        .map(|mechanism| mechanism.trim().to_owned())
         .collect();
     for mechanism in &mechanisms {
-        clients
-            .iter()
-            .try_for_each(|login| add_scram_user(plan, mechanism, login))?;
+        for login in &clients {
+            add_scram_user(plan, mechanism, login)?;
+        }
         let module = login_module(mechanism, own.as_ref(), &clients);
-        if let Some(module) = module.filter(|_| mounted(plan, JAAS_FILE).is_none()) {
+        if let Some(module) = module
+            && mounted(plan, JAAS_FILE).is_none()
+        {
             plan.default(
                 &format!("{prefix}.{}.sasl.jaas.config", mechanism.to_lowercase()),
                 &module.to_text(),
@@ -285,7 +305,7 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
 fn clients(plan: &mut Plan) -> Result<Vec<Login>, Error> {
     let list = |text: &str| -> Vec<String> {
         text.split([',', ';', ' '])
-            .filter(|it| !it.is_empty())
+            .filter(|word| !word.is_empty())
             .map(str::to_owned)
             .collect()
     };
@@ -298,6 +318,7 @@ fn clients(plan: &mut Plan) -> Result<Vec<Login>, Error> {
         plan,
         &["KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD"],
     ));
+
     if names.len() != passwords.len() {
         return Err(Error::new(format!(
             "KAFKA_CLIENT_PASSWORDS needs as many passwords as KAFKA_CLIENT_USERS has users, but they list {} and \
@@ -314,6 +335,7 @@ fn password(plan: &mut Plan, variables: &[&str]) -> String {
     if let Some(password) = variables.iter().find_map(|name| plan.variables.get(name)) {
         return password.to_owned();
     }
+
     let warning = format!(
         "{} is not set, so the public default password of Bitnami's image logs in",
         variables[0]
@@ -332,6 +354,7 @@ fn add_scram_user(plan: &mut Plan, mechanism: &str, (name, password): &Login) ->
     let text = format!("{mechanism}=[name=\"{name}\",password=\"{password}\"]");
     let user =
         InitialUser::parse(&text, &salt).context(|| format!("the {mechanism} user {name}"))?;
+
     let key = |user: &InitialUser| (user.to_record().name, user.to_record().mechanism);
     if !plan.users.iter().any(|known| key(known) == key(&user)) {
         plan.users.push(user);
@@ -339,7 +362,8 @@ fn add_scram_user(plan: &mut Plan, mechanism: &str, (name, password): &Login) ->
     Ok(())
 }
 
-/// `own` is the login with which this node dials the same listener of others.
+/// Returns a listener's login module for a mechanism. `own` is the login with which this node dials
+/// the same listener of other nodes.
 fn login_module(mechanism: &str, own: Option<&Login>, clients: &[Login]) -> Option<LoginModule> {
     let mut options = BTreeMap::new();
     if let Some((name, password)) = own {
@@ -348,6 +372,7 @@ fn login_module(mechanism: &str, own: Option<&Login>, clients: &[Login]) -> Opti
             ("password".to_owned(), password.clone()),
         ]);
     }
+
     let class = match mechanism {
         "PLAIN" => {
             let users = clients.iter().chain(own);

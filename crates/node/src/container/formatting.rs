@@ -30,6 +30,7 @@ pub(super) fn folders(node: &NodeConfig) -> Vec<PathBuf> {
 pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error> {
     let folders = folders(node);
     check_stored_id(plan, &folders)?;
+
     let skips = plan
         .variables
         .get("KAFKA_SKIP_KRAFT_STORAGE_INIT")
@@ -39,6 +40,7 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
     if folders.iter().any(|folder| is_in_use(folder)) || skips {
         return Ok(());
     }
+
     let controllers = controllers(plan, node);
     let is_only_voter = controllers == InitialControllers::Standalone || node.voters.len() == 1;
     let cluster_id = match given_id(plan) {
@@ -59,6 +61,7 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
             "this controller joins a running quorum; a new quorum needs KAFKA_INITIAL_CONTROLLERS",
         );
     }
+
     let features = Default::default();
     let options = FormatOptions {
         cluster_id,
@@ -80,8 +83,8 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
 /// Refuses folders of another cluster than the variables name.
 pub(super) fn check_stored_id(plan: &Plan, folders: &[PathBuf]) -> Result<(), Error> {
     for folder in folders {
-        if let (Ok(Some(meta)), Some(given)) =
-            (MetaProperties::read(&RealDisk, folder), given_id(plan))
+        if let Ok(Some(meta)) = MetaProperties::read(&RealDisk, folder)
+            && let Some(given) = given_id(plan)
         {
             check_id(plan, folder, &meta.cluster_id, given)?;
         }
@@ -105,6 +108,7 @@ fn check_id(
     if is_same_id(stored, given) {
         return Ok(());
     }
+
     let mismatch = format!(
         "{} belongs to cluster {stored}, and {variable} is {given}",
         folder.display()
@@ -130,7 +134,8 @@ fn is_same_id(one: &str, other: &str) -> bool {
     one == other || bytes(one).is_some_and(|one| Some(one) == bytes(other))
 }
 
-/// A metadata log without a segment is the rest of a formatting that was interrupted.
+/// Returns whether a folder holds anything of a node. A metadata log without a segment does not
+/// count: it is left over from a formatting that was interrupted.
 fn is_in_use(folder: &Path) -> bool {
     let names = |folder: &Path| -> Vec<String> {
         let entries = folder.read_dir().into_iter().flatten().flatten();
@@ -154,6 +159,7 @@ fn controllers(plan: &Plan, node: &NodeConfig) -> InitialControllers {
     if !plan.initial_controllers.is_empty() {
         return InitialControllers::Named(plan.initial_controllers.clone());
     }
+
     let named = node
         .advertised_controller_listeners
         .iter()
@@ -172,12 +178,13 @@ fn controllers(plan: &Plan, node: &NodeConfig) -> InitialControllers {
             .into_iter()
             .chain(system.nodename().to_str()),
     );
+
     let is_alone = node.bootstrap_servers.iter().all(|server| {
         hosts.contains(&server.host.as_str())
             && node
                 .controller_listeners
                 .iter()
-                .any(|it| it.port == server.port)
+                .any(|listener| listener.port == server.port)
     });
     if is_alone {
         InitialControllers::Standalone

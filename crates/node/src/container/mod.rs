@@ -74,12 +74,14 @@ impl ImageStart {
         if !controllers.is_empty() {
             plan.initial_controllers = controllers.to_vec();
         }
+
         let loaded = plan.load()?;
         let folders = formatting::folders(&loaded.node);
         volumes::check_writable(&folders)?;
         for warning in volumes::warnings(&folders, &mounts, &plan.root) {
             tracing::warn!("{warning}");
         }
+
         formatting::format_if_new(&plan, &loaded.node)?;
         Ok(loaded)
     }

@@ -115,20 +115,23 @@ impl Variables {
                     }
                     from_files.insert(stem.to_owned(), secret);
                 }
-                None => drop(given.insert(name, value)),
+                None => {
+                    given.insert(name, value);
+                }
             }
         }
+
         given.retain(|name, _| !from_files.contains_key(name));
         Ok(Self { given, from_files })
     }
 
-    /// `None` if the variable is unset or empty, as the images' scripts have it.
+    /// Returns a variable; `None` if it is unset or empty, as in the images' scripts.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.from_files
             .get(name)
             .or(self.given.get(name))
             .map(String::as_str)
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
@@ -148,16 +151,22 @@ impl Variables {
             .collect()
     }
 
-    /// Returns the settings by name. `KAFKA_X` counts over `KAFKA_CFG_X`, in Bitnami's image too.
+    /// Returns the settings by name. `KAFKA_X` overrides `KAFKA_CFG_X`, in Bitnami's image too.
     pub(super) fn settings(&self) -> BTreeMap<String, Made> {
         let given = self
             .given
             .iter()
             .map(|(name, value)| (name, unescaped(value)));
         let mut all: Vec<_> = given
-            .chain(self.from_files.iter().map(|(name, it)| (name, it.clone())))
+            .chain(
+                self.from_files
+                    .iter()
+                    .map(|(name, secret)| (name, secret.clone())),
+            )
             .collect();
+        // The map keeps the last value of a name, so the `KAFKA_CFG_*` variables come first.
         all.sort_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));
+
         let made = |(name, value): (&String, String)| {
             Some((
                 setting(name)?,
@@ -209,7 +218,8 @@ fn is_service_link(name: &str, value: &str) -> bool {
         || name.contains("_SERVICE_PORT")
 }
 
-/// Some names end in `_FILE` by themselves, such as `KAFKA_TLS_TRUSTSTORE_FILE`.
+/// Returns whether `STEM_FILE` names a file with the value of `STEM`. Some names end in `_FILE` by
+/// themselves, such as `KAFKA_TLS_TRUSTSTORE_FILE`.
 fn takes_file(stem: &str) -> bool {
     let is_known = |name: String| {
         matches!(
@@ -224,7 +234,8 @@ fn takes_file(stem: &str) -> bool {
         || setting(stem).is_some_and(is_known)
 }
 
-/// `_` spells a dot, `__` an underscore and `___` a dash.
+/// Returns the setting that a variable spells: `_` stands for a dot, `__` for an underscore and
+/// `___` for a dash.
 fn setting(variable: &str) -> Option<String> {
     let dotted = |rest: &str| {
         rest.to_lowercase()
@@ -243,6 +254,7 @@ fn setting(variable: &str) -> Option<String> {
                 .fold(dotted(rest), |name, (from, to)| name.replace(from, to)),
         );
     }
+
     let rest = variable.strip_prefix("KAFKA_")?;
     if OF_JAVA.contains(&variable) || OF_SCRIPTS.contains(&rest) || rest.starts_with("TLS_") {
         return None;

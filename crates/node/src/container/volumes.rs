@@ -42,18 +42,23 @@ impl Mounts {
             let mut fields = fields.split(' ').skip(3);
             let source = fields.next()?;
             let point = fields.next()?.replace("\\040", " ");
+
             // Docker and Podman keep a volume in `NAME/_data`, containerd that of an image in `volumes/NAME`.
             let name = source
                 .strip_suffix("/_data")
                 .and_then(|volume| volume.rsplit('/').next());
             let name = name.or(source.rsplit_once("/volumes/").map(|(_, name)| name));
-            let is_drawn =
+            let is_random =
                 |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-            let backing = match () {
-                () if point == "/" => Backing::Container,
-                () if filesystem.starts_with("tmpfs ") => Backing::Memory,
-                () if name.is_some_and(is_drawn) => Backing::Anonymous,
-                () => Backing::Volume,
+
+            let backing = if point == "/" {
+                Backing::Container
+            } else if filesystem.starts_with("tmpfs ") {
+                Backing::Memory
+            } else if name.is_some_and(is_random) {
+                Backing::Anonymous
+            } else {
+                Backing::Volume
             };
             Some((PathBuf::from(point), backing))
         };
@@ -101,6 +106,7 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
             other.display()
         )
     };
+
     let mut warnings: Vec<_> = with_data.iter().map(unused).collect();
     let remedy = match empty
         .iter()
@@ -112,6 +118,7 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
         ),
         None => "mount a named volume there to keep it".to_owned(),
     };
+
     for folder in used {
         let place = match mounts.backing(folder) {
             Backing::Volume => continue,
@@ -139,6 +146,7 @@ pub(super) fn check_writable(folders: &[PathBuf]) -> Result<(), Error> {
             let (Ok(found), Err(error)) = (path.metadata(), access(&path, Access::WRITE_OK)) else {
                 continue;
             };
+
             let own = rustix::process::geteuid().as_raw();
             let owner = found.uid();
             let path = path.display();

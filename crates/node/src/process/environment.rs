@@ -1,4 +1,4 @@
-//! The real world for a node of this process: sockets, files, clock, chance and threads.
+//! The real environment for a node of this process: sockets, files, clock, randomness and threads.
 
 use std::sync::Arc;
 

@@ -26,6 +26,7 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
     if env::var_os(OF_SERVER).is_some() || settings_file.is_some_and(|file| !file.is_file()) {
         return Ok(());
     }
+
     let keytabs: Vec<_> = named(loaded)
         .into_iter()
         .filter(|keytab| Path::new(keytab).is_file())
@@ -40,6 +41,7 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
             )));
         }
     };
+
     let failed = || format!("cannot start again with the keytab {keytab}");
     let mut again = Command::new(env::current_exe().context(failed)?);
     let variables = [
@@ -52,6 +54,7 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
             .into_iter()
             .filter(|(name, _)| env::var_os(name).is_none()),
     );
+
     // The program's name may be that of one of Kafka's scripts.
     let mut arguments = env::args_os();
     Err::<(), _>(
@@ -63,7 +66,8 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
     .context(failed)
 }
 
-/// A module that cannot be read is left to the start, which reports it.
+/// Returns the keytabs that the node's login modules name. A module that cannot be read is left to
+/// the start, which reports it.
 fn named(loaded: &Loaded) -> BTreeSet<String> {
     let Loaded { layers, node, .. } = loaded;
     let listening = node
@@ -77,12 +81,17 @@ fn named(loaded: &Loaded) -> BTreeSet<String> {
     let listeners = listening
         .map(|listener| (&listener.name, listener.protocol))
         .chain(dialled);
+
     let keytab = |name: &String| {
         let gssapi = Mechanism::Gssapi;
         let enabled = SecurityConfig::for_listener(layers, name).sasl_enabled_mechanisms;
-        enabled
+        if !enabled
             .iter()
-            .find(|mechanism| mechanism.trim() == gssapi.name())?;
+            .any(|mechanism| mechanism.trim() == gssapi.name())
+        {
+            return None;
+        }
+
         let mut settings: SecuritySettings =
             SecurityConfig::texts(layers, name, Some(gssapi.name()))
                 .iter()
@@ -104,6 +113,7 @@ fn named(loaded: &Loaded) -> BTreeSet<String> {
             .option("keyTab")
             .map(|keytab| keytab.trim_start_matches("file:").to_owned())
     };
+
     listeners
         .filter(|(_, protocol)| protocol.has_sasl())
         .filter_map(|(name, _)| keytab(name))

@@ -71,11 +71,13 @@ pub(crate) fn run_with_progress(
 ) -> Result<(), Error> {
     raise_open_files_limit();
     let (environment, threads) = environment::start(loaded.node.worker_threads, log_level)?;
+
     let (outcome, result) = std::sync::mpsc::channel();
     let launch = Launch::new(loaded, environment.clone()).with_progress(progress);
     environment.spawn(Place::Control, move || async move {
         let _ = outcome.send(serve(launch, stop, ready).await);
     });
+
     let result = result
         .recv()
         .unwrap_or_else(|_| Err(Error::new("the broker ended without a reason")));
@@ -90,6 +92,7 @@ async fn serve(
 ) -> Result<(), Error> {
     // Operators send SIGHUP to reload certificates. Without a handler it would end the process.
     let mut hangups = signal(SignalKind::hangup()).context(|| "cannot handle SIGHUP".to_owned())?;
+
     let (health_opened, opened_health) = std::sync::mpsc::channel();
     let launch = launch.with_services()?.when_serving(move |server| {
         if let Some(export) = Export::configured() {
@@ -99,6 +102,7 @@ async fn serve(
         let _ = health_opened.send(HealthSocket::open());
         ready(server);
     });
+
     let mut node = tokio::select! {
         started = launch.start() => started?,
         _ = &mut stop => return Ok(()),
@@ -106,6 +110,7 @@ async fn serve(
     let health = opened_health
         .try_recv()
         .expect("a node that has started has run its steps");
+
     let failure = loop {
         tokio::select! {
             reason = node.failed() => break Some(reason),
@@ -114,8 +119,12 @@ async fn serve(
             caller = health.caller() => supervisor::answer(&caller, &node.server().readiness_problems()),
         }
     };
+
     supervisor::notify("STOPPING=1");
     drop(health);
     let stopped = node.stop().await;
-    failure.map_or(stopped, |reason| Err(Error::new(reason)))
+    match failure {
+        Some(reason) => Err(Error::new(reason)),
+        None => stopped,
+    }
 }

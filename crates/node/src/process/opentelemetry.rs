@@ -66,6 +66,7 @@ impl Export {
             ),
         ]);
         resource.extend(self.resource);
+
         let telemetry = server.telemetry(
             &Vec::from_iter(resource),
             self.traces.is_some().then_some(self.sampling),
@@ -101,11 +102,12 @@ async fn send(endpoint: Option<Endpoint>, body: impl Fn() -> Option<Vec<u8>>) {
     let mut ticks = tokio::time::interval(endpoint.interval);
     let mut was_failing = false;
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         ticks.tick().await;
         let Some(body) = body() else { continue };
         let failure = endpoint.post(body).await.err();
-        if let Some(error) = failure.as_ref().filter(|_| !was_failing) {
+        if !was_failing && let Some(error) = &failure {
             tracing::warn!("the OpenTelemetry export fails: {error}");
         }
         was_failing = failure.is_some();
@@ -120,6 +122,7 @@ impl Endpoint {
         } else {
             body
         };
+
         let deadline = Instant::now() + self.timeout;
         let mut backoff = RETRY_BACKOFF;
         loop {
@@ -137,10 +140,11 @@ impl Endpoint {
             if status.is_success() {
                 return Telemetry::rejection(&first_bytes(response).await).map_or(Ok(()), Err);
             }
+
             let asked = response
                 .headers()
                 .get(RETRY_AFTER)
-                .and_then(|it| it.to_str().ok()?.parse().ok());
+                .and_then(|header| header.to_str().ok()?.parse().ok());
             let pause = asked.map_or(backoff, Duration::from_secs).max(backoff);
             let is_busy = matches!(status.as_u16(), 429 | 502..=504);
             if !is_busy || pause >= deadline.saturating_duration_since(Instant::now()) {
@@ -168,7 +172,8 @@ async fn first_bytes(mut response: Response) -> Vec<u8> {
     bytes
 }
 
-/// Other redirects turn the request into a GET, and the success of a login page would pass for the export's.
+/// Follows only redirects that keep the method. Others turn the request into a GET, and the success
+/// of a login page would pass for the export's.
 fn keep_method(attempt: redirect::Attempt<'_>) -> redirect::Action {
     if matches!(attempt.status().as_u16(), 307 | 308) && attempt.previous().len() <= REDIRECTS_MAX {
         attempt.follow()
@@ -185,11 +190,13 @@ impl Variables {
         {
             return Ok(None);
         }
+
         let metrics = self.endpoint("METRICS", "OTEL_METRIC_EXPORT_INTERVAL", 60_000)?;
         let traces = self.endpoint("TRACES", "OTEL_BSP_SCHEDULE_DELAY", 1000)?;
         if metrics.is_none() && traces.is_none() {
             return Ok(None);
         }
+
         let mut resource = self.pairs("OTEL_RESOURCE_ATTRIBUTES")?;
         resource.extend(
             self.get("OTEL_SERVICE_NAME")
@@ -217,11 +224,14 @@ impl Variables {
                 format!("OTEL_EXPORTER_OTLP_{option}")
             }
         };
+
         let endpoint = name("ENDPOINT");
         let protocol = name("PROTOCOL");
         let exporters = self.word(&format!("OTEL_{signal}_EXPORTER"));
         let url = match self.get(&endpoint) {
-            _ if exporters.is_some_and(|list| list.split(',').all(|it| it.trim() != "otlp")) => {
+            _ if exporters
+                .is_some_and(|list| list.split(',').all(|exporter| exporter.trim() != "otlp")) =>
+            {
                 return Ok(None);
             }
             None => return Ok(None),
@@ -238,6 +248,7 @@ impl Variables {
         {
             return Err(format!("{protocol} must be http/protobuf"));
         }
+
         let url = Url::parse(&url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"));
@@ -251,6 +262,7 @@ impl Variables {
         if is_gzipped {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
+
         Ok(Some(Endpoint {
             client: self.client([
                 name("CERTIFICATE"),
@@ -275,16 +287,18 @@ impl Variables {
                 .transpose()
                 .map_err(|error| format!("{name}: {error}"))
         };
+
         let mut builder = klamm_http::client_builder_for_own_trust()
             .redirect(redirect::Policy::custom(keep_method));
         if let Some(pem) = read(&authorities)? {
             let found = Certificate::from_pem_bundle(pem.as_bytes())
                 .ok()
-                .filter(|it| !it.is_empty());
+                .filter(|certificates| !certificates.is_empty());
             builder = builder.tls_certs_merge(
                 found.ok_or_else(|| format!("{authorities} must name a PEM file"))?,
             );
         }
+
         let own = [read(&certificate)?, read(&key)?];
         if own.iter().any(Option::is_some) {
             let identity =
@@ -293,6 +307,7 @@ impl Variables {
                 identity.map_err(|_| format!("{certificate} and {key} must name PEM files"))?,
             );
         }
+
         builder
             .build()
             .map_err(|error| format!("cannot make an HTTP client: {error}"))
@@ -305,11 +320,14 @@ impl Variables {
         let ratio = match sampler.trim_start_matches("parentbased_") {
             "always_on" => Some(1.0),
             "always_off" => Some(0.0),
-            "traceidratio" => self.get("OTEL_TRACES_SAMPLER_ARG").map_or(Some(RATIO_DEFAULT), |it| it.parse().ok()),
+            "traceidratio" => match self.get("OTEL_TRACES_SAMPLER_ARG") {
+                Some(text) => text.parse().ok(),
+                None => Some(RATIO_DEFAULT),
+            },
             _ => return Err("OTEL_TRACES_SAMPLER must be always_on, always_off or traceidratio, with or without parentbased_".into()),
         };
         let ratio = ratio
-            .filter(|it| (0.0..=1.0).contains(it))
+            .filter(|ratio| (0.0..=1.0).contains(ratio))
             .ok_or("OTEL_TRACES_SAMPLER_ARG must be from 0 to 1")?;
         Ok(Sampling {
             ratio,
@@ -360,7 +378,7 @@ impl Variables {
             .ok_or_else(|| format!("{name} must be a positive number of milliseconds"))
     }
 
-    /// Booleans and the words of enumerations count in any case.
+    /// Returns a variable in lower case, since booleans and the words of enumerations ignore case.
     fn word(&self, name: &str) -> Option<String> {
         self.get(name).map(str::to_ascii_lowercase)
     }

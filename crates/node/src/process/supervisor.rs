@@ -1,4 +1,4 @@
-//! Tells the program that started this node how the node is: systemd, or a container's health check.
+//! Reports the node's state to the program that started it: systemd, or a container's health check.
 
 use std::io::{self, Read};
 use std::os::unix::fs::FileTypeExt;
@@ -75,7 +75,8 @@ impl HealthSocket {
     }
 }
 
-/// The answer is a few lines, so it fits the socket's buffer and never waits for the caller.
+/// Answers a health check. The answer is a few lines, so it fits the socket's buffer and never
+/// waits for the caller.
 pub(crate) fn answer(caller: &UnixStream, problems: &[String]) {
     let text = if problems.is_empty() {
         READY.to_owned()

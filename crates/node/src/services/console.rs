@@ -62,24 +62,27 @@ impl OfNode {
             access,
         );
         config.tls = secure.map(|_| https(layers));
+
         let own = |name: &str| text(layers, &format!("klamm.console.{name}"));
         config.hosts = own("hosts")
             .unwrap_or_default()
             .split(',')
-            .map(|it| it.trim().to_owned())
+            .map(|host| host.trim().to_owned())
             .collect();
-        config.is_read_only = own("read.only").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        config.is_read_only =
+            own("read.only").is_some_and(|text| text.eq_ignore_ascii_case("true"));
         config.public_url = own("public.url").map(str::to_owned);
         config.masks = own("masks.file")
             .map(|file| read_masks(file.as_ref()))
             .transpose()?
             .unwrap_or_default();
         config.connect_url = own("connect.url").map(str::to_owned);
-        let inside = text(layers, "klamm.registry.listener").map(|it| {
-            if it.contains("://") {
-                it.to_owned()
+
+        let inside = text(layers, "klamm.registry.listener").map(|address| {
+            if address.contains("://") {
+                address.to_owned()
             } else {
-                format!("http://{it}")
+                format!("http://{address}")
             }
         });
         // The node knows the password anyway, and its registry needs it to check rights.
@@ -90,6 +93,7 @@ impl OfNode {
         config.registry = registry
             .transpose()
             .context(|| "klamm.console.registry.url".to_owned())?;
+
         Ok(Self {
             config,
             listener: listener.clone(),
@@ -114,16 +118,17 @@ impl OfNode {
     pub fn start_beside(mut self, nodes: &[Loaded]) -> Option<Running> {
         let listeners = nodes
             .iter()
-            .flat_map(|it| &it.node.advertised_broker_listeners);
-        let own = listeners.filter(|it| it.name == self.listener.name);
+            .flat_map(|loaded| &loaded.node.advertised_broker_listeners);
+        let own = listeners.filter(|listener| listener.name == self.listener.name);
         self.config.client.bootstrap_servers = own
-            .map(|it| {
+            .map(|listener| {
                 (
-                    it.host.as_deref().unwrap_or("localhost").to_owned(),
-                    it.port,
+                    listener.host.as_deref().unwrap_or("localhost").to_owned(),
+                    listener.port,
                 )
             })
             .collect();
+
         match Server::bind(self.config.clone()) {
             Err(ServerError::Listen(address, error)) if error.kind() == ErrorKind::AddrInUse => {
                 note(&format!(
@@ -140,7 +145,8 @@ impl OfNode {
     }
 }
 
-/// The console gets a thread of its own, so that it never delays a broker. Its failure ends nothing else.
+/// Gives the console a thread of its own, so that it never delays a broker. Its failure ends
+/// nothing else.
 fn spawn(server: Result<Server, ServerError>) -> Option<Running> {
     let server = server
         .inspect_err(|error| tracing::error!("{error}; going on without the console"))
@@ -170,7 +176,7 @@ pub fn password_mechanisms(list: &str) -> Vec<&'static str> {
     let known = |name: &str| {
         PASSWORD_MECHANISMS
             .into_iter()
-            .find(|it| it.eq_ignore_ascii_case(name.trim()))
+            .find(|mechanism| mechanism.eq_ignore_ascii_case(name.trim()))
     };
     list.split(',').filter_map(known).collect()
 }
@@ -181,8 +187,9 @@ pub fn read_masks(path: &Path) -> Result<Masks, Error> {
     Masks::parse(&std::fs::read(path).context(reading)?).context(reading)
 }
 
-/// An open listener beside a guarded one is usually meant for brokers, with ANONYMOUS as a super user. So it
-/// is taken only by name.
+/// Returns the listener that the console dials, and how visitors get access. An open listener
+/// beside a guarded one is usually meant for brokers, with ANONYMOUS as a super user. So it is
+/// taken only by name.
 fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, Access), Error> {
     let named = text(layers, BROKER_LISTENER);
     let openid = OpenId::read(&|name| text(layers, name).map(str::to_owned));
@@ -190,7 +197,7 @@ fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, A
     let listeners = node
         .advertised_broker_listeners
         .iter()
-        .filter(|it| named.is_none_or(|name| it.name.eq_ignore_ascii_case(name)));
+        .filter(|listener| named.is_none_or(|name| listener.name.eq_ignore_ascii_case(name)));
     let chosen = listeners
         .map(|listener| (listener, access(layers, listener, openid.as_ref())))
         .min_by_key(|(listener, access)| {
@@ -201,6 +208,7 @@ fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, A
             };
             (rank, listener.name == node.inter_broker_listener)
         });
+
     chosen.and_then(|(listener, access)| Some((listener, access?))).ok_or_else(|| {
         let (mechanism, others) = match openid {
             Some(_) => ("OAUTHBEARER", ""),
@@ -213,7 +221,8 @@ fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, A
     })
 }
 
-/// `None` if a password, or with `openid` a token, does not get a visitor in.
+/// Returns how visitors get access through a listener; `None` if a password, or with `openid` a
+/// token, does not get them in.
 fn access(layers: &Layers, listener: &Listener, openid: Option<&OpenId>) -> Option<Access> {
     let own = |name: &str| {
         text(
@@ -222,27 +231,30 @@ fn access(layers: &Layers, listener: &Listener, openid: Option<&OpenId>) -> Opti
         )
     };
     let setting = |name| own(name).or(text(layers, name));
+
     match listener.protocol {
         SecurityProtocol::Plaintext | SecurityProtocol::Ssl if openid.is_some() => None,
         SecurityProtocol::Plaintext => Some(Access::Shared),
         SecurityProtocol::Ssl => setting(CLIENT_AUTH)
-            .is_none_or(|it| it == "none")
+            .is_none_or(|client_auth| client_auth == "none")
             .then_some(Access::Shared),
         SecurityProtocol::SaslSsl if own(CLIENT_AUTH) == Some("required") => None,
         _ if openid.is_some() => {
             let mut mechanisms = setting("sasl.enabled.mechanisms")?.split(',');
-            let takes_tokens = mechanisms.any(|it| it.trim().eq_ignore_ascii_case("OAUTHBEARER"));
+            let takes_tokens =
+                mechanisms.any(|mechanism| mechanism.trim().eq_ignore_ascii_case("OAUTHBEARER"));
             openid
                 .filter(|_| takes_tokens)
-                .map(|it| Access::OpenId(Box::new(it.clone())))
+                .map(|openid| Access::OpenId(Box::new(openid.clone())))
         }
         _ => Some(password_mechanisms(setting("sasl.enabled.mechanisms")?))
-            .filter(|it| !it.is_empty())
+            .filter(|mechanisms| !mechanisms.is_empty())
             .map(Access::Login),
     }
 }
 
-/// Browsers are asked for certificates only by the console's own setting.
+/// Returns the console's TLS settings. Browsers are asked for certificates only by the console's
+/// own setting.
 fn https(layers: &Layers) -> SecuritySettings {
     let mut settings: SecuritySettings = SecurityConfig::texts(layers, "console", None)
         .iter()

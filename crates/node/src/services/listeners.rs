@@ -17,6 +17,12 @@ pub(super) fn listener_of_callers<'l>(
     loaded: &'l Loaded,
     setting: &str,
 ) -> Result<&'l Listener, Error> {
+    // The listener with the lowest rank is chosen. An unusable one ranks before an open one, so that
+    // the choice fails instead of falling back to the open one.
+    const GUARDED: u8 = 0;
+    const UNUSABLE: u8 = 1;
+    const OPEN: u8 = 2;
+
     let Loaded { layers, node, .. } = loaded;
     let rank = |listener: &Listener| {
         let own = |name: &str| {
@@ -26,23 +32,29 @@ pub(super) fn listener_of_callers<'l>(
             )
         };
         let effective = |name| own(name).or(text(layers, name));
-        let takes_callers = effective("sasl.enabled.mechanisms").is_some_and(|it| it != "GSSAPI");
+        let takes_callers =
+            effective("sasl.enabled.mechanisms").is_some_and(|list| list != "GSSAPI");
         match listener.protocol {
-            SecurityProtocol::Plaintext => 2,
-            SecurityProtocol::Ssl if effective("ssl.client.auth").is_none_or(|it| it == "none") => {
-                2
+            SecurityProtocol::Plaintext => OPEN,
+            SecurityProtocol::Ssl
+                if effective("ssl.client.auth").is_none_or(|auth| auth == "none") =>
+            {
+                OPEN
             }
-            SecurityProtocol::Ssl => 1,
-            SecurityProtocol::SaslSsl if own("ssl.client.auth") == Some("required") => 1,
-            _ => u8::from(!takes_callers),
+            SecurityProtocol::Ssl => UNUSABLE,
+            SecurityProtocol::SaslSsl if own("ssl.client.auth") == Some("required") => UNUSABLE,
+            _ if takes_callers => GUARDED,
+            _ => UNUSABLE,
         }
     };
-    let is_named = |it: &&Listener| {
-        text(layers, setting).is_none_or(|name| it.name.eq_ignore_ascii_case(name))
+
+    let is_named = |listener: &&Listener| {
+        text(layers, setting).is_none_or(|name| listener.name.eq_ignore_ascii_case(name))
     };
     let listeners = node.advertised_broker_listeners.iter().filter(is_named);
-    let chosen = listeners.min_by_key(|it| (rank(it), it.name == node.inter_broker_listener));
-    chosen.filter(|listener| rank(listener) != 1).ok_or_else(|| {
+    let chosen = listeners
+        .min_by_key(|listener| (rank(listener), listener.name == node.inter_broker_listener));
+    chosen.filter(|listener| rank(listener) != UNUSABLE).ok_or_else(|| {
         let needed = "a broker listener with PLAIN, SCRAM or OAUTHBEARER and without client certificates";
         Error::new(format!("{setting} has to name {needed}, or an open one"))
     })
@@ -61,6 +73,7 @@ pub(super) fn without_login(layers: &Layers, listener: &Listener, prefix: &str) 
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))
         .filter(|(name, _)| is_trust(name));
+
     prefixed(
         prefix,
         trust
@@ -80,16 +93,17 @@ pub(super) fn with_own_login(
     let mut own: SecuritySettings = texts.iter().collect();
     own.set("security.protocol", listener.protocol.name());
     own.set("sasl.mechanism", mechanism);
-    if let (true, None, Ok(mechanism)) = (
-        listener.protocol.has_sasl(),
-        own.get(klamm_login::JAAS),
-        mechanism.parse(),
-    ) {
+
+    if listener.protocol.has_sasl()
+        && own.get(klamm_login::JAAS).is_none()
+        && let Ok(mechanism) = mechanism.parse()
+    {
         let section = format!("{}.KafkaServer", listener.name.to_lowercase());
         let completed =
             JavaOptions::of_process().complete(&mut own, &[&section, "KafkaServer"], mechanism);
         completed.context(|| "the node's own login".to_owned())?;
     }
+
     Ok(prefixed(
         prefix,
         AdminConfig::names()
@@ -98,8 +112,8 @@ pub(super) fn with_own_login(
     ))
 }
 
-/// Returns the settings of a service's own port: its address, its host names, and for HTTPS the node's stores,
-/// before which `listener.name.SERVICE.ssl.*` counts.
+/// Returns the settings of a service's own port: its address, its host names, and for HTTPS the
+/// node's stores, which `listener.name.SERVICE.ssl.*` overrides.
 pub(super) fn of_port(layers: &Layers, service: &str, address: &str) -> Settings {
     let texts = SecurityConfig::texts(layers, service, None);
     let is_tls = |name: &str| {

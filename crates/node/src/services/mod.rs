@@ -82,10 +82,10 @@ impl RunningServices {
 pub(crate) fn open_store(loaded: &Loaded) -> Result<Option<Arc<dyn RemoteStore>>, Error> {
     let remote = RemoteConfig::new(&loaded.layers);
     let is_wanted = remote.is_enabled && remote.store.is_some() && loaded.node.roles.broker;
-    is_wanted
-        .then(|| klamm_remote::open(&remote))
-        .transpose()
-        .map_err(Error::new)
+    if !is_wanted {
+        return Ok(None);
+    }
+    klamm_remote::open(&remote).map(Some).map_err(Error::new)
 }
 
 fn start_balancer(server: &Server) -> Running {

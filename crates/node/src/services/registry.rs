@@ -57,13 +57,15 @@ impl OfNode {
         let Some(address) = text(layers, NAME) else {
             return Ok(None);
         };
+
         let file = text(layers, "klamm.registry.config.file").map(Path::new);
         let own = file.map(read_properties).transpose()?.unwrap_or_default();
         let in_file = |name: &str| {
             own.iter()
                 .rfind(|property| property.key == name)
-                .map(|it| it.value.trim())
+                .map(|property| property.value.trim())
         };
+
         let mut settings = listeners::of_port(layers, "registry", address);
         // The first broker of a new cluster must not create the topic with a single replica.
         let replicas = broker.offsets_topic_replication_factor.to_string();
@@ -72,11 +74,11 @@ impl OfNode {
         let open = node
             .broker_listeners
             .iter()
-            .find(|it| it.protocol == SecurityProtocol::Plaintext);
+            .find(|listener| listener.protocol == SecurityProtocol::Plaintext);
         let between_brokers = node
             .advertised_broker_listeners
             .iter()
-            .find(|it| it.name == node.inter_broker_listener);
+            .find(|listener| listener.name == node.inter_broker_listener);
         let store = open
             .or(between_brokers)
             .ok_or_else(|| Error::new(format!("{NAME} needs a broker")))?;
@@ -86,11 +88,13 @@ impl OfNode {
         }
 
         // A registry that logs in as the node must not lend those rights to everybody.
-        let has_own_users =
-            in_file("authentication.method").is_some_and(|it| it.eq_ignore_ascii_case("basic"));
+        let has_own_users = in_file("authentication.method")
+            .is_some_and(|method| method.eq_ignore_ascii_case("basic"));
         let by_default = !has_own_users && (open.is_none() || text(layers, CALLERS).is_some());
-        let checks_rights =
-            in_file(AUTHORIZATION).map_or(by_default, |it| it.eq_ignore_ascii_case("acls"));
+        let checks_rights = in_file(AUTHORIZATION).map_or(by_default, |authorization| {
+            authorization.eq_ignore_ascii_case("acls")
+        });
+
         let is_chosen_here = checks_rights && in_file(SERVERS_OF_CALLERS).is_none();
         let callers = is_chosen_here
             .then(|| listeners::listener_of_callers(loaded, CALLERS))
@@ -104,6 +108,7 @@ impl OfNode {
             }
             settings.extend(listeners::without_login(layers, listener, "klamm.callers."));
         }
+
         if checks_rights {
             settings.push((AUTHORIZATION.to_owned(), "acls".to_owned()));
         } else if !has_own_users && text(layers, "authorizer.class.name").is_some() {
@@ -113,10 +118,9 @@ impl OfNode {
         }
 
         let mut config = Config::default();
-        settings
-            .iter()
-            .try_for_each(|(name, value)| config.set(name, value))
-            .context(|| NAME.to_owned())?;
+        for (name, value) in &settings {
+            config.set(name, value).context(|| NAME.to_owned())?;
+        }
         config.set_from_file(file)?;
         let validates = text(layers, validation::URL).is_none();
         Ok(Some(Self {
@@ -154,10 +158,11 @@ impl OfNode {
                 .find(|(name, _)| *name == listener.name && !listener.protocol.has_tls());
             let address = own.map_or_else(
                 || listeners::address_of(listener, bound),
-                |(_, it)| it.to_string(),
+                |(_, address)| address.to_string(),
             );
             self.config.set(name, &address).map_err(Error::new)?;
         }
+
         loop {
             match Server::start(self.config.clone()).await {
                 Err(error @ ServerError::Cluster(_)) => tracing::warn!("{error}; trying again"),

@@ -42,6 +42,7 @@ impl OfNode {
         let Some(address) = text(layers, NAME) else {
             return Ok(None);
         };
+
         let listener =
             listeners::listener_of_callers(loaded, "klamm.rest.broker.listener.name")?.clone();
         let mut settings = [
@@ -62,17 +63,18 @@ impl OfNode {
                 settings.extend(trust.filter(|(name, _)| name.starts_with("schema.registry.ssl.")));
             }
         }
+
         let mut config = Config::default();
-        settings
-            .iter()
-            .try_for_each(|(name, value)| config.set(name, value))
-            .context(|| NAME.to_owned())?;
+        for (name, value) in &settings {
+            config.set(name, value).context(|| NAME.to_owned())?;
+        }
         let file = text(layers, "klamm.rest.config.file").map(Path::new);
         config.set_from_file(file)?;
+
         let own = file.map(read_properties).transpose()?.unwrap_or_default();
         let names_brokers = own
             .iter()
-            .any(|it| it.key.trim_start_matches("client.") == BOOTSTRAP_SERVERS);
+            .any(|property| property.key.trim_start_matches("client.") == BOOTSTRAP_SERVERS);
         let listener = Some(listener).filter(|_| !names_brokers);
         Ok(Some(Self { config, listener }))
     }

@@ -9,7 +9,7 @@ use klamm_text::properties;
 use crate::error::{Context, Error};
 use crate::notices::note;
 
-/// Names and values; the last of a name counts.
+/// Names and values. If a name is repeated, the last value counts.
 pub(super) type Settings = Vec<(String, String)>;
 
 /// The configuration of a service, which is set name by name. A later value replaces an earlier one.
@@ -37,7 +37,8 @@ pub trait Configurable {
         Ok(())
     }
 
-    /// An unknown name gets only a note, so that the file of Confluent's service works as it is.
+    /// Takes the settings of a file. An unknown name gets only a note, so that the file of
+    /// Confluent's service works as it is.
     fn set_from_file(&mut self, path: Option<&Path>) -> Result<(), Error> {
         let Some(path) = path else { return Ok(()) };
         for property in read_properties(path)? {

@@ -17,7 +17,8 @@ use super::thread::block_on;
 
 /// The broker's setting that names the registry.
 pub const URL: &str = "confluent.schema.registry.url";
-/// Questions that are under way. A connection has a bounded number, and waits for them.
+/// The most questions that are under way at once. A connection has a bounded number, and waits for
+/// them.
 const LOOKUPS_MAX: usize = 32;
 
 struct Lookups(mpsc::UnboundedSender<(Question, oneshot::Sender<Answer>)>);
@@ -45,8 +46,9 @@ pub fn connect(slot: &SchemasSlot, nodes: Vec<Client>) {
             let shared = shared.clone();
             tokio::spawn(async move {
                 let asking = async {
-                    let _turn = shared.1.acquire().await;
-                    ask(&shared.0, question).await
+                    let (nodes, turns) = &*shared;
+                    let _turn = turns.acquire().await;
+                    ask(nodes, question).await
                 };
                 tokio::select! {
                     answer = asking => drop(reply.send(answer)),
@@ -56,6 +58,7 @@ pub fn connect(slot: &SchemasSlot, nodes: Vec<Client>) {
         }
         Ok(())
     };
+
     match std::thread::Builder::new()
         .name("klamm-schemas".to_owned())
         .spawn(|| block_on(std::pin::pin!(serve)))
@@ -90,6 +93,7 @@ async fn ask(nodes: &[Client], question: Question) -> Answer {
         SchemaId::Id(id) => klamm_registry::SchemaId::Id(id),
         SchemaId::Guid(guid) => klamm_registry::SchemaId::Guid(Guid(guid)),
     };
+
     let mut asked = JoinSet::new();
     for node in nodes {
         let node = node.clone();
@@ -101,6 +105,7 @@ async fn ask(nodes: &[Client], question: Question) -> Answer {
         };
         asked.spawn(async move { rules.admit(&node, id).await });
     }
+
     let mut failure = String::new();
     while let Some(outcome) = asked.join_next().await {
         match outcome {
@@ -122,7 +127,7 @@ fn client(layers: &Layers, url: &str) -> Result<Client, String> {
     for (kind, wanted, name) in logins {
         match (own(&format!("{kind}.credentials.source")), own(name)) {
             (Some("URL"), _) | (None, None) => {}
-            (source, Some(value)) if source.is_none_or(|it| it == wanted) => {
+            (source, Some(value)) if source.is_none_or(|source| source == wanted) => {
                 settings.push((name.to_owned(), value))
             }
             _ => {
@@ -132,6 +137,7 @@ fn client(layers: &Layers, url: &str) -> Result<Client, String> {
             }
         }
     }
+
     let stores = layers
         .file()
         .iter()
@@ -139,6 +145,7 @@ fn client(layers: &Layers, url: &str) -> Result<Client, String> {
     settings.extend(
         stores.map(|(name, value)| (format!("schema.registry.ssl.{name}"), value.as_str())),
     );
+
     let client =
         Client::from_properties(settings.iter().map(|(name, value)| (name.as_str(), *value)));
     client.map_err(|error| format!("the broker cannot use the schema registry: {error}"))

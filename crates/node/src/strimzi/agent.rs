@@ -31,7 +31,7 @@ const OPERATOR_PORT: u16 = 8443;
 
 /// Kafka's states of a broker, as far as Klamm has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum BrokerState {
     Starting,
     Recovery { logs_left: usize },
     Running,
@@ -63,6 +63,7 @@ impl Agent {
         let failed = || format!("cannot open port {OPERATOR_PORT} for Strimzi's operator");
         self.is_only_controller
             .store(!loaded.node.roles.broker, Ordering::SeqCst);
+
         let listener = loaded
             .node
             .controller_listener_names
@@ -73,6 +74,7 @@ impl Agent {
             .collect();
         settings.set("ssl.client.auth", "required");
         let tls = TlsAcceptor::new(&settings).context(failed)?;
+
         // The first address also takes IPv4, and the second is for pods without IPv6.
         let anywhere: [SocketAddr; 2] = [
             (Ipv6Addr::UNSPECIFIED, OPERATOR_PORT).into(),
@@ -100,15 +102,17 @@ impl Agent {
         self.is_stopping.store(true, Ordering::SeqCst);
     }
 
-    fn state(&self) -> State {
+    fn state(&self) -> BrokerState {
         if self.is_stopping.load(Ordering::SeqCst) {
-            State::ShuttingDown
+            BrokerState::ShuttingDown
         } else if self.is_running.load(Ordering::SeqCst) {
-            State::Running
+            BrokerState::Running
         } else {
             self.progress
                 .logs_left()
-                .map_or(State::Starting, |logs_left| State::Recovery { logs_left })
+                .map_or(BrokerState::Starting, |logs_left| BrokerState::Recovery {
+                    logs_left,
+                })
         }
     }
 
@@ -116,13 +120,15 @@ impl Agent {
         let is_voting =
             self.is_only_controller.load(Ordering::SeqCst) && self.progress.accepts_controllers();
         let problem = match self.state() {
-            State::Running => return StatusCode::NO_CONTENT.into_response(),
-            State::Starting if is_voting => return StatusCode::NO_CONTENT.into_response(),
-            State::Starting => "the node is starting; its log says what it waits for".to_owned(),
-            State::Recovery { logs_left } => {
+            BrokerState::Running => return StatusCode::NO_CONTENT.into_response(),
+            BrokerState::Starting if is_voting => return StatusCode::NO_CONTENT.into_response(),
+            BrokerState::Starting => {
+                "the node is starting; its log says what it waits for".to_owned()
+            }
+            BrokerState::Recovery { logs_left } => {
                 format!("the node is loading its logs; {logs_left} are left")
             }
-            State::ShuttingDown => "the node is stopping".to_owned(),
+            BrokerState::ShuttingDown => "the node is stopping".to_owned(),
         };
         (StatusCode::SERVICE_UNAVAILABLE, problem).into_response()
     }
@@ -144,6 +150,7 @@ impl Agent {
         let socket = runtime
             .block_on(async { tokio::net::TcpListener::from_std(socket) })
             .context(failed)?;
+
         let agent = self.clone();
         let handler: Handler = Arc::new(move |request: Request| {
             let is_known = request.uri().path().trim_end_matches('/') == path;
@@ -154,6 +161,7 @@ impl Agent {
             };
             Box::pin(std::future::ready(response))
         });
+
         let thread = std::thread::Builder::new().name("klamm-agent".to_owned());
         let serving = move || {
             runtime.block_on(async { serve(socket, tls.as_ref(), handler).await });
@@ -162,7 +170,7 @@ impl Agent {
     }
 }
 
-impl State {
+impl BrokerState {
     /// The operator refuses fields that it does not know. Klamm does not count the segments that are left.
     fn to_json(self) -> serde_json::Value {
         match self {

@@ -73,6 +73,7 @@ impl<'w> Kubernetes<'w> {
             .or_insert_with_key(|path| read_object(path, deadline))
             .as_ref()
             .map_err(String::clone)?;
+
         let separator = self.written.get(&format!(
             "config.providers.{}.param.separator",
             variable.provider
@@ -86,6 +87,7 @@ fn api_path(kind: Kind, path: &str) -> Result<String, String> {
         Some((namespace, name)) => (namespace.to_owned(), name),
         None => (account_file("namespace")?, path),
     };
+
     let is_name = |text: &str| {
         text.starts_with(|first: char| first.is_ascii_alphanumeric())
             && text
@@ -95,6 +97,7 @@ fn api_path(kind: Kind, path: &str) -> Result<String, String> {
     if !is_name(&namespace) || !is_name(name) {
         return Err("write it as ${provider:NAMESPACE/NAME:KEY}".to_owned());
     }
+
     let plural = if kind == Kind::Secret {
         "secrets"
     } else {
@@ -112,6 +115,7 @@ fn matching(kind: Kind, data: &Values, glob: &str) -> Result<Vec<String>, String
         .replace("[!", "[^");
     let pattern =
         Pattern::new(&expression).map_err(|_| format!("{glob} is neither a key nor a glob"))?;
+
     let mut values = Vec::new();
     for (key, value) in data {
         if !pattern.matches(key).map_err(|error| error.to_string())? {
@@ -126,6 +130,7 @@ fn matching(kind: Kind, data: &Values, glob: &str) -> Result<Vec<String>, String
         };
         values.push(text.ok_or_else(|| format!("{key} is not text"))?);
     }
+
     if values.is_empty() {
         let keys: Vec<&str> = data.keys().map(String::as_str).collect();
         return Err(format!(
@@ -144,6 +149,7 @@ fn read_object(path: &str, deadline: Instant) -> Result<Values, String> {
     let runtime = runtime.map_err(|error| error.to_string())?;
     let client = client()?;
     let token = account_file("token")?;
+
     loop {
         match runtime.block_on(get(&client, &url, &token)) {
             Ok(data) => return Ok(data),
@@ -169,6 +175,7 @@ async fn get(client: &reqwest::Client, url: &str, token: &str) -> Result<Values,
     let status = response.status();
     let body =
         serde_json::from_slice::<serde_json::Value>(&response.bytes().await.map_err(broken)?);
+
     if !status.is_success() {
         let message = body.as_ref().ok().and_then(|body| body["message"].as_str());
         let reason = format!("{status}: {}", message.unwrap_or("no reason is given"));
@@ -179,6 +186,7 @@ async fn get(client: &reqwest::Client, url: &str, token: &str) -> Result<Values,
             Failure::Lasting(reason)
         });
     }
+
     let body = body.map_err(|_| Failure::Lasting("the answer is not JSON".to_owned()))?;
     let entries = body["data"].as_object().into_iter().flatten();
     Ok(entries

@@ -17,7 +17,8 @@ use crate::notices::note;
 use crate::process;
 
 const METADATA_LOG: &str = "__cluster_metadata-0";
-/// The endings of the two folders of a move. They stand beside the log directories, where no start looks.
+/// The extensions of the two folders of a move. They lie beside the log directories, where no start
+/// looks.
 const COPY: &str = "metadata-copy";
 const RETIRED: &str = "metadata-retired";
 
@@ -37,6 +38,7 @@ pub(super) fn prepare(
     for dir in others.iter().copied().chain([target.as_path()]) {
         check_cluster(dir, cluster_id)?;
     }
+
     // The start formats further volumes itself, and can go on without a broken one.
     if is_blank(target) && may_begin_metadata(node, &others) {
         let options = FormatOptions {
@@ -56,6 +58,7 @@ pub(super) fn prepare(
             ));
         }
     }
+
     for source in others {
         let failed = || {
             format!(
@@ -81,12 +84,14 @@ fn check_cluster(dir: &Path, cluster_id: &str) -> Result<(), Error> {
     }
 }
 
-/// A metadata log without a segment is the rest of a formatting that was interrupted.
+/// Returns whether a directory has nothing of a node. A metadata log without a segment does not
+/// count: it is left over from a formatting that was interrupted.
 fn is_blank(dir: &Path) -> bool {
     !is_formatted(dir) && !has_partitions(dir) && !has_segments(&dir.join(METADATA_LOG))
 }
 
-/// The only controller has nobody to fetch lost metadata from, and would begin an empty cluster over its data.
+/// Returns whether an empty metadata log may be begun. The only controller cannot fetch lost
+/// metadata from another, and would begin an empty cluster over its data.
 fn may_begin_metadata(node: &NodeConfig, others: &[&Path]) -> bool {
     let is_only_voter = node.roles.controller && node.voters.len() == 1;
     let is_kept = others.iter().any(|dir| dir.join(METADATA_LOG).is_dir());
@@ -100,11 +105,13 @@ fn move_metadata(source: &Path, target: &Path) -> io::Result<()> {
     let retired = source.with_extension(RETIRED);
     let new = target.join(METADATA_LOG);
     let copy = target.with_extension(COPY);
+
     if old.is_dir() && is_formatted(target) && !has_segments(&new) {
         copy_durably(&old, &copy)?;
         // From here on the retired folder proves that the copy is whole.
         rename_durably(&old, &retired)?;
     }
+
     if !retired.is_dir() {
         return Ok(());
     }
@@ -117,6 +124,7 @@ fn move_metadata(source: &Path, target: &Path) -> io::Result<()> {
             target.display()
         ));
     }
+
     if has_segments(&new) && !copy.is_dir() {
         fs::remove_dir_all(retired)
     } else {
@@ -143,8 +151,10 @@ fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent()
-        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    match path.parent() {
+        Some(parent) => File::open(parent)?.sync_all(),
+        None => Ok(()),
+    }
 }
 
 fn remove_if_present(folder: &Path) -> io::Result<()> {

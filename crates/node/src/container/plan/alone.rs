@@ -26,6 +26,7 @@ impl Plan {
             );
             self.default("advertised.listeners", "PLAINTEXT://localhost:9092");
         }
+
         let port = self
             .port_of(&name)
             .unwrap_or_else(|| self.add_controller_listener(&name));
@@ -38,13 +39,16 @@ impl Plan {
         self.default("node.id", &id);
         self.default("process.roles", "broker,controller");
         self.default("controller.listener.names", &name);
+
         if self.get("controller.quorum.bootstrap.servers").is_none() {
             self.default(
                 "controller.quorum.voters",
                 &format!("{id}@localhost:{port}"),
             );
         }
-        ONE_REPLICA.iter().for_each(|name| self.default(name, "1"));
+        for name in ONE_REPLICA {
+            self.default(name, "1");
+        }
     }
 
     /// Makes the node listen on the ports that it advertises, unless `listeners` is set.
@@ -72,7 +76,7 @@ impl Plan {
         }
     }
 
-    /// Whether ACLs could keep a broker from a controller's listener that has no login.
+    /// Returns whether ACLs could keep a broker from a controller's listener that has no login.
     ///
     /// Making the anonymous user a super user would cure that too, but would also lift the ACLs for anonymous
     /// clients.
@@ -82,13 +86,15 @@ impl Plan {
             && !super_users.any(|user| user.trim() == ANONYMOUS)
     }
 
-    /// Returns the new listener's port. Only this node dials it, unless the settings name a quorum.
+    /// Adds the controller's listener, and returns its port. Only this node dials it, unless the
+    /// settings name a quorum.
     fn add_controller_listener(&mut self, name: &str) -> String {
         let taken: BTreeSet<_> = self.entries("listeners").filter_map(port).collect();
         let mut ports = (CONTROLLER_PORT..=u16::MAX).map(|port| port.to_string());
         let port = ports
             .find(|port| !taken.contains(port.as_str()))
             .unwrap_or_default();
+
         let quorum = self
             .get("controller.quorum.voters")
             .or(self.get("controller.quorum.bootstrap.servers"));
@@ -99,11 +105,12 @@ impl Plan {
             self.get("listeners").unwrap_or_default()
         );
         self.replace("listeners", &listeners);
+
         let is_named = |entry: &str| {
             entry
                 .split(':')
                 .next()
-                .is_some_and(|it| it.eq_ignore_ascii_case(name))
+                .is_some_and(|listener| listener.eq_ignore_ascii_case(name))
         };
         let is_mapped = self.entries(PROTOCOL_MAP).any(is_named);
         // The user has to choose the protocol of a listener that other hosts can reach.
@@ -115,8 +122,10 @@ impl Plan {
 
     fn choose_controller_protocol(&mut self, listener: &str) {
         if !self.needs_controller_login() {
-            return self.replace(PROTOCOL_MAP, &self.protocol_map_with(listener, "PLAINTEXT"));
+            self.replace(PROTOCOL_MAP, &self.protocol_map_with(listener, "PLAINTEXT"));
+            return;
         }
+
         // The name is random too, so that no client's login can have this super user's name.
         let user = format!("klamm-node-{}", random_uuid());
         self.replace(

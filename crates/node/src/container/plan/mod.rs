@@ -1,7 +1,7 @@
 //! From variables, mounted files and flags to a node's settings, with the defaults of Kafka's images.
 //!
-//! Flags count over variables, variables over the file, and the file over defaults. Messages about a setting name
-//! the variable that made it.
+//! Flags override variables, variables override the file, and the file overrides defaults. Messages
+//! about a setting name the variable that made it.
 
 mod alone;
 mod older;
@@ -26,7 +26,8 @@ const DEFAULT: &str = "default";
 const MOUNTED_FILE: &str = "mnt/shared/config/server.properties";
 const SECRETS: &str = "etc/kafka/secrets";
 
-/// The sample settings of Kafka have these. Bitnami's image always begins with them, Apache's without variables.
+/// Kafka's sample settings set these to 1. Bitnami's image always begins with them, and Apache's
+/// does if no variables are set.
 pub(super) const ONE_REPLICA: [&str; 5] = [
     "offsets.topic.replication.factor",
     "share.coordinator.state.topic.min.isr",
@@ -62,6 +63,7 @@ impl Plan {
                 "{name} is a shell command, and Klamm runs none; set {setting}"
             )));
         }
+
         let list = variables
             .get("KAFKA_INITIAL_CONTROLLERS")
             .into_iter()
@@ -89,6 +91,7 @@ impl Plan {
             variables,
             options,
         };
+
         plan.drop_trailing_commas();
         // Compose files that share variables between nodes leave this one empty for controllers.
         plan.made
@@ -99,6 +102,7 @@ impl Plan {
                 "Klamm has no JVM, JMX or Log4j for these to tune: {of_java}"
             ));
         }
+
         bitnami::take_client_auth(&mut plan);
         plan.read_secret_files()?;
         if plan.is_bitnami {
@@ -118,6 +122,7 @@ impl Plan {
             let folder = volumes::data_folder(self.is_bitnami, mounts, &self.root);
             self.default("log.dirs", &folder.to_string_lossy());
         }
+
         self.take_older_names();
         self.leave_zookeeper()?;
         self.listen_as_advertised();
@@ -130,8 +135,8 @@ impl Plan {
 
     /// Returns the JAAS file that is mounted for Bitnami's image, unless `KAFKA_OPTS` names one.
     pub(super) fn jaas_file(&self) -> Option<PathBuf> {
-        let is_named =
-            std::env::var("KAFKA_OPTS").is_ok_and(|it| it.contains(bitnami::JAAS_PROPERTY));
+        let is_named = std::env::var("KAFKA_OPTS")
+            .is_ok_and(|options| options.contains(bitnami::JAAS_PROPERTY));
         bitnami::mounted(self, bitnami::JAAS_FILE).filter(|_| !is_named)
     }
 
@@ -202,6 +207,7 @@ impl Plan {
     /// Checks the settings, and logs what has no effect.
     pub(super) fn load(&self) -> Result<Loaded, Error> {
         self.refuse_zookeeper()?;
+
         let is_flagged = |name: &str| self.options.data.is_some() && name.starts_with("log.dir");
         let made = self.made.iter().filter(|(name, _)| !is_flagged(name));
         let set = made
@@ -224,10 +230,11 @@ impl Plan {
             }
             Error::from(error)
         })?;
+
         keytab::adopt(&loaded, self.options.file.as_deref())?;
-        self.warnings
-            .iter()
-            .for_each(|warning| tracing::warn!("{warning}"));
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
+        }
         for warning in &mut loaded.warnings {
             self.name_variable(&mut warning.origin, &warning.name);
             if warning.origin != Origin::Flag(DEFAULT) || warning.note != Note::Moot {
@@ -237,15 +244,14 @@ impl Plan {
         Ok(loaded)
     }
 
+    /// Replaces the origin of a setting by the variable that made it, unless a flag has set it.
     fn name_variable(&self, origin: &mut Origin, name: &str) {
         let is_flag = |text: &String| {
             text.split_once('=')
                 .is_some_and(|(given, _)| given.trim() == name)
         };
-        if let Some(made) = self
-            .made
-            .get(name)
-            .filter(|_| !self.options.set.iter().any(is_flag))
+        if let Some(made) = self.made.get(name)
+            && !self.options.set.iter().any(is_flag)
         {
             // An origin is a static text. These few bytes are leaked once, at the start.
             *origin = Origin::Flag(made.origin.clone().leak());
@@ -261,6 +267,7 @@ impl Plan {
         let Some(file) = of_bitnami.clone().or(of_apache) else {
             return Ok(());
         };
+
         if of_bitnami.is_some() {
             let made = self.variables.settings();
             let unread: Vec<_> = made.values().map(|made| made.origin.as_str()).collect();
@@ -275,6 +282,7 @@ impl Plan {
             self.made.clear();
             self.users.clear();
         }
+
         self.in_file = read_file(&file)?;
         self.made
             .retain(|name, made| made.origin != DEFAULT || !self.in_file.contains_key(name));
@@ -287,9 +295,11 @@ impl Plan {
         let has_tls = self
             .get("advertised.listeners")
             .is_some_and(|list| list.contains("SSL://"));
+        // The value is `required` or `requested`.
         let asks_clients = self
             .get("ssl.client.auth")
-            .is_some_and(|it| it.starts_with("requ"));
+            .is_some_and(|client_auth| client_auth.starts_with("requ"));
+
         let files = [
             (
                 "KAFKA_SSL_KEYSTORE_FILENAME",
@@ -313,6 +323,7 @@ impl Plan {
                 has_tls && asks_clients,
             ),
         ];
+
         for (variable, name, is_needed) in files {
             let Some(file) = self.variables.get(variable) else {
                 continue;
@@ -326,6 +337,7 @@ impl Plan {
                 }
                 continue;
             }
+
             let is_store = name.ends_with("location");
             let value = if is_store {
                 path.display().to_string()

@@ -31,6 +31,7 @@ impl Plan {
         {
             self.replace("authorizer.class.name", AUTHORIZER);
         }
+
         let has_listeners = self
             .get("listeners")
             .or(self.get("advertised.listeners"))
@@ -38,12 +39,14 @@ impl Plan {
         let Some(host) = self.get("advertised.host.name").filter(|_| !has_listeners) else {
             return;
         };
+
         let port = self.get("port").unwrap_or("9092");
         let listener = format!("PLAINTEXT://:{port}");
         let advertised = format!(
             "PLAINTEXT://{host}:{}",
             self.get("advertised.port").unwrap_or(port)
         );
+
         let origin = self.origin("advertised.host.name");
         self.put_missing("advertised.listeners", &advertised, &origin);
         self.put_missing("listeners", &listener, &origin);

@@ -24,6 +24,7 @@ impl Plan {
                 escaped(value, &[])
             )
         };
+
         let path = self.root.join(FILE);
         let text: String = settings.into_iter().map(line).collect();
         let file = std::fs::File::options()
@@ -36,8 +37,8 @@ impl Plan {
             .context(|| format!("cannot write the settings to {}", path.display()))
     }
 
-    /// Takes the file in place of the variables. A setting that nobody has edited keeps its variable's name in
-    /// messages.
+    /// Takes the file in place of the variables. A setting that was not edited keeps its variable's
+    /// name in messages.
     pub(in crate::container) fn take_settings_file(&mut self) -> Result<(), Error> {
         let path = self.root.join(FILE);
         self.in_file =

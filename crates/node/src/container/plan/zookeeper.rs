@@ -60,6 +60,7 @@ impl Plan {
         if let Some(sign) = self.sign_of_other_brokers() {
             return Err(Error::new(self.lines_for_several(&origin, &sign)));
         }
+
         self.warnings.push(format!(
             "{origin} asks for ZooKeeper, and Klamm has only KRaft, as Kafka 4 has. This node does not use \
              ZooKeeper, and runs as a cluster of its own. If the file has other brokers, they are not in this \
@@ -78,6 +79,7 @@ impl Plan {
         else {
             return Ok(());
         };
+
         let remedy = if self.migrates() {
             "Finish the migration to KRaft with Kafka 3.9 first"
         } else if self.get("process.roles").is_some() {
@@ -91,7 +93,8 @@ impl Plan {
         )))
     }
 
-    /// A broker at the last step of Kafka's migration has such a folder too, but also roles and a metadata log.
+    /// Refuses a folder with the data of a broker with ZooKeeper. A broker at the last step of
+    /// Kafka's migration has such a folder too, but also roles and a metadata log.
     pub(super) fn refuse_zookeepers_data(&self) -> Result<(), Error> {
         let mut folders = self.folders();
         let has_metadata_log = folders
@@ -100,6 +103,7 @@ impl Plan {
         if has_metadata_log && self.get("process.roles").is_some() {
             return Ok(());
         }
+
         let beside = self
             .root
             .join(WURSTMEISTERS_VOLUME)
@@ -114,8 +118,8 @@ impl Plan {
         }
     }
 
-    /// Returns the variable or setting that asks. With roles and without a migration, Kafka ignores
-    /// `zookeeper.connect` as well.
+    /// Returns the variable or setting that asks for ZooKeeper. With roles and without a migration,
+    /// Kafka ignores `zookeeper.connect` as well.
     fn asks_for_zookeeper(&self) -> Option<String> {
         let counts = self.get("process.roles").is_none() || self.migrates();
         let connect = self
@@ -152,6 +156,7 @@ impl Plan {
         } else {
             origin.to_owned()
         };
+
         let mut remarks = String::new();
         if self
             .get("broker.id")
@@ -164,6 +169,7 @@ impl Plan {
             remarks +=
                 " Set CONTROLLER_PASSWORD to a password of letters and digits in the file .env.";
         }
+
         let broker = self.settings_of_brokers();
         let controller = self.settings_of_controller();
         let mut broker = variable_lines(
@@ -178,6 +184,7 @@ impl Plan {
             // Without this variable, a broker would warn of the public password of Bitnami's image.
             broker += &format!("      KAFKA_CONTROLLER_PASSWORD: '{CONTROLLER_PASSWORD}'\n");
         }
+
         format!(
             "{origin} asks for ZooKeeper, and Klamm has only KRaft, as Kafka 4 has. {sign}, so this broker is one \
              of several, and they need a controller. In each broker, remove {removed} and set these variables:\n\n\
@@ -210,15 +217,14 @@ impl Plan {
             ),
         ]);
         settings.extend(self.settings_of_quorum());
+
         let given = |name: &str| Some((name.to_owned(), self.get(name)?.to_owned()));
         settings.extend(OF_CONTROLLERS.into_iter().filter_map(given));
         if self.needs_controller_login() {
-            settings.push((
-                "super.users".to_owned(),
-                self.super_users_with(CONTROLLER_USER),
-            ))
+            let users = self.super_users_with(CONTROLLER_USER);
+            settings.push(("super.users".to_owned(), users));
         } else {
-            settings.extend(given("super.users"))
+            settings.extend(given("super.users"));
         }
         settings
     }
