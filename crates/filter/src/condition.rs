@@ -43,7 +43,8 @@ pub(crate) enum Literal {
 }
 
 impl Filter {
-    /// Returns whether the record passes. It fails if a regular expression is given up, which is no "no".
+    /// Returns whether the record passes. It fails if the match of a regular expression is given
+    /// up, since the answer is then unknown.
     pub fn matches(&self, record: &Record<'_>) -> Result<bool, MatchError> {
         self.condition.holds(record)
     }
@@ -63,8 +64,10 @@ impl Filter {
 impl Condition {
     fn holds(&self, record: &Record<'_>) -> Verdict {
         match self {
-            Self::All(conditions) => Ok(!any(conditions, |it| Ok(!it.holds(record)?))?),
-            Self::Any(conditions) => any(conditions, |it| it.holds(record)),
+            Self::All(conditions) => {
+                Ok(!any(conditions, |condition| Ok(!condition.holds(record)?))?)
+            }
+            Self::Any(conditions) => any(conditions, |condition| condition.holds(record)),
             Self::Not(condition) => Ok(!condition.holds(record)?),
             Self::Field(path, test) => {
                 let found = record.select(path);
@@ -74,9 +77,9 @@ impl Condition {
                         Ok(literals.contains(&Literal::Null))
                     }
                     Test::IsNoneOf(_) => {
-                        Ok(!found.is_empty() && !any(&found, |it| test.finds(it))?)
+                        Ok(!found.is_empty() && !any(&found, |json| test.finds(json))?)
                     }
-                    _ => any(&found, |it| test.finds(it)),
+                    _ => any(&found, |json| test.finds(json)),
                 }
             }
         }
@@ -100,6 +103,8 @@ impl Test {
     }
 }
 
+/// Returns whether an item passes the test. It stops at the first that passes or fails with an
+/// error.
 fn any<T>(items: &[T], test: impl Fn(&T) -> Verdict) -> Verdict {
     items
         .iter()
@@ -108,8 +113,8 @@ fn any<T>(items: &[T], test: impl Fn(&T) -> Verdict) -> Verdict {
         .unwrap_or(Ok(false))
 }
 
-/// The literal decides how to compare. A string may hold a number, since Avro's decimals are decoded
-/// to strings.
+/// Compares a value with a literal, whose type decides how. A string may hold a number, since
+/// Avro's decimals are decoded to strings.
 fn order(json: &Json<'_>, literal: &Literal) -> Option<Ordering> {
     match (json, literal) {
         (Json::Null, Literal::Null) => Some(Ordering::Equal),
@@ -123,7 +128,8 @@ fn order(json: &Json<'_>, literal: &Literal) -> Option<Ordering> {
     }
 }
 
-/// As text, 100 would be less than "20", and `2025-01-31T10:00Z` later than "2025-01-31 14:00".
+/// Compares two numbers or two moments. As text, 100 would be less than "20", and
+/// `2025-01-31T10:00Z` later than "2025-01-31 14:00".
 fn order_by_meaning(json: &Json<'_>, literal: &str) -> Option<Ordering> {
     match json {
         Json::Number(digits) => Some(Number::parse(digits)?.compare(&Number::parse(literal)?)),

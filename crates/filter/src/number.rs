@@ -24,10 +24,11 @@ impl Number {
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
         let are_digits =
             |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-        let exponent: i64 = exponent
-            .parse()
-            .ok()
-            .filter(|_| are_digits(whole) && are_digits(fraction))?;
+        if !are_digits(whole) || !are_digits(fraction) {
+            return None;
+        }
+        let exponent: i64 = exponent.parse().ok()?;
+
         let all = [whole, fraction].concat();
         let digits = all.trim_start_matches('0');
         if digits.is_empty() {
@@ -37,6 +38,7 @@ impl Number {
                 digits: String::new(),
             });
         }
+
         let exponent = i128::from(exponent) + digits.len() as i128 - fraction.len() as i128;
         Some(Self {
             sign,

@@ -88,6 +88,7 @@ impl<'t> Parser<'t> {
                 "the filter is nested more than {FILTER_DEPTH_MAX} deep"
             )));
         }
+
         if self.takes("not") {
             return Ok(Condition::Not(Box::new(self.one(depth + 1)?)));
         }
@@ -95,6 +96,7 @@ impl<'t> Parser<'t> {
             let inner = self.any(depth + 1)?;
             return self.require(")").map(|()| inner);
         }
+
         let path = self.path()?;
         let test = self.test(&path.part)?;
         self.paths.push(path.clone());
@@ -108,7 +110,10 @@ impl<'t> Parser<'t> {
             (">", Ordering::is_gt),
             (">=", Ordering::is_ge),
         ];
-        if let Some((_, accepts)) = orders.into_iter().find(|(sign, _)| self.takes(sign)) {
+        for (sign, accepts) in orders {
+            if !self.takes(sign) {
+                continue;
+            }
             return match self.peek() {
                 Token::Fixed("null" | "true" | "false") => {
                     Err(self.expected("a number or a text in quotes"))
@@ -116,6 +121,7 @@ impl<'t> Parser<'t> {
                 _ => Ok(Test::Is(accepts, self.literal(part)?)),
             };
         }
+
         Ok(if self.takes("=") || self.takes("==") {
             Test::IsOneOf(vec![self.literal(part)?])
         } else if self.takes("!=") || self.takes("<>") {
@@ -149,6 +155,7 @@ impl<'t> Parser<'t> {
                 "a filter takes at most {PATTERNS_MAX} regular expressions"
             )));
         }
+
         self.quoted(|text| {
             let unusable =
                 |reason: &dyn Display| format!("the regular expression cannot be used: {reason}");
@@ -199,6 +206,7 @@ impl<'t> Parser<'t> {
         } else {
             Path::of_member(&self.name()?)
         };
+
         while matches!(path.part, Part::Key | Part::Value) {
             if self.takes(".") {
                 path.steps.push(Step::Member(self.name()?));
@@ -284,6 +292,7 @@ impl<'t> Parser<'t> {
     }
 
     fn error(&self, problem: String) -> Error {
-        Error::at(self.text, self.tokens[self.next].1, problem)
+        let (_, rest) = &self.tokens[self.next];
+        Error::at(self.text, rest, problem)
     }
 }

@@ -67,18 +67,22 @@ pub(crate) fn follow<'j, 't>(json: &'j Json<'t>, steps: &[Step], found: &mut Vec
     match (json, steps) {
         (_, []) => found.push(json),
         (Json::Object(members), [Step::Member(wanted), rest @ ..]) => {
-            members
-                .iter()
-                .filter(|(name, _)| name == wanted)
-                .for_each(|(_, it)| follow(it, rest, found));
+            for (name, member) in members {
+                if name == wanted {
+                    follow(member, rest, found);
+                }
+            }
         }
         (Json::List(items), [Step::Item(index), rest @ ..]) => {
-            items
-                .get(*index)
-                .into_iter()
-                .for_each(|item| follow(item, rest, found));
+            if let Some(item) = items.get(*index) {
+                follow(item, rest, found);
+            }
         }
-        (Json::List(items), _) => items.iter().for_each(|item| follow(item, steps, found)),
+        (Json::List(items), _) => {
+            for item in items {
+                follow(item, steps, found);
+            }
+        }
         _ => {}
     }
 }
@@ -92,6 +96,7 @@ impl fmt::Display for Path {
                 format!("`{}`", name.replace('`', "``"))
             }
         };
+
         let start = match (&self.part, self.steps.first()) {
             (Part::Value, Some(Step::Member(_))) => String::new(),
             (Part::Value, _) => "@value".to_owned(),
@@ -107,13 +112,16 @@ impl fmt::Display for Path {
             (Part::Timestamp, _) => "@timestamp".to_owned(),
         };
         f.write_str(&start)?;
-        self.steps
-            .iter()
-            .enumerate()
-            .try_for_each(|(index, step)| match step {
-                Step::Member(name) if index == 0 && start.is_empty() => f.write_str(&quoted(name)),
-                Step::Member(name) => write!(f, ".{}", quoted(name)),
-                Step::Item(item) => write!(f, "[{item}]"),
-            })
+
+        for (index, step) in self.steps.iter().enumerate() {
+            match step {
+                Step::Member(name) if index == 0 && start.is_empty() => {
+                    f.write_str(&quoted(name))?
+                }
+                Step::Member(name) => write!(f, ".{}", quoted(name))?,
+                Step::Item(item) => write!(f, "[{item}]")?,
+            }
+        }
+        Ok(())
     }
 }

@@ -78,6 +78,7 @@ impl<'r> Record<'r> {
             Part::Offset => return number(self.offset),
             Part::Timestamp => return number(self.timestamp_ms),
         };
+
         let mut found = Vec::new();
         follow(start.get(), &path.steps, &mut found);
         found.into_iter().map(Cow::Borrowed).collect()

@@ -10,7 +10,7 @@ use crate::number::Number;
 const KEYWORDS: [&str; 10] = [
     "and", "or", "not", "in", "exists", "contains", "matches", "true", "false", "null",
 ];
-/// A sign stands before the shorter ones that it begins with.
+/// A sign comes before the shorter ones that it begins with.
 const SIGNS: [&str; 15] = [
     "==", "!=", "<>", "<=", ">=", "=", "<", ">", "(", ")", "[", "]", ",", ".", "@",
 ];
@@ -34,6 +34,7 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(Token<'_>, &str)>, Error> {
             format!("the text has more than {FILTER_BYTES_MAX} bytes"),
         ));
     }
+
     let mut tokens = Vec::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
@@ -49,12 +50,14 @@ pub(crate) fn is_plain_name(name: &str) -> bool {
     name.starts_with(begins_name) && name.chars().all(continues_name) && keyword(name).is_none()
 }
 
+/// Returns the first token of a text, and its length in bytes.
 fn first(text: &str) -> Result<(Token<'_>, usize), String> {
     let open = || "this quote is not closed".to_owned();
     let run = |belongs: fn(char) -> bool| &text[..text.find(|c| !belongs(c)).unwrap_or(text.len())];
     if let Some(sign) = SIGNS.into_iter().find(|sign| text.starts_with(sign)) {
         return Ok((Token::Fixed(sign), sign.len()));
     }
+
     match text.chars().next().unwrap_or_default() {
         '"' => {
             let length = string_length(text).ok_or_else(open)?;
