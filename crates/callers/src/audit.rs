@@ -1,7 +1,8 @@
 //! The lines of an HTTP port in the audit log, in the form of a broker's.
 //!
-//! Callers choose the names in these lines and how many there are. So names are quoted and cut, and all that
-//! fails is bounded for each second. A change that succeeds is always written.
+//! Callers choose the names in these lines, and how many lines there are. So names are quoted and
+//! cut, and the number of failures logged in each second is bounded. A change that succeeds is
+//! always written.
 
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
@@ -16,13 +17,27 @@ const TARGET: &str = "klamm::audit";
 /// The audit log of one port.
 pub struct Audit {
     port: &'static str,
-    /// The start of the last second in which something failed, and the failures in it.
-    failures: Mutex<(Instant, u64)>,
+    failures: Mutex<Failures>,
+}
+
+/// The last second in which something failed.
+struct Failures {
+    since: Instant,
+    count: u64,
+}
+
+impl Failures {
+    fn none() -> Self {
+        Self {
+            since: Instant::now(),
+            count: 0,
+        }
+    }
 }
 
 /// A request, and who sent it.
 pub struct Deed<'d> {
-    /// `None` where nobody logs in.
+    /// `None` on a port without logins.
     pub user: Option<&'d str>,
     /// The sender's address.
     pub host: IpAddr,
@@ -39,7 +54,7 @@ impl Audit {
     pub fn new(port: &'static str) -> Self {
         Self {
             port,
-            failures: Mutex::new((Instant::now(), 0)),
+            failures: Mutex::new(Failures::none()),
         }
     }
 
@@ -90,17 +105,19 @@ impl Audit {
         format!("principal={principal:?} host={host} api={port} request={request:?}{forwarded}")
     }
 
+    /// Counts a failure. Returns whether it may still be logged in this second.
     fn has_room(&self) -> bool {
-        let mut second = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        if second.0.elapsed() >= Duration::from_secs(1) {
-            let skipped = second.1.saturating_sub(AUDIT_FAILURES_PER_SECOND_MAX);
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        if failures.since.elapsed() >= Duration::from_secs(1) {
+            let skipped = failures.count.saturating_sub(AUDIT_FAILURES_PER_SECOND_MAX);
             if skipped > 0 {
                 tracing::info!(target: TARGET, "{skipped} more failures at {} came too fast to be logged", self.port);
             }
-            *second = (Instant::now(), 0);
+            *failures = Failures::none();
         }
-        second.1 += 1;
-        second.1 <= AUDIT_FAILURES_PER_SECOND_MAX
+
+        failures.count += 1;
+        failures.count <= AUDIT_FAILURES_PER_SECOND_MAX
     }
 }
 

@@ -33,14 +33,14 @@ pub struct Callers<T> {
     mechanisms: Vec<&'static str>,
     name_claim: String,
     /// By the value of the header `Authorization`.
-    known: Mutex<HashMap<String, Entry<T>>>,
+    known: Mutex<HashMap<String, KnownCaller<T>>>,
     logins: Semaphore,
     audit: Audit,
 }
 
-struct Entry<T> {
+struct KnownCaller<T> {
     used: Instant,
-    /// Locked during a login, so that a burst of requests makes one.
+    /// Locked during a login, so that a burst of requests makes only one.
     login: Arc<tokio::sync::Mutex<Option<Session<T>>>>,
 }
 
@@ -57,7 +57,7 @@ pub struct Caller<T> {
     pub client: ClientConfig,
     /// A client that is logged in as this caller.
     pub admin: Admin,
-    /// The port's own.
+    /// What the port keeps for this caller.
     pub state: T,
 }
 
@@ -99,6 +99,7 @@ impl<T: Default> Callers<T> {
                 "callers can log in only with SASL_SSL or SASL_PLAINTEXT",
             ));
         }
+
         let named = [
             client.security.list("sasl.mechanism"),
             client.security.list("sasl.mechanisms"),
@@ -107,7 +108,7 @@ impl<T: Default> Callers<T> {
         let known = |name: &&str| {
             PASSWORD_MECHANISMS
                 .into_iter()
-                .find(|it| it.eq_ignore_ascii_case(name))
+                .find(|mechanism| mechanism.eq_ignore_ascii_case(name))
         };
         let named: Vec<_> = named.iter().filter_map(known).collect();
         let mechanisms = if named.is_empty() {
@@ -115,6 +116,7 @@ impl<T: Default> Callers<T> {
         } else {
             named
         };
+
         for name in AdminConfig::names()
             .into_iter()
             .filter(|name| name.starts_with("sasl."))
@@ -123,6 +125,7 @@ impl<T: Default> Callers<T> {
         }
         client.default_api_timeout_ms = client.default_api_timeout_ms.min(LOGIN_TIMEOUT_MS);
         client.refusal_timeout_ms = Some(0);
+
         let name_claim = name_claim.to_owned();
         let logins = Semaphore::new(LOGINS_MAX);
         Ok(Self {
@@ -153,12 +156,14 @@ impl<T: Default> Callers<T> {
             self.audit.failed_login(name().as_deref(), host, EXPIRED);
             return Err(NoCaller::Refused);
         }
+
         let login = self.entry(header);
         let mut session = login.lock().await;
-        let is_fresh = |it: &&Session<T>| it.checked.elapsed() < LOGIN_AGE_MAX;
+        let is_fresh = |session: &&Session<T>| session.checked.elapsed() < LOGIN_AGE_MAX;
         if let Some(fresh) = session.as_ref().filter(is_fresh) {
             return Ok(fresh.caller.clone());
         }
+
         let checked = Instant::now();
         let name = name();
         let outcome = until_expiry(credentials.time_left(), self.log_in(&credentials)).await;
@@ -178,6 +183,7 @@ impl<T: Default> Callers<T> {
             Some(Err(error)) => Some(error),
             None => None,
         };
+
         *session = None;
         self.known().remove(header);
         let reason = match failure {
@@ -209,6 +215,7 @@ impl<T: Default> Callers<T> {
             entry.used = used;
             return entry.login.clone();
         }
+
         if known.len() >= CALLERS_MAX {
             let oldest = known
                 .iter()
@@ -218,7 +225,7 @@ impl<T: Default> Callers<T> {
         }
         known
             .entry(header.to_owned())
-            .or_insert(Entry {
+            .or_insert(KnownCaller {
                 used,
                 login: Arc::default(),
             })
@@ -232,6 +239,7 @@ impl<T: Default> Callers<T> {
             Credentials::Password { .. } => &self.mechanisms[..],
             Credentials::Token(_) => &["OAUTHBEARER"],
         };
+
         let mut others = mechanisms.iter().peekable();
         loop {
             let client = credentials.applied_to(&self.client, others.next().unwrap_or(&"PLAIN"));
@@ -245,7 +253,7 @@ impl<T: Default> Callers<T> {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<String, Entry<T>>> {
+    fn known(&self) -> MutexGuard<'_, HashMap<String, KnownCaller<T>>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -328,13 +336,13 @@ fn is_refusal(error: &AdminError) -> bool {
     matches!(error, AdminError::Request(cause) if cause.is_authentication())
 }
 
-/// `None` for a token that does not say when it expires.
+/// Returns the time until a token expires; `None` for a token that does not say.
 fn time_left(token: &str) -> Option<Duration> {
     let expires = Duration::from_millis(expiry_ms(token)?.max(0).unsigned_abs());
     Some(expires.saturating_sub(UNIX_EPOCH.elapsed().unwrap_or_default()))
 }
 
-/// `None` if the time is over first.
+/// Waits for a call; `None` if the time is over first.
 async fn until_expiry<A>(time_left: Option<Duration>, call: impl Future<Output = A>) -> Option<A> {
     match time_left {
         Some(time_left) => tokio::time::timeout(time_left, call).await.ok(),
@@ -355,6 +363,7 @@ impl Credentials {
         {
             return None;
         }
+
         if scheme.eq_ignore_ascii_case("bearer") {
             return Some(Self::Token(text.to_owned()));
         }
@@ -362,9 +371,10 @@ impl Credentials {
             .decode(text)
             .ok()
             .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+
         // Clients send UTF-8 or ISO 8859-1.
         let text = String::from_utf8(bytes)
-            .unwrap_or_else(|it| it.as_bytes().iter().copied().map(char::from).collect());
+            .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect());
         let (user, password) = text
             .split_once(':')
             .filter(|_| !text.contains(char::is_control))?;
@@ -395,7 +405,7 @@ impl Credentials {
             Self::Token(token) => client.security.hold_token(HeldToken::new(token)),
             Self::Password { user, password } => {
                 let [user, password] =
-                    [user, password].map(|it| it.replace('\\', "\\\\").replace('"', "\\\""));
+                    [user, password].map(|text| text.replace('\\', "\\\\").replace('"', "\\\""));
                 let module =
                     format!("LoginModule required username=\"{user}\" password=\"{password}\";");
                 client.security.set("sasl.jaas.config", &module);

@@ -35,6 +35,7 @@ impl Caller<Remembered> {
                 None => unknown.push(name),
             }
         }
+
         for names in unknown.chunks(NAMES_PER_QUESTION_MAX) {
             let asked = Instant::now();
             let answers = self
@@ -52,7 +53,7 @@ impl Remembered {
         self.lock()
             .get(name)
             .filter(|(_, at)| at.elapsed() < RIGHTS_AGE_MAX)
-            .map(|(it, _)| it.clone())
+            .map(|(operations, _)| operations.clone())
     }
 
     fn add(&self, names: &[String], answers: &[Vec<AclOperation>], asked: Instant) {
@@ -64,7 +65,7 @@ impl Remembered {
                 .iter()
                 .zip(answers)
                 .take(room)
-                .map(|(name, it)| (name.clone(), (it.clone(), asked))),
+                .map(|(name, operations)| (name.clone(), (operations.clone(), asked))),
         );
     }
 
