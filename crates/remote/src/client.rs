@@ -45,6 +45,7 @@ impl HttpConnector for Client {
         if let Some(proxy) = &self.proxy {
             builder = builder.proxy(proxy.clone());
         }
+
         let failed = |error: reqwest::Error| object_store::Error::Generic {
             store: "HTTP",
             source: error.into(),
@@ -56,7 +57,8 @@ impl HttpConnector for Client {
     }
 }
 
-/// Another server would get the session token, which reqwest does not know to be a secret.
+/// Follows a redirect only within the origin. Another server would get the session token, which
+/// reqwest does not know to be a secret.
 fn redirect_within_origin(attempt: Attempt<'_>) -> Action {
     let is_same_origin = attempt
         .previous()
@@ -81,8 +83,8 @@ impl HttpService for Patient {
         Box::pin(async move {
             let response = self.0.execute(request).await?;
             let status = response.status();
-            if let Some(wait) =
-                klamm_http::retry_after(response.headers()).filter(|_| !status.is_success())
+            if !status.is_success()
+                && let Some(wait) = klamm_http::retry_after(response.headers())
             {
                 tracing::warn!("the object store answered {status} and asks to wait for {wait:?}");
                 tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;

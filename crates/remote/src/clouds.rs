@@ -16,8 +16,8 @@ use crate::client::Client;
 use crate::role::{AssumedRole, Role};
 use crate::{OpenError, failed, required};
 
-/// Repetitions of a request that failed or timed out. After them the broker starts its work anew, which for a
-/// copy means the whole segment.
+/// Repetitions of a request that failed or timed out. After them the broker starts its work again,
+/// which for a copy means the whole segment.
 const RETRIES_MAX: u32 = 3;
 
 /// The steps between a client and S3.
@@ -57,6 +57,7 @@ pub(crate) fn s3_through(
         let region = required(&config.region, "the region")?;
         credentials = Arc::new(AssumedRole::new(role, region, credentials, http)?);
     }
+
     let client = Client {
         proxy: access.proxy.as_ref().map(proxy).transpose()?,
         ..client(config)?
@@ -100,6 +101,7 @@ fn s3_builder(
     for (key, value) in options(config, settings, further)? {
         builder = builder.with_config(key, value);
     }
+
     let has = |key| builder.get_config_value(&key).is_some();
     check_credentials(config, has(SecretAccessKey))?;
     let sent = [
@@ -107,13 +109,15 @@ fn s3_builder(
         ("the session token", Token),
         ("the region", Region),
     ];
-    sent.iter()
-        .try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
+    for (name, key) in &sent {
+        check_header(name, builder.get_config_value(key))?;
+    }
     let profile = std::env::var("AWS_PROFILE").ok();
     check_profile(
         profile.as_deref(),
         has(SecretAccessKey) || has(WebIdentityTokenFile),
     )?;
+
     // Not every compatible service has the bulk request.
     let builder = builder.with_disable_bulk_delete(true).with_allow_http(true);
     let builder = builder
@@ -142,6 +146,7 @@ pub(crate) fn azure(
     for (key, value) in options(config, settings, further)? {
         builder = builder.with_config(key, value);
     }
+
     let has = |key| builder.get_config_value(&key).is_some();
     check_credentials(
         config,
@@ -154,8 +159,10 @@ pub(crate) fn azure(
         ("the account's name", AccountName),
         ("the token", AzureConfigKey::Token),
     ];
-    sent.iter()
-        .try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
+    for (name, key) in &sent {
+        check_header(name, builder.get_config_value(key))?;
+    }
+
     let builder = builder
         .with_allow_http(true)
         .with_container_name(bucket(config)?)
@@ -181,10 +188,12 @@ pub(crate) fn gcs(
             .map_err(|_| failed(name, "this store has no such option"))?;
         builder = builder.with_config(key, *value);
     }
+
     let has_token = builder
         .get_config_value(&GoogleConfigKey::BearerToken)
         .is_some();
     check_credentials(config, has_token || config.credentials_file.is_some())?;
+
     if let Some(endpoint) = endpoint(config)? {
         builder = builder.with_base_url(endpoint);
     }
@@ -229,7 +238,8 @@ fn endpoint(config: &RemoteConfig) -> Result<Option<&str>, OpenError> {
     }
 }
 
-/// Without credentials the client would ask the cloud's metadata service.
+/// Refuses a store without credentials, unless those of the environment are wanted. The client
+/// would otherwise ask the cloud's metadata service.
 fn check_credentials(config: &RemoteConfig, are_given: bool) -> Result<(), OpenError> {
     if are_given || config.credentials_from_environment {
         return Ok(());
@@ -239,9 +249,10 @@ fn check_credentials(config: &RemoteConfig, are_given: bool) -> Result<(), OpenE
     Err(failed("no credentials", advice))
 }
 
-/// The client panics at its first request if a value does not fit into a header. The error never quotes it.
+/// Refuses a value that does not fit into a header, since the client would panic at its first
+/// request. The error never quotes it.
 fn check_header(name: &str, value: Option<String>) -> Result<(), OpenError> {
-    if value.is_none_or(|it| it.chars().all(|c| matches!(c, ' '..='~'))) {
+    if value.is_none_or(|value| value.chars().all(|c| matches!(c, ' '..='~'))) {
         Ok(())
     } else {
         Err(OpenError(format!(
@@ -250,7 +261,8 @@ fn check_header(name: &str, value: Option<String>) -> Result<(), OpenError> {
     }
 }
 
-/// The client reads no profiles. It would go on to the machine's role, which may be another identity.
+/// Refuses `AWS_PROFILE` without other credentials. The client reads no profiles, and would go on
+/// to the machine's role, which may be another identity.
 fn check_profile(profile: Option<&str>, has_credentials: bool) -> Result<(), OpenError> {
     if has_credentials || profile.is_none_or(str::is_empty) {
         return Ok(());
@@ -259,21 +271,21 @@ fn check_profile(profile: Option<&str>, has_credentials: bool) -> Result<(), Ope
     Err(failed("AWS_PROFILE", advice))
 }
 
-/// Returns the options in the credentials file, then those among the settings, then the further ones. Of a
-/// file with several `[profiles]`, `default` counts. Its unknown names are passed over, as AWS's libraries do.
-/// Errors never quote the file.
+/// Returns the options in the credentials file, then those among the settings, then the further
+/// ones. In a file with several `[profiles]`, only `default` counts. Its unknown names are ignored,
+/// as AWS's libraries do. Errors never quote the file.
 fn options<'c, K: FromStr>(
     config: &RemoteConfig,
     settings: impl IntoIterator<Item = (K, Option<&'c str>)>,
     further: &[(&str, &str)],
 ) -> Result<Vec<(K, String)>, OpenError> {
     let mut options = Vec::new();
-    let mut counts = true;
+    let mut is_default_profile = true;
     if let Some(path) = &config.credentials_file {
         for (number, line) in (1..).zip(read(path)?.lines().map(str::trim)) {
             if line.starts_with('[') {
-                counts = line == "[default]";
-            } else if counts && !line.is_empty() && !line.starts_with(['#', ';']) {
+                is_default_profile = line == "[default]";
+            } else if is_default_profile && !line.is_empty() && !line.starts_with(['#', ';']) {
                 let malformed = || failed(path, format!("line {number} is not name=value"));
                 let (name, value) = line.split_once('=').ok_or_else(malformed)?;
                 let name = name
@@ -288,6 +300,7 @@ fn options<'c, K: FromStr>(
             }
         }
     }
+
     options.extend(
         settings
             .into_iter()

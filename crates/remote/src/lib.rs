@@ -62,6 +62,7 @@ fn open_for(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteSto
             ));
         }
     };
+
     let at = config
         .endpoint
         .as_ref()
@@ -73,7 +74,8 @@ fn open_for(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteSto
     )?))
 }
 
-/// The folder is not created: a missing one is more likely a volume that is not mounted.
+/// Opens a store in a folder. The folder is not created: a missing one is more likely a volume that
+/// is not mounted.
 fn folder(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore>, OpenError> {
     let path = required(&config.folder, "klamm.remote.folder")?;
     let files = LocalFileSystem::new_with_prefix(path)
@@ -84,6 +86,7 @@ fn folder(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore
             "klamm.remote.folder: {path} is no folder; create or mount it"
         ))
     })?;
+
     let files = Arc::new(files.with_fsync(urgency == Urgency::Background));
     Ok(Arc::new(Store::start(
         files.clone(),

@@ -21,7 +21,7 @@ pub struct Place {
     url: String,
 }
 
-/// Parses `klamm.remote.*` settings, given with their whole names. Other names are passed over.
+/// Parses `klamm.remote.*` settings, given with their whole names. Other names are ignored.
 ///
 /// # Errors
 /// A value is not valid, or a name that begins with `klamm.remote.` is unknown.
@@ -75,6 +75,7 @@ impl Place {
         if let Some(folder) = Self::folder_of(url) {
             return Self::open_folder(folder);
         }
+
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.is_empty()
@@ -87,6 +88,7 @@ impl Place {
                 "a bucket's name must follow {scheme}://"
             )));
         }
+
         let path = object_store::path::Path::parse(prefix).map_err(|error| failed(url, error))?;
         let mut config = config.clone();
         config.bucket = Some(bucket.to_owned());
@@ -151,7 +153,7 @@ impl Place {
         let folder = folder
             .canonicalize()
             .ok()
-            .filter(|it| it.is_dir())
+            .filter(|folder| folder.is_dir())
             .ok_or_else(missing)?;
         let files = LocalFileSystem::new_with_prefix(&folder)
             .map_err(|_| missing())?

@@ -63,6 +63,7 @@ impl AssumedRole {
             .filter(|url| matches!(url.scheme(), "http" | "https"));
         let mut url =
             url.ok_or_else(|| failed("the token service", "give an http:// or https:// URL"))?;
+
         url.query_pairs_mut()
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
             .extend_pairs([
@@ -88,6 +89,7 @@ impl AssumedRole {
         {
             return Ok(Arc::clone(credential));
         }
+
         let began = Instant::now();
         let credential = Arc::new(self.assume().await?);
         *session = Some((began, Arc::clone(&credential)));
@@ -99,6 +101,7 @@ impl AssumedRole {
         *request.uri_mut() = self.url.as_str().parse()?;
         let first = self.first.get_credential().await?;
         AwsAuthorizer::new(&first, "sts", &self.region).try_authorize(&mut request, None)?;
+
         let response = self.client.execute(request).await?;
         let status = response.status();
         let body = response.into_body().bytes().await?;
@@ -108,6 +111,7 @@ impl AssumedRole {
             let reason = reason.to_owned();
             return Err(RoleRefused { status, reason }.into());
         }
+
         // The values go into headers, and none of them has a character that XML escapes.
         let value = |name| {
             let value = element(&body, name)

@@ -104,12 +104,14 @@ impl Store {
         let key = key.to_owned();
         let address = self.address.clone();
         let patience = self.patience;
+
         let (thread, _) =
             &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         let running = thread.spawn(async move { tokio::time::timeout(patience, request).await });
         // An upload that was given up would take the line from the others, outside of their limit.
         let ends_with_reply = self.urgency == Urgency::Prompt || verb == "write";
         let abort = ends_with_reply.then(|| Abort(running.abort_handle()));
+
         Box::pin(async move {
             let _abort = abort;
             let reason = match running.await {
@@ -165,8 +167,13 @@ impl RemoteStore for Store {
                     source: error.into(),
                 });
             }
-            let mut removed =
-                objects.delete_stream(objects.list(Some(&path)).map_ok(|it| it.location).boxed());
+
+            let mut removed = objects.delete_stream(
+                objects
+                    .list(Some(&path))
+                    .map_ok(|object| object.location)
+                    .boxed(),
+            );
             while let Some(result) = removed.next().await {
                 if !matches!(result, Err(object_store::Error::NotFound { .. })) {
                     result?;
@@ -190,12 +197,14 @@ impl fmt::Display for Store {
     }
 }
 
-/// Also removes the half-written files of a killed broker, which the client's listing hides.
+/// Removes a folder, including the half-written files of a killed broker, which the client's
+/// listing hides.
 fn remove_files(folder: &std::path::Path) -> io::Result<()> {
     match std::fs::remove_dir_all(folder) {
-        Ok(()) => folder
-            .parent()
-            .map_or(Ok(()), |parent| std::fs::File::open(parent)?.sync_all()),
+        Ok(()) => match folder.parent() {
+            Some(parent) => std::fs::File::open(parent)?.sync_all(),
+            None => Ok(()),
+        },
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
     }
@@ -212,6 +221,7 @@ pub fn describe(error: &(dyn Error + 'static)) -> String {
     {
         text = format!("{text}: {cause}");
     }
+
     let words = text
         .split(|c: char| c.is_whitespace() || c.is_control())
         .filter(|word| !word.is_empty());
@@ -231,6 +241,7 @@ fn start_thread(urgency: Urgency) -> io::Result<(Handle, oneshot::Sender<()>)> {
         .build()?;
     let handle = runtime.handle().clone();
     let (stop, stopped) = oneshot::channel();
+
     std::thread::Builder::new()
         .name("klamm-remote".to_owned())
         .spawn(move || {
