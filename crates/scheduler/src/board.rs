@@ -30,7 +30,7 @@ pub(crate) struct Notes {
     pub(crate) pace: Pace,
     /// The partition of the task that is delivering. A partitioner of Streams is not told its task.
     pub(crate) delivering_partition: i32,
-    /// For each partition whose unread records somebody has deleted, its log start offset.
+    /// The log start offset of each partition whose unread records were deleted.
     pub(crate) overtaken_to: BTreeMap<i32, i64>,
     problems: BTreeMap<Cause, Problem>,
 }
@@ -44,14 +44,15 @@ pub(crate) struct Clock {
     pub(crate) horizon_ms: i64,
 }
 
-/// The settings of the target that say without a try that it would refuse a record.
+/// The target's settings that show, without an attempt, that it would refuse a record.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Target {
     pub(crate) message_bytes_max: Option<usize>,
     pub(crate) needs_key: bool,
 }
 
-/// Where a problem was noticed. The first that has one is reported.
+/// Where a problem was noticed. If there are several problems, that of the first cause in this
+/// order is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
     Changelog,
@@ -90,6 +91,7 @@ impl Board {
         let before = problems
             .remove(&cause)
             .filter(|problem| problem.confirmed_at.elapsed() < PROBLEM_LIFE);
+
         match (text, before) {
             (Some(text), before) => {
                 if before.is_none_or(|before| before.text != text) {

@@ -25,7 +25,7 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("statestore.cache.max.bytes", "1048576"),
     ("consumer.max.partition.fetch.bytes", "1048576"),
 ];
-/// The promises rest on these, so the user cannot change them.
+/// The scheduler's promises depend on these settings, so the user cannot change them.
 const FIXED: [&str; 5] = [
     "application.id",
     "processing.guarantee",
@@ -46,7 +46,7 @@ pub struct Config {
     pub delay_max: Duration,
     /// The delay of a record without a header; with `None` it goes to the dead letters.
     pub default_delay: Option<Duration>,
-    /// The most deliveries a second of this instance.
+    /// The maximum number of deliveries a second for this instance.
     pub rate_max: Option<u32>,
     /// How long records that were read stay in the inbox, so that a backup or a mirror can copy them.
     pub inbox_retention: Duration,
@@ -89,6 +89,7 @@ impl Config {
     pub(crate) fn streams(&self) -> Result<StreamsConfig, TopologyError> {
         let mut streams = StreamsConfig::new(self.inbox.name(), "");
         streams.processing_guarantee = ProcessingGuarantee::ExactlyOnce;
+
         let large = MESSAGE_BYTES_MAX.to_string();
         let buffer = (2 * MESSAGE_BYTES_MAX).to_string();
         let sizes = [
@@ -96,10 +97,10 @@ impl Config {
             ("topic.max.message.bytes", &large),
             ("buffer.memory", &buffer),
         ];
-        DEFAULTS
-            .into_iter()
-            .chain(sizes)
-            .try_for_each(|(name, value)| streams.set(name, value))?;
+        for (name, value) in DEFAULTS.into_iter().chain(sizes) {
+            streams.set(name, value)?;
+        }
+
         for (name, value) in &self.settings {
             let plain = name
                 .trim_start_matches("main.")
@@ -125,6 +126,7 @@ impl Config {
                 config.set(name, value)?;
             }
         }
+
         // A tick that is written twice does no harm, and one that comes late is of no use.
         let timeout = TICK_TIMEOUT_MS.to_string();
         let request_timeout = (TICK_TIMEOUT_MS / 2).to_string();
@@ -135,9 +137,11 @@ impl Config {
             ("request.timeout.ms", &request_timeout),
             ("delivery.timeout.ms", &timeout),
         ];
-        own.into_iter()
-            .try_for_each(|(name, value)| config.set(name, value))?;
+        for (name, value) in own {
+            config.set(name, value)?;
+        }
         config.transactional_id = None;
+
         match &self.environment {
             Some(environment) => environment.producer(config),
             None => Producer::new(config),

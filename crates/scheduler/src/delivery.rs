@@ -15,7 +15,7 @@ pub(crate) const DEAD_LETTER_SINK: &str = "dead-letters";
 const DEAD_LETTER_PREFIX: &str = "__streams.errors.";
 
 impl Target {
-    /// Returns why the target would refuse the record; `None` if only a try can tell.
+    /// Returns why the target would refuse the record; `None` if only an attempt can tell.
     pub(crate) fn objection(&self, entry: &Entry<'_>) -> Option<String> {
         let size = entry.key.map_or(0, <[u8]>::len) + entry.value.map_or(0, <[u8]>::len);
         match self.message_bytes_max {
@@ -30,14 +30,16 @@ impl Target {
     }
 }
 
-/// The timestamp is the time of delivery, since retention would delete a record with an old one at once.
+/// Forwards an entry to the target. The timestamp is the time of delivery, since retention would
+/// delete a record with an old one at once.
 pub(crate) fn deliver(context: &Context<'_>, entry: &Entry<'_>, timestamp: i64) -> ProcessResult {
     let mut headers = copy_headers(entry, &[DELIVER_AT, DELAY_MS, DUE_AT]);
     headers.add(DUE_AT, Some(entry.due_ms.to_string().as_bytes()));
     forward(context, TARGET_SINK, entry, &headers, timestamp)
 }
 
-/// The record keeps all its headers, so that it can be sent to the inbox again once its cause is fixed.
+/// Forwards an entry to the dead letters. It keeps all its headers, so that it can be sent to the
+/// inbox again once its cause is fixed.
 pub(crate) fn set_aside(context: &Context<'_>, entry: &Entry<'_>, reason: &str) -> ProcessResult {
     let mut headers = copy_headers(entry, &[]);
     let partition = context.task_id().partition.to_string();
@@ -53,6 +55,7 @@ pub(crate) fn set_aside(context: &Context<'_>, entry: &Entry<'_>, reason: &str) 
             Some(value.as_bytes()),
         );
     }
+
     forward(
         context,
         DEAD_LETTER_SINK,

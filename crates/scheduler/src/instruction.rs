@@ -29,7 +29,8 @@ pub(crate) enum Instruction<'r> {
     },
 }
 
-/// Returns the instruction, or the reason why the record is a dead letter. Of repeated headers the last counts.
+/// Returns the instruction, or the reason why the record is a dead letter. If a header is repeated,
+/// the last one counts.
 pub(crate) fn read<'r>(
     headers: &'r Headers,
     append_ms: i64,
@@ -51,6 +52,7 @@ pub(crate) fn read<'r>(
             header.name, second.name
         ));
     }
+
     let bytes = header.value.as_deref().unwrap_or_default();
     let wrong = |reason: &str| {
         let quoted: String = String::from_utf8_lossy(bytes)
@@ -64,6 +66,7 @@ pub(crate) fn read<'r>(
             .map(|id| Instruction::Cancel { id })
             .map_err(wrong);
     }
+
     let text = str::from_utf8(bytes)
         .ok()
         .map(str::trim)
@@ -85,6 +88,7 @@ pub(crate) fn read<'r>(
         ),
         _ => parse_due_time(text).map_err(wrong)?,
     };
+
     let delay_max_ms = milliseconds(config.delay_max);
     if due_ms.saturating_sub(append_ms) > delay_max_ms {
         let due = format_time(due_ms);
@@ -132,6 +136,7 @@ pub fn parse_due_time(text: &str) -> Result<i64, &'static str> {
         Some(ms) => return Ok(ms),
         None => {}
     }
+
     let unknown = "is neither milliseconds since 1970 nor a time as in RFC 3339, such as 2027-03-31T18:00:00+02:00";
     if Pieces::parse(text).map_err(|_| unknown)?.offset().is_none() {
         return Err("has no offset from UTC; add Z, or one such as +02:00");
@@ -140,12 +145,15 @@ pub fn parse_due_time(text: &str) -> Result<i64, &'static str> {
         .parse::<Timestamp>()
         .map_err(|_| unknown)?
         .as_nanosecond();
+
     // The parser reads a leap second as the second before it.
     let leap_ms = if text.get(16..19) == Some(":60") {
         1000
     } else {
         0
     };
+
+    // Nanoseconds are rounded up, so that nothing is early.
     i64::try_from((nanoseconds + 999_999).div_euclid(1_000_000) + leap_ms).map_err(|_| unknown)
 }
 

@@ -55,7 +55,8 @@ impl<'c, 't> Ledger<'c, 't> {
         let expected = std::mem::take(&mut self.totals.pending);
         self.totals.next = None;
         for row in self.pending.all()? {
-            let key = read_key(&row?.0)?;
+            let (key, _) = row?;
+            let key = read_key(&key)?;
             self.totals.next.get_or_insert(key);
             self.totals.pending += 1;
             self.totals.accepted = self.totals.accepted.max(key.sequence + 1);
@@ -80,6 +81,7 @@ impl<'c, 't> Ledger<'c, 't> {
             self.ids
                 .put(&id_key(entry.key, id), Some(&key.to_bytes()))?;
         }
+
         self.pending.put(&key.to_bytes(), Some(&entry.to_bytes()))?;
         self.totals.accepted += 1;
         self.totals.pending += 1;
@@ -87,13 +89,14 @@ impl<'c, 't> Ledger<'c, 't> {
         Ok(())
     }
 
-    /// Returns whether there was such an entry.
+    /// Removes the entry with this key and id. Returns whether there was one.
     pub(crate) fn remove_by_id(&mut self, key: Option<&[u8]>, id: &[u8]) -> ProcessResult<bool> {
         let id_key = id_key(key, id);
         let Some(entry_key) = self.ids.get(&id_key)? else {
             return Ok(false);
         };
         self.ids.put(&id_key, None)?;
+
         // The id of an entry that was lost stays behind.
         if self.totals.lost > 0 && self.pending.get(&entry_key)?.is_none() {
             return Ok(false);
@@ -103,7 +106,7 @@ impl<'c, 't> Ledger<'c, 't> {
         Ok(true)
     }
 
-    /// Returns whether there was such an entry.
+    /// Removes the entry with this key in the store. Returns whether there was one.
     pub(crate) fn remove_by_key(&mut self, key: EntryKey) -> ProcessResult<bool> {
         let Some(stored) = self.pending.get(&key.to_bytes())? else {
             return Ok(false);
@@ -124,6 +127,7 @@ impl<'c, 't> Ledger<'c, 't> {
         let Some(from) = self.totals.next.take() else {
             return Ok(());
         };
+
         for row in self.pending.range(Some(&from.to_bytes()), None)? {
             let (key, stored) = row?;
             let key = read_key(&key)?;
@@ -135,7 +139,9 @@ impl<'c, 't> Ledger<'c, 't> {
             self.erase(key, &entry)?;
             self.totals.pending = self.totals.pending.saturating_sub(1);
         }
-        // The totals count entries that the store does not have, so somebody has deleted them from the changelog.
+
+        // The totals count entries that the store does not have, so they were deleted from the
+        // changelog.
         let missing = std::mem::take(&mut self.totals.pending);
         self.note_loss(missing, now_ms);
         Ok(())

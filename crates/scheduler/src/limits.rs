@@ -4,24 +4,24 @@ use std::time::Duration;
 
 /// The longest key and id together. Both are a key of a store, which takes up to 65,000 bytes.
 pub(crate) const ID_KEY_BYTES_MAX: usize = 60_000;
-/// A reason quotes at most so much of a header.
+/// A reason quotes at most this many characters of a header.
 pub(crate) const QUOTED_CHARS_MAX: usize = 80;
-/// A task delivers so many records, or so many bytes, before the next task has its turn.
+/// A task delivers this many records, or this many bytes, before the next task has its turn.
 pub(crate) const TURN_RECORDS_MAX: usize = 1024;
 pub(crate) const TURN_BYTES_MAX: usize = 1 << 20;
 /// The pause between two turns of a task.
 pub(crate) const TURN_INTERVAL: Duration = Duration::from_millis(1);
-/// The same while the rate, a refusal or the target holds deliveries back.
+/// The pause between two turns while the rate, a refusal or the target holds deliveries back.
 pub(crate) const HELD_TURN_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a task copies the scheduler's problem into its totals.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The totals keep so many outcomes of cancellations, for this long.
+/// The totals keep this many outcomes of cancellations, for this long.
 pub(crate) const RECEIPTS_MAX: usize = 64;
 pub(crate) const RECEIPT_LIFE_MS: i64 = 15_000;
 
 /// The shortest time between two ticks of a partition. It adds to a record's lateness.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(50);
-/// The same while the last tick has not come back, or has not helped.
+/// The shortest time between two ticks while the last one has not come back, or has not helped.
 pub(crate) const SLOW_TICK_INTERVAL: Duration = Duration::from_millis(300);
 /// The wall clock may be set meanwhile, so it is read at least this often while a record is pending.
 pub(crate) const CLOCK_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,9 +47,11 @@ pub(crate) const SCRAPE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// How long a scheduler that stops waits for the others to take over its partitions.
 pub(crate) const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
-/// A scheduler that has run checks its topics so often before it ends, since they may just be getting more partitions.
+/// A scheduler that has run checks its topics this many times before it ends, since they may just
+/// be getting more partitions.
 pub(crate) const CHECKS_MAX: u32 = 5;
-/// A scheduler is ready when no copy of its state has been further behind than this, for so many looks.
+/// A scheduler is ready when no copy of its state has been further behind than this, in this many
+/// checks in a row.
 pub(crate) const READY_LAG_MAX: i64 = 10_000;
 pub(crate) const READY_LOOKS: u32 = 6;
 pub(crate) const READY_LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -47,9 +47,10 @@ pub async fn serve_metrics(
         readiness,
         guard: Guard::new(&[host], &[]),
     });
+
     let handler: Handler = Arc::new(move |request| {
         let site = site.clone();
-        let head = request.into_parts().0;
+        let (head, _) = request.into_parts();
         Box::pin(async move { site.answer(&head).await })
     });
     klamm_http::server::serve(listener, None, handler).await
@@ -106,6 +107,7 @@ fn page(schedule: &Schedule) -> String {
             &u8::from(state == schedule.state()),
         );
     }
+
     let seconds = |ms: i64| ms as f64 / 1000.0;
     let gauges = [
         (
@@ -133,6 +135,7 @@ fn page(schedule: &Schedule) -> String {
         page.family(name, Kind::Gauge, help);
         page.sample(&[inbox], &value);
     }
+
     let counters = [
         (
             "klamm_schedule_delivered_total",

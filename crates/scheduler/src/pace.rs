@@ -72,13 +72,12 @@ impl Pace {
         let Some(search) = &mut self.search else {
             return false;
         };
-        if search
-            .trial
-            .take_if(|trial| trial.partition == partition && !trial.is_abandoned)
-            .is_none()
-        {
+        let is_own = |trial: Trial| trial.partition == partition && !trial.is_abandoned;
+        if !search.trial.is_some_and(is_own) {
             return false;
         }
+
+        search.trial = None;
         if !search.is_narrowing {
             search.trial_records *= 2;
         }
@@ -88,7 +87,7 @@ impl Pace {
         true
     }
 
-    /// `None` if the task must not deliver now.
+    /// Returns what a task may do in its turn; `None` if it must not deliver now.
     pub(crate) fn turn(
         &mut self,
         partition: i32,
@@ -101,9 +100,11 @@ impl Pace {
         {
             return None;
         }
+
         // The refused record may have been cancelled, or its task moved.
         self.search
             .take_if(|search| now - search.refused_at > PROBLEM_LIFE);
+
         let allowed = self.allowed(rate_max, now);
         let search = self.search.as_ref();
         let records_max = search
@@ -119,7 +120,7 @@ impl Pace {
         })
     }
 
-    /// A task has sent `count` records in its turn, from `first` on.
+    /// Notes that a task has sent `count` records in its turn, from `first` on.
     pub(crate) fn sent(&mut self, partition: i32, first: EntryKey, count: usize) {
         if let Some((records, _)) = &mut self.allowance {
             *records -= count as f64;
@@ -134,20 +135,18 @@ impl Pace {
         }
     }
 
-    /// A task was closed, with or without its commit.
+    /// Notes that a task was closed, with or without its commit.
     pub(crate) fn abandon(&mut self, partition: i32) {
-        let trial = self
-            .search
-            .as_mut()
-            .and_then(|search| search.trial.as_mut());
-        trial
-            .into_iter()
-            .filter(|trial| trial.partition == partition)
-            .for_each(|trial| trial.is_abandoned = true);
+        if let Some(search) = &mut self.search
+            && let Some(trial) = &mut search.trial
+            && trial.partition == partition
+        {
+            trial.is_abandoned = true;
+        }
     }
 
-    /// The target has refused one of the records since the last commit. One refusal may be reported twice.
-    /// Returns for how long the search has gone on.
+    /// Notes that the target has refused one of the records since the last commit. One refusal may
+    /// be reported twice. Returns for how long the search has gone on.
     pub(crate) fn record_refused(&mut self, reason: String, now: Instant) -> Duration {
         let search = self.begin_search(now);
         match search.trial.take() {
@@ -162,21 +161,24 @@ impl Pace {
                     key: first,
                     reason,
                 });
-                (search.trial_records, search.is_narrowing) = (1, false);
+                search.trial_records = 1;
+                search.is_narrowing = false;
             }
             Some(trial) => {
-                (search.trial_records, search.is_narrowing) =
-                    ((trial.count / NARROWING).max(1), true)
+                search.trial_records = (trial.count / NARROWING).max(1);
+                search.is_narrowing = true;
             }
             None => {}
         }
         now - search.began
     }
 
-    /// A transaction has failed for a reason that is no record's fault. A trial shows when that is over.
+    /// Pauses deliveries after a transaction has failed for a reason that is no record's fault. A
+    /// trial shows when that is over.
     pub(crate) fn pause(&mut self, now: Instant) {
         let search = self.begin_search(now);
-        (search.trial, search.is_narrowing) = (None, false);
+        search.trial = None;
+        search.is_narrowing = false;
         self.paused_until = Some(now + REFUSAL_PAUSE);
     }
 

@@ -16,6 +16,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
     // The offsets come before the totals, so that a running scheduler cannot put them ahead.
     let committed = admin.list_group_offsets(inbox.name(), None).await?;
     let totals = schedules::totals(admin, inbox).await?;
+
     let target = &board.config.target;
     if let Some(other) = totals.values().find(|totals| totals.target != *target) {
         let inbox = inbox.name();
@@ -24,6 +25,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
             "the inbox {inbox} belongs to {earlier}, and not to {target}"
         )]));
     }
+
     let partitions: Vec<_> = totals
         .keys()
         .map(|partition| TopicPartition::new(inbox.name(), *partition))
@@ -35,6 +37,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         IsolationLevel::ReadUncommitted,
     )
     .await?;
+
     let mut rewound = BTreeMap::new();
     for (partition, start_offset) in starts {
         let read_offset = totals[&partition.partition].read_offset;
@@ -50,6 +53,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
             rewound.insert(partition, GroupOffset::new(read_offset));
         }
     }
+
     if !rewound.is_empty() {
         // The coordinator refuses this while another scheduler runs, which has made the same comparison.
         let _ = admin.alter_group_offsets(inbox.name(), &rewound).await;

@@ -21,7 +21,9 @@ pub(crate) async fn run(board: &Board, admin: &Admin) -> Infallible {
             .await
             .err()
             .map(|error| error.to_string());
-        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+        if error != last_error
+            && let Some(error) = &error
+        {
             tracing::warn!(
                 "{} grows, since its old records cannot be deleted: {error}",
                 board.config.inbox.name()
@@ -42,6 +44,7 @@ async fn purge(board: &Board, admin: &Admin) -> Result<(), Error> {
     if own.is_empty() {
         return Ok(());
     }
+
     let totals = schedules::totals(admin, inbox).await?;
     let committed = admin.list_group_offsets(inbox.name(), Some(&own)).await?;
     let kept_since = OffsetSpec::Timestamp(
@@ -52,6 +55,7 @@ async fn purge(board: &Board, admin: &Admin) -> Result<(), Error> {
             .max(0),
     );
     let recent = look_up(admin, &own, kept_since, IsolationLevel::ReadUncommitted).await?;
+
     let mut before = BTreeMap::new();
     for (partition, committed) in committed {
         // A topic that was created again has no committed offset, and a group that was reset has no such totals.
@@ -62,8 +66,11 @@ async fn purge(board: &Board, admin: &Admin) -> Result<(), Error> {
             .offset
             .min(read_offset)
             .min(recent.get(&partition).copied().unwrap_or(i64::MAX));
-        before.extend((offset > 0).then_some((partition, Some(offset))));
+        if offset > 0 {
+            before.insert(partition, Some(offset));
+        }
     }
+
     let refused = admin
         .delete_records(&before)
         .await?

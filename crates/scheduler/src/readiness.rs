@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::limits::{READY_LAG_MAX, READY_LOOK_INTERVAL, READY_LOOKS};
 
-/// Clones share it.
+/// Whether the scheduler is ready. Clones share the value.
 #[derive(Clone, Default)]
 pub(crate) struct Readiness(Arc<AtomicBool>);
 
@@ -22,7 +22,8 @@ impl Readiness {
         self.0.store(is_ready, Ordering::Relaxed);
     }
 
-    /// A new member runs without tasks until the group has given it its standbys, so one look proves nothing.
+    /// Keeps the readiness up to date. A new member runs without tasks until the group has given it
+    /// its standbys, so one check proves nothing.
     pub(crate) async fn follow(&self, streams: &Streams) -> Infallible {
         let mut good_looks = 0_u32;
         loop {

@@ -104,12 +104,14 @@ async fn keep_running(
             }
             Err(error) => error,
         };
+
         board.config.readiness.set(false);
         match &error {
             Error::NotPrepared(_) if checks_left > 0 => checks_left -= 1,
             _ if is_passing(&error) => {}
             _ => return Err(error),
         }
+
         tracing::warn!(
             "the scheduler of {} starts again: {error}",
             board.config.inbox.name()
@@ -130,6 +132,7 @@ async fn prepare(board: &Board, admin: &Admin) -> Result<(), Error> {
     if !faults.is_empty() {
         return Err(Error::NotPrepared(faults));
     }
+
     target::look_up_changelog(board, admin)
         .await
         .map_err(klamm_operations::Error::from)?;
@@ -152,6 +155,7 @@ async fn run_streams(
         }
         None => (Streams::spawn(topology(board)?, config)?, None),
     };
+
     let thread = pin!(async {
         if let Some(thread) = thread {
             thread.await;
@@ -173,7 +177,9 @@ async fn run_streams(
             }
         }
     };
-    Ok(tokio::join!(biased; thread, ended).1?)
+
+    let ((), result) = tokio::join!(biased; thread, ended);
+    Ok(result?)
 }
 
 fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
@@ -191,6 +197,7 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
     let consumed = Consumed::<Bytes, Bytes>::new()
         .timestamps(timestamps)
         .offset_reset(OffsetReset::Earliest);
+
     let for_tasks = board.clone();
     let for_partitioner = board.clone();
     // With equal counts a record stays with the partition that its producer has chosen, by whichever hash.
@@ -198,6 +205,7 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
         let notes = for_partitioner.notes();
         (count == notes.inbox_partitions).then_some(notes.delivering_partition)
     }));
+
     let mut topology = Topology::new();
     topology
         .add_source_with(INBOX, config.inbox.name(), consumed)?

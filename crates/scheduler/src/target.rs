@@ -22,6 +22,7 @@ pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
             );
             board.wants_tick.notify_one();
         }
+
         let _ = look_up_changelog(board, admin).await;
         let is_known = board.notes().target.is_some();
         sleep(if is_known {
@@ -33,7 +34,8 @@ pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
     }
 }
 
-/// The group's coordinator creates a deleted changelog again at once, so only its id shows the deletion.
+/// Notes the id of the changelog of the pending records. The group's coordinator creates a deleted
+/// changelog again at once, so only its id shows the deletion.
 pub(crate) async fn look_up_changelog(board: &Board, admin: &Admin) -> Result<(), AdminError> {
     let [changelog, ..] = board.config.inbox.changelogs();
     for (name, described) in admin.describe_topics([changelog]).await? {
@@ -46,7 +48,8 @@ pub(crate) async fn look_up_changelog(board: &Board, admin: &Admin) -> Result<()
     Ok(())
 }
 
-/// The inner error says why nothing can be delivered.
+/// Looks the target and the dead-letter topic up. The inner error says why nothing can be
+/// delivered.
 async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>, AdminError> {
     let config = &board.config;
     let names = [config.target.clone(), config.inbox.dead_letters()];
@@ -60,6 +63,7 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
             "the scheduler's user lacks the right Write on the topic {name}"
         )));
     }
+
     for (name, described) in admin
         .describe_topics([&names[0], &names[1], config.inbox.name()])
         .await?
@@ -74,6 +78,7 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
             _ => {}
         }
     }
+
     // Without the right to see the settings, the broker's refusals say the same more slowly.
     let described = admin
         .describe_configs(&[ConfigResource::topic(&config.target)], false)
@@ -83,6 +88,7 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
         .filter_map(|(_, settings)| settings.ok())
         .flatten()
         .collect();
+
     let setting = |name: &str| {
         settings
             .iter()
@@ -98,7 +104,8 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
     }))
 }
 
-/// Decides about an error that would end the stream thread. Returns whether it is to try again.
+/// Decides about an error that would end the stream thread. Returns whether the thread should try
+/// again.
 pub(crate) fn on_failure(board: &Board, error: &StreamsError) -> bool {
     const OF_A_RECORD: [ErrorCode; 3] = [
         ErrorCode::MESSAGE_TOO_LARGE,

@@ -30,7 +30,8 @@ const CLOCK_IS_AHEAD: &str = "the clocks differ: the scheduler's is ahead of the
 pub(crate) struct Task {
     board: Arc<Board>,
     partition: i32,
-    /// The stored totals. A transaction that fails takes the whole task with it, so the two never differ.
+    /// The stored totals. A transaction that fails ends the whole task, so these never differ from
+    /// the store's.
     totals: Totals,
     /// Entries up to this time may be delivered. It comes from the last tick, so a new task needs a new tick.
     horizon_ms: i64,
@@ -51,6 +52,7 @@ impl Processor<Bytes, Bytes> for Task {
         self.partition = context.task_id().partition;
         let mut ledger = Ledger::open(context, &mut self.totals)?;
         ledger.load()?;
+
         let earlier = &ledger.totals.target;
         let target = &self.board.config.target;
         if !earlier.is_empty() && earlier != target {
@@ -59,6 +61,7 @@ impl Processor<Bytes, Bytes> for Task {
             )));
         }
         ledger.totals.target.clone_from(target);
+
         // Another changelog is that of a restore or a mirror, which has the entries, or a new one, which lacks them.
         let changelog_id = self.board.notes().changelog_id.clone();
         if ledger.totals.changelog_id != changelog_id {
@@ -66,6 +69,7 @@ impl Processor<Bytes, Bytes> for Task {
             ledger.totals.changelog_id = changelog_id;
             self.is_unsaved = true;
         }
+
         self.report = Some(context.schedule(REPORT_INTERVAL, PunctuationType::WallClockTime));
         self.publish();
         Ok(())
@@ -83,6 +87,7 @@ impl Processor<Bytes, Bytes> for Task {
         if offset < self.totals.read_offset && append_ms <= self.totals.read_ms {
             return Ok(());
         }
+
         let next_before = self.totals.next;
         let read = instruction::read(record.headers, append_ms, &self.board.config);
         let mut ledger = Ledger::open(context, &mut self.totals)?;
@@ -92,6 +97,7 @@ impl Processor<Bytes, Bytes> for Task {
         }
         ledger.totals.read_offset = offset + 1;
         ledger.totals.read_ms = ledger.totals.read_ms.max(append_ms);
+
         let has_removed = carry_out(
             &mut ledger,
             &read,
@@ -102,6 +108,7 @@ impl Processor<Bytes, Bytes> for Task {
             },
         )?;
         ledger.save()?;
+
         if let Ok(Instruction::Tick { sent_ms }) = read {
             self.note_tick(sent_ms, append_ms, context);
         } else if self.totals.next != next_before {
@@ -174,6 +181,7 @@ impl Task {
             board.set_problem(Cause::Refusal, None);
             return Ok(Some(TURN_INTERVAL));
         }
+
         self.horizon_ms = self.horizon_ms.min(now_ms);
         let horizon_ms = self.horizon_ms;
         let is_due = self.has_due_entry();
@@ -195,6 +203,7 @@ impl Task {
         let mut delivered = 0;
         let mut dead_letters = 0;
         let mut bytes = 0;
+
         let mut ledger = Ledger::open(context, &mut self.totals)?;
         ledger.take_first(now_ms, &mut |key, entry| {
             let Some((target, turn)) = &allowed else {
@@ -206,17 +215,18 @@ impl Task {
             if key.time() > horizon_ms || is_full {
                 return Ok(false);
             }
+
             let refusal = turn
                 .culprit
                 .as_ref()
                 .filter(|culprit| culprit.key == key)
                 .map(|culprit| culprit.reason.clone());
-            match entry
+            let fault = entry
                 .fault
                 .map(str::to_owned)
                 .or(refusal)
-                .or_else(|| target.objection(entry))
-            {
+                .or_else(|| target.objection(entry));
+            match fault {
                 Some(reason) => {
                     if dead_letters == 0 {
                         tracing::warn!(
@@ -237,6 +247,7 @@ impl Task {
             bytes += entry.size();
             Ok(true)
         })?;
+
         ledger.totals.delivered += delivered as u64;
         ledger.totals.dead_letters += dead_letters as u64;
         if *ledger.totals != before {
@@ -259,10 +270,9 @@ impl Task {
     }
 
     fn schedule_turn(&mut self, pause: Option<Duration>, context: &Context<'_>) {
-        self.turn
-            .take()
-            .into_iter()
-            .for_each(|turn| context.cancel(turn));
+        if let Some(turn) = self.turn.take() {
+            context.cancel(turn);
+        }
         self.turn = pause.map(|pause| context.schedule(pause, PunctuationType::WallClockTime));
     }
 
@@ -278,18 +288,19 @@ impl Task {
             self.board
                 .set_problem(Cause::Dates(self.partition), Some(problem));
         }
+
         if self.totals.pending > 0 && self.totals.changelog_id != self.board.notes().changelog_id {
             self.board
                 .set_problem(Cause::Changelog, Some(CHANGELOG_IS_DELETED.to_owned()));
         }
+
         let problem = self.board.problem();
         let receipts = self.totals.receipts.len();
         self.totals
             .receipts
             .retain(|receipt| receipt.at_ms.abs_diff(now_ms) < RECEIPT_LIFE_MS as u64);
-        if !std::mem::take(&mut self.is_unsaved)
-            && problem == self.totals.problem
-            && receipts == self.totals.receipts.len()
+        let was_unsaved = std::mem::take(&mut self.is_unsaved);
+        if !was_unsaved && problem == self.totals.problem && receipts == self.totals.receipts.len()
         {
             return Ok(());
         }
@@ -330,6 +341,7 @@ fn carry_out(
         Ok(Instruction::Cancel { id }) => !is_too_long(key, id) && ledger.remove_by_id(key, id)?,
         Ok(Instruction::CancelEntry(entry)) => ledger.remove_by_key(*entry)?,
     };
+
     let totals = &mut *ledger.totals;
     totals.cancelled += u64::from(has_found);
     if record.headers.last(RECEIPT).is_some() {
@@ -368,6 +380,7 @@ fn store(
         value: record.value.map(Vec::as_slice),
         headers: headers.collect(),
     };
+
     if entry.size() > RECORD_BYTES_MAX {
         let fault =
             Some("the record is larger than 8 MiB; this letter only says where it is in the inbox");
@@ -381,6 +394,7 @@ fn store(
         entry.fault =
             Some("the record's key and klamm-schedule-id are longer than 60,000 bytes together");
     }
+
     // No key lies before the arrival, so the turns never go back over the tombstones of delivered records.
     let time_ms = if entry.fault.is_some() {
         arrival.time_ms

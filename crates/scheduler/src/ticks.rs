@@ -24,13 +24,14 @@ struct Tick {
 pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
     let mut last_ticks = BTreeMap::<i32, Tick>::new();
     loop {
-        last_ticks
-            .values_mut()
-            .for_each(|tick| note_outcome(board, tick));
+        for tick in last_ticks.values_mut() {
+            note_outcome(board, tick);
+        }
         let (clocks, may_deliver) = {
             let notes = board.notes();
             (notes.clocks.clone(), notes.target.is_some())
         };
+
         let mut pause = CLOCK_INTERVAL;
         for (partition, clock) in clocks.into_iter().filter(|_| may_deliver) {
             let now_ms = board.config.now_ms();
@@ -52,26 +53,29 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
                 None => {}
             }
         }
+
         let _ = timeout(pause, board.wants_tick.notified()).await;
     }
 }
 
-/// `None` if the partition needs no tick.
+/// Returns the time until the partition's next tick; `None` if it needs none.
 fn time_until_tick(clock: Clock, last: Option<&Tick>, now_ms: i64) -> Option<Duration> {
     // A task whose horizon lies ahead of the clock has seen the clock set back, and needs a tick to go on.
     let due_ms = clock
         .next_due_ms
         .filter(|due_ms| *due_ms > clock.horizon_ms || now_ms < clock.horizon_ms)?;
     let until_due = Duration::from_millis(due_ms.saturating_sub(now_ms).max(0) as u64);
+
     let until_allowed = last.map_or(Duration::ZERO, |last| {
         let has_helped = clock.horizon_ms >= last.due_ms && now_ms >= clock.horizon_ms;
-        if has_helped {
+        let interval = if has_helped {
             TICK_INTERVAL
         } else {
             SLOW_TICK_INTERVAL
-        }
-        .saturating_sub(last.sent_at.elapsed())
+        };
+        interval.saturating_sub(last.sent_at.elapsed())
     });
+
     // One tick at a time is on its way to the broker.
     let until_written = if last.is_some_and(|last| last.delivery.is_some()) {
         TICK_INTERVAL / 5
@@ -91,11 +95,14 @@ async fn send(board: &Board, producer: &Producer, partition: i32, now_ms: i64) -
         .partition(partition)
         .headers(&headers)
         .timestamp_ms(now_ms);
-    producer
-        .send(tick)
-        .await
-        .map_err(|error| report(board, Some(&error)))
-        .ok()
+
+    match producer.send(tick).await {
+        Ok(delivery) => Some(delivery),
+        Err(error) => {
+            report(board, Some(&error));
+            None
+        }
+    }
 }
 
 fn note_outcome(board: &Board, tick: &mut Tick) {
