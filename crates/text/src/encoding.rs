@@ -1,4 +1,4 @@
-//! Text files as people save them: the one place that every text of a user comes through.
+//! Reads text files as editors save them. Every text file of a user is read through here.
 //!
 //! Editors, PowerShell and spreadsheets begin a file with a byte-order mark, or write it in UTF-16.
 //! [`TextReader`] takes the mark away and turns UTF-16 into UTF-8. Bytes without a mark pass through
@@ -32,7 +32,7 @@ enum Encoding {
 #[derive(Debug)]
 pub struct TextReader<R> {
     inner: R,
-    /// `None` until the first bytes are there.
+    /// `None` until the first bytes are read.
     encoding: Option<Encoding>,
     /// Bytes that were read and are not decoded yet: less than a character.
     rest: Vec<u8>,
@@ -53,7 +53,8 @@ impl<R: Read> TextReader<R> {
         }
     }
 
-    /// Reads byte by byte for as long as it may be a mark, so that nobody who types waits for more.
+    /// Reads the byte-order mark, if there is one. It reads byte by byte while the start may still
+    /// be a mark, so that interactive input does not wait for more.
     fn begin(&mut self) -> io::Result<Encoding> {
         let mut start = Vec::new();
         while MARKS
@@ -64,6 +65,7 @@ impl<R: Read> TextReader<R> {
                 break;
             }
         }
+
         let encoding = match start.as_slice() {
             UTF_16_LITTLE_ENDIAN_MARK => Encoding::Utf16(u16::from_le_bytes),
             UTF_16_BIG_ENDIAN_MARK => Encoding::Utf16(u16::from_be_bytes),
@@ -90,16 +92,19 @@ impl<R: Read> TextReader<R> {
                 Err(broken("it ends within a character"))
             };
         }
+
         let mut units: Vec<u16> = self
             .rest
             .chunks_exact(2)
             .map(|pair| unit([pair[0], pair[1]]))
             .collect();
-        // The second half of a pair may be in the next piece.
+        // The second half of a surrogate pair may be in the next piece.
         units.pop_if(|last| (0xd800..0xdc00).contains(last));
         self.rest.drain(..units.len() * 2);
+
         let text = String::from_utf16(&units).map_err(|_| broken("it holds half a character"))?;
-        (self.decoded, self.taken) = (text.into_bytes(), 0);
+        self.decoded = text.into_bytes();
+        self.taken = 0;
         Ok(true)
     }
 
@@ -121,8 +126,11 @@ impl<R: Read> Read for TextReader<R> {
         while self.taken == self.decoded.len() && !buffer.is_empty() {
             match encoding {
                 Encoding::Unchanged => return self.inner.read(buffer),
-                Encoding::Utf16(unit) if self.decode_more(unit)? => {}
-                Encoding::Utf16(_) => return Ok(0),
+                Encoding::Utf16(unit) => {
+                    if !self.decode_more(unit)? {
+                        return Ok(0);
+                    }
+                }
             }
         }
         Ok(self.take(buffer))
@@ -158,7 +166,8 @@ pub fn read_file(path: &Path) -> io::Result<String> {
     })
 }
 
-/// The characters of a file whose bytes without a mark are ISO 8859-1, as Java's properties are.
+/// Returns the characters of a file whose bytes without a mark are ISO 8859-1, as Java's properties
+/// are.
 pub fn from_latin_1(bytes: &[u8]) -> io::Result<String> {
     if bytes.starts_with(UTF_16_LITTLE_ENDIAN_MARK) || bytes.starts_with(UTF_16_BIG_ENDIAN_MARK) {
         return io::read_to_string(TextReader::new(bytes));
@@ -167,7 +176,7 @@ pub fn from_latin_1(bytes: &[u8]) -> io::Result<String> {
     Ok(bytes.iter().map(|byte| char::from(*byte)).collect())
 }
 
-/// Whether these characters are UTF-8 that was read as ISO 8859-1: `ZÃ¼rich` for `Zürich`.
+/// Returns whether these characters are UTF-8 that was read as ISO 8859-1: `ZÃ¼rich` for `Zürich`.
 pub fn is_misread_utf_8(text: &str) -> bool {
     let bytes: Option<Vec<u8>> = text.chars().map(|c| u8::try_from(c).ok()).collect();
     !text.is_ascii() && bytes.is_some_and(|bytes| str::from_utf8(&bytes).is_ok())

@@ -7,7 +7,7 @@ use std::str::FromStr;
 /// What is wrong with an address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// Not of the form at all.
+    /// The text does not have the expected form.
     #[error("{text} is not of the form {form}")]
     Form {
         /// The text.
@@ -148,12 +148,12 @@ impl HostCounts {
         counts.collect::<Option<_>>().map(Self)
     }
 
-    /// The count for this host or address, written as in the setting.
+    /// Returns the count for this host or address, written as in the setting.
     pub fn get(&self, host: &str) -> Option<i32> {
         self.0.get(host).copied()
     }
 
-    /// All hosts and their counts, sorted by host.
+    /// Returns all hosts and their counts, sorted by host.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i32)> {
         self.0.iter().map(|(host, count)| (host.as_str(), *count))
     }
@@ -164,11 +164,12 @@ impl HostCounts {
     }
 }
 
-/// Splits at the last colon; `None` when there is none. An IPv6 address may stand in brackets.
+/// Splits at the last colon; `None` if there is none. An IPv6 address may be in brackets.
 fn split_host_port(text: &str) -> Result<Option<(&str, u16)>, AddressError> {
     let Some((host, port)) = text.rsplit_once(':') else {
         return Ok(None);
     };
+
     let bare = host
         .strip_prefix('[')
         .and_then(|host| host.strip_suffix(']'))
@@ -179,6 +180,7 @@ fn split_host_port(text: &str) -> Result<Option<(&str, u16)>, AddressError> {
             host: host.to_owned(),
         });
     }
+
     let is_number = !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit());
     match port.parse() {
         Ok(port) if is_number => Ok(Some((bare, port))),

@@ -29,7 +29,7 @@ pub enum PropertiesError {
         /// The line the property begins on.
         line: usize,
     },
-    /// Marked as UTF-16, which it is not.
+    /// The file is marked as UTF-16, but is not valid UTF-16.
     #[error("{reason}")]
     Encoding {
         /// What is wrong with it.
@@ -37,8 +37,8 @@ pub enum PropertiesError {
     },
 }
 
-/// Reads a file's bytes into its properties, in the file's order; of a key that is there twice, the last
-/// counts.
+/// Reads a file's bytes into its properties, in the file's order. If a key is repeated, the last
+/// value counts.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
     let text = encoding::from_latin_1(bytes);
     parse_text(&text.map_err(|error| PropertiesError::Encoding {
@@ -46,7 +46,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
     })?)
 }
 
-/// The same for characters.
+/// Like [`parse`], for a text that is already decoded.
 pub fn parse_text(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let mut lines = Lines::new(text);
     let mut properties = Vec::new();
@@ -97,8 +97,10 @@ impl Lines {
                     continue;
                 }
             }
+
             let first = *start.get_or_insert(number);
             logical.push_str(line);
+            // An odd number of backslashes at the end continues the line.
             if (line.len() - line.trim_end_matches('\\').len()) % 2 == 0 {
                 return Some((first, logical));
             }
@@ -116,6 +118,7 @@ fn split(line: &str) -> (&str, &str) {
         escaped = c == '\\' && !escaped;
         ends
     });
+
     let Some(end) = end else { return (line, "") };
     let value = line[end..].trim_start_matches(is_blank);
     let value = value
@@ -124,8 +127,8 @@ fn split(line: &str) -> (&str, &str) {
     (&line[..end], value)
 }
 
-/// Resolves escapes; `None` when `\u` lacks its digits. A backslash before any other character just goes
-/// away.
+/// Resolves escapes; `None` if `\u` lacks its digits. A backslash before any other character is
+/// dropped.
 fn unescape(text: &str) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();

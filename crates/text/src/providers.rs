@@ -1,5 +1,5 @@
-//! Values that stand elsewhere: `${provider:[path:]key}` in a setting, resolved by Kafka's own three
-//! providers.
+//! Values that are kept elsewhere: `${provider:[path:]key}` in a setting, resolved by Kafka's own
+//! three providers.
 //!
 //! `config.providers` names them, `config.providers.NAME.class` says what each is,
 //! `config.providers.NAME.param.…` what it may see: `${env:NAME}` is a variable of the environment,
@@ -26,7 +26,7 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 pub struct Unresolved {
     /// The variable as it is written.
     pub variable: String,
-    /// Why.
+    /// Why it has no value.
     pub reason: String,
 }
 
@@ -51,7 +51,7 @@ struct Provider {
 }
 
 impl Providers {
-    /// The providers that these settings name; `setting` looks one up.
+    /// Returns the providers that some settings name; `setting` looks a setting up.
     pub fn new<'s>(setting: impl Fn(&str) -> Option<&'s str>) -> Self {
         let names = setting("config.providers")
             .unwrap_or_default()
@@ -72,6 +72,7 @@ impl Providers {
                 paths: value("param.allowed.paths"),
             }
         };
+
         let named = names.filter(|name| !name.is_empty());
         Self {
             by_name: named
@@ -80,7 +81,7 @@ impl Providers {
         }
     }
 
-    /// The value with what its variables stand for; `None` if it has none.
+    /// Returns the value with its variables replaced; `None` if it has no variables.
     pub fn resolve(&self, value: &str) -> Result<Option<String>, Unresolved> {
         self.resolve_with(value, &mut |_, _| None)
     }
@@ -104,6 +105,7 @@ impl Providers {
             resolved.push_str(&replacement);
             rest = &rest[variable.end..];
         }
+
         if rest.len() == value.len() {
             return Ok(None);
         }
@@ -122,6 +124,7 @@ impl Providers {
         if let Some(answer) = others(&provider.class, variable) {
             return answer;
         }
+
         match provider.class.strip_prefix(PACKAGE) {
             Some("EnvVarConfigProvider") => provider.variable_of_environment(variable),
             Some("FileConfigProvider") => provider.property_of_file(variable),
@@ -143,6 +146,7 @@ impl Provider {
                 "a variable of the environment has no path: write ${provider:NAME}".to_owned(),
             );
         }
+
         if let Some(pattern) = &self.pattern {
             let allowed = Pattern::new(pattern).map_err(|_| {
                 format!("allowlist.pattern '{pattern}' is not a regular expression")
@@ -156,6 +160,7 @@ impl Provider {
                 ));
             }
         }
+
         env::var(key).map_err(|_| format!("the environment has no variable {key}"))
     }
 
@@ -165,6 +170,7 @@ impl Provider {
         let text = encoding::read_file(&path).map_err(|error| failed(error.to_string()))?;
         let properties =
             properties::parse_text(&text).map_err(|error| failed(error.to_string()))?;
+
         let found = properties
             .into_iter()
             .rev()
@@ -189,6 +195,7 @@ impl Provider {
         let Some(allowed) = self.paths.as_ref().filter(|paths| !paths.is_empty()) else {
             return Ok(PathBuf::from(path));
         };
+
         let real = fs::canonicalize(path).map_err(|error| format!("{path}: {error}"))?;
         let holds = |folder: &str| {
             fs::canonicalize(Path::new(folder)).is_ok_and(|folder| real.starts_with(folder))
@@ -215,7 +222,8 @@ pub struct Variable<'v> {
 }
 
 impl<'v> Variable<'v> {
-    /// The first one in a text. What has no colon, such as `${name}`, is not a variable.
+    /// Finds the first variable in a text. Braces without a colon, such as `${name}`, are not a
+    /// variable.
     fn find(text: &'v str) -> Option<Self> {
         let mut from = 0;
         loop {

@@ -1,7 +1,8 @@
-//! Names that are nearly right, and what was perhaps meant.
+//! Finds the name that a misspelled one probably means.
 
-/// The candidate most like `name` with at most `far` characters inserted, removed or replaced. Names come
-/// from outside, so candidates of quite another length cost nothing.
+/// Returns the candidate most like `name`, with at most `far` characters inserted, removed or
+/// replaced. Names come from outside, so candidates of a very different length are skipped without
+/// comparing them.
 pub fn nearest<'c>(
     name: &str,
     candidates: impl IntoIterator<Item = &'c str>,
@@ -17,7 +18,7 @@ pub fn nearest<'c>(
         .map(|(_, candidate)| candidate)
 }
 
-/// How many characters must be inserted, removed or replaced to make `b` of `a`.
+/// Returns how many characters must be inserted, removed or replaced to turn `a` into `b`.
 fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

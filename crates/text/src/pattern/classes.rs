@@ -56,6 +56,7 @@ pub(super) enum Item {
 pub(super) fn bracketed(reader: &mut Reader<'_>) -> Result<ClassUnicode, PatternError> {
     reader.enter()?;
     let is_negated = reader.ahead(0) == Some('^') && reader.eat('^');
+
     // The intersection of the operands before the last `&&`, and the union of the members after it.
     let mut earlier = None::<ClassUnicode>;
     let mut operand = None::<ClassUnicode>;
@@ -72,10 +73,12 @@ pub(super) fn bracketed(reader: &mut Reader<'_>) -> Result<ClassUnicode, Pattern
             '[' => posix(reader).map_or_else(|| bracketed(reader), Ok)?,
             first => range(reader, first)?,
         };
+
         operand
             .get_or_insert_with(ClassUnicode::empty)
             .union(&member);
     }
+
     reader.leave();
     Ok(negated_if(
         is_negated,
@@ -100,7 +103,8 @@ fn posix(reader: &mut Reader<'_>) -> Option<ClassUnicode> {
     let (_, ascii, _) = POSIX
         .iter()
         .find(|(known, ..)| known.to_ascii_lowercase() == name)?;
-    reader.at += written.len() + 3;
+
+    reader.at += ":".len() + written.len() + ":]".len();
     Some(negated_if(
         written != name,
         with_cases(built_in(ascii), reader.flags),
@@ -118,10 +122,12 @@ fn range(reader: &mut Reader<'_>, first: char) -> Result<ClassUnicode, PatternEr
         ('\\', _) => escape(reader),
         _ => Ok(Item::Char(c.into())),
     };
+
     let start = match item(reader, first, false)? {
         Item::Set(set) => return Ok(set),
         Item::Char(start) => start,
     };
+
     if reader.peek() != Some('-') || matches!(reader.ahead(1), Some('[' | ']')) {
         return Ok(between(start, start, reader.flags));
     }
@@ -160,6 +166,7 @@ fn property(reader: &mut Reader<'_>) -> Result<ClassUnicode, PatternError> {
     if is_braced && !reader.eat('}') {
         return Err(reader.error_at(reader.at, "Unclosed character family"));
     }
+
     let flags = reader.flags;
     let bare = name.strip_prefix("Is").unwrap_or(&name);
     let is_unicode = flags.unicode_classes || bare != name;
@@ -171,6 +178,7 @@ fn property(reader: &mut Reader<'_>) -> Result<ClassUnicode, PatternError> {
         (None, Some((_, text))) => (*text).to_owned(),
         (None, None) => format!(r"\p{{{bare}}}"),
     };
+
     // Ignoring case widens only the classes that are about case.
     let text = match &*text {
         text if !flags.ignores_case => text,
@@ -204,6 +212,7 @@ fn with_cases(mut set: ClassUnicode, flags: Flags) -> ClassUnicode {
         let others = (b'A'..=b'Z')
             .chain(b'a'..=b'z')
             .filter(has)
+            // This bit is the only difference between the two cases of an ASCII letter.
             .map(|c| char::from(c ^ 0x20));
         let others = ClassUnicode::new(others.map(|c| ClassUnicodeRange::new(c, c)));
         set.union(&others);

@@ -66,7 +66,7 @@ enum Extent {
     Part,
 }
 
-/// The places of a match's groups; the first is the match itself.
+/// The ranges of a match's groups; the first is the match itself.
 type Groups = Vec<Option<Range<usize>>>;
 
 /// A text that is not a usable pattern. The usual mistakes are worded as Java words them.
@@ -107,6 +107,7 @@ impl Pattern {
                 "a regular expression has at most {PATTERN_BYTES_MAX} bytes"
             )));
         }
+
         let linear = translate::translate(source, Target::Linear)
             .or_else(|error| translate::as_written(source).ok_or(error))?;
         let target = if linear.needs_backtracking {
@@ -114,6 +115,7 @@ impl Pattern {
         } else {
             Target::Linear
         };
+
         let pattern = Self(Arc::new(Compiled {
             source: source.to_owned(),
             linear,
@@ -164,9 +166,10 @@ impl Pattern {
     /// Returns a `Regex` that matches the same whole texts, if these have no line breaks. `None` if the
     /// pattern needs backtracking.
     pub fn to_whole_regex(&self) -> Option<regex::Regex> {
-        match (!self.0.linear.needs_backtracking)
-            .then(|| self.engine(Extent::Whole, Target::Linear))?
-        {
+        if self.0.linear.needs_backtracking {
+            return None;
+        }
+        match self.engine(Extent::Whole, Target::Linear) {
             Ok(Engine::Linear(regex)) => Some(regex.clone()),
             _ => None,
         }
@@ -191,6 +194,7 @@ impl Pattern {
         let mut result = String::new();
         let mut copied = 0;
         let mut from = 0;
+
         for _ in 0..count_max {
             let Some(groups) = self.search(engine, text, from)? else {
                 break;
@@ -198,6 +202,7 @@ impl Pattern {
             let Some(found) = groups[0].clone() else {
                 break;
             };
+
             result.push_str(&text[copied..found.start]);
             let group = |index: usize| {
                 groups
@@ -207,7 +212,10 @@ impl Pattern {
                     .map_or("", |place| &text[place])
             };
             replacement::expand(replacement, &self.0.linear.group_names, &group, &mut result)?;
+
             copied = found.end;
+            // After an empty match the search moves on by one character, or it would find the same
+            // match again.
             from = match text[found.end..].chars().next() {
                 _ if !found.is_empty() => found.end,
                 Some(next) => found.end + next.len_utf8(),
@@ -242,6 +250,7 @@ impl Pattern {
             );
             return Err(self.given_up(text, reason));
         }
+
         let target = if linear.is_exact_for(text) {
             Target::Linear
         } else {
@@ -263,6 +272,7 @@ impl Pattern {
             Extent::Whole => format!(r"\A(?:{text})\z"),
             Extent::Part => text.to_owned(),
         };
+
         let engine = match target {
             Target::Linear => regex::Regex::new(&anchored(&self.0.linear.text))
                 .map(Engine::Linear)

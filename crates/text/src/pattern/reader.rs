@@ -15,7 +15,7 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    /// Returns false for an unknown letter.
+    /// Sets a flag by its letter. Returns false for an unknown letter.
     pub(super) fn set(&mut self, letter: char, on: bool) -> bool {
         match letter {
             'i' => self.ignores_case = on,
@@ -24,7 +24,10 @@ impl Flags {
             's' => self.dot_all = on,
             'u' => self.unicode_case = on,
             'x' => self.comments = on,
-            'U' => (self.unicode_classes, self.unicode_case) = (on, on),
+            'U' => {
+                self.unicode_classes = on;
+                self.unicode_case = on;
+            }
             _ => return false,
         }
         true
@@ -45,13 +48,21 @@ pub(super) fn unquoted(source: &str) -> String {
     let mut out = String::new();
     let mut rest = source.chars();
     while let Some(c) = rest.next() {
-        if let Some(quote) = rest.as_str().strip_prefix('Q').filter(|_| c == '\\') {
+        if c == '\\'
+            && let Some(quote) = rest.as_str().strip_prefix('Q')
+        {
             let (quoted, after) = quote.split_once(r"\E").unwrap_or((quote, ""));
-            quoted.chars().for_each(|c| write_char(c, &mut out));
+            for c in quoted.chars() {
+                write_char(c, &mut out);
+            }
             rest = after.chars();
         } else {
             out.push(c);
-            out.extend(if c == '\\' { rest.next() } else { None });
+            if c == '\\'
+                && let Some(escaped) = rest.next()
+            {
+                out.push(escaped);
+            }
         }
     }
     out
@@ -84,7 +95,9 @@ impl<'s> Reader<'s> {
 
     /// Takes the next character, even if it is in a comment.
     pub(super) fn take_raw(&mut self) -> Option<char> {
-        self.ahead(0).inspect(|_| self.at += 1)
+        let next = self.ahead(0)?;
+        self.at += 1;
+        Some(next)
     }
 
     /// Returns the next character that is neither a space nor a comment of `(?x)`.
@@ -103,7 +116,9 @@ impl<'s> Reader<'s> {
     }
 
     pub(super) fn take(&mut self) -> Option<char> {
-        self.peek().inspect(|_| self.at += 1)
+        let next = self.peek()?;
+        self.at += 1;
+        Some(next)
     }
 
     pub(super) fn eat(&mut self, c: char) -> bool {
@@ -111,12 +126,14 @@ impl<'s> Reader<'s> {
     }
 
     pub(super) fn take_while(&mut self, is_wanted: fn(char) -> bool) -> String {
-        std::iter::from_fn(|| {
-            self.peek()
-                .filter(|c| is_wanted(*c))
-                .inspect(|_| self.at += 1)
-        })
-        .collect()
+        let mut taken = String::new();
+        while let Some(c) = self.peek()
+            && is_wanted(c)
+        {
+            taken.push(c);
+            self.at += 1;
+        }
+        taken
     }
 
     /// Enters a group or class. The parser recurses there, so the depth is limited.
@@ -159,9 +176,13 @@ impl<'s> Reader<'s> {
             ),
             'u' => (self.utf16(), "Illegal Unicode escape sequence"),
             'x' if self.eat('{') => {
-                let code = self
-                    .number(16, 1, 8)
-                    .filter(|code| *code <= char::MAX.into() && self.eat('}'));
+                let code = match self.number(16, 1, 8) {
+                    Some(code) if code <= u32::from(char::MAX) => {
+                        let is_closed = self.eat('}');
+                        is_closed.then_some(code)
+                    }
+                    _ => None,
+                };
                 (code, "Illegal hexadecimal escape sequence")
             }
             'x' => (self.number(16, 2, 2), "Illegal hexadecimal escape sequence"),
@@ -173,6 +194,8 @@ impl<'s> Reader<'s> {
         code.ok_or_else(|| self.error_at(self.at, problem))
     }
 
+    /// Reads the four digits of a `\u` escape, and a second such escape if the two are a surrogate
+    /// pair.
     fn utf16(&mut self) -> Option<u32> {
         let high = self.number(16, 4, 4)?;
         let before = self.at;
@@ -190,12 +213,12 @@ impl<'s> Reader<'s> {
     fn number(&mut self, radix: u32, count_min: usize, count_max: usize) -> Option<u32> {
         let mut number = 0;
         let mut count = 0;
-        while let Some(digit) = self
-            .peek()
-            .and_then(|c| c.to_digit(radix))
-            .filter(|_| count < count_max)
+        while let Some(digit) = self.peek().and_then(|c| c.to_digit(radix))
+            && count < count_max
         {
-            (number, count, self.at) = (number * radix + digit, count + 1, self.at + 1);
+            number = number * radix + digit;
+            count += 1;
+            self.at += 1;
         }
         (count >= count_min).then_some(number)
     }

@@ -32,7 +32,8 @@ pub(super) fn expand<'t>(
     Ok(())
 }
 
-/// A number takes as many digits as still name a group.
+/// Reads a group's number, and returns it with the rest. The number takes as many digits as still
+/// name a group.
 fn by_number(text: &str, group_count: usize) -> Result<(usize, &str), MatchError> {
     let mut digits = text
         .bytes()
@@ -46,13 +47,15 @@ fn by_number(text: &str, group_count: usize) -> Result<(usize, &str), MatchError
         Some(index) if index > group_count => return Err(MatchError::NoGroup(index)),
         Some(index) => index,
     };
+
     let mut length = 1;
-    while let Some(longer) = digits
-        .next()
-        .map(|digit| index * 10 + digit)
-        .filter(|it| *it <= group_count)
-    {
-        (index, length) = (longer, length + 1);
+    for digit in digits {
+        let longer = index * 10 + digit;
+        if longer > group_count {
+            break;
+        }
+        index = longer;
+        length += 1;
     }
     Ok((index, &text[length..]))
 }
@@ -61,12 +64,10 @@ fn by_name<'r>(text: &'r str, names: &[Option<String>]) -> Result<(usize, &'r st
     let (name, rest) = text
         .split_once('}')
         .ok_or_else(|| malformed("named capturing group is missing trailing '}'"))?;
-    match (
-        names
-            .iter()
-            .position(|known| known.as_deref() == Some(name)),
-        name.chars().next(),
-    ) {
+    let position = names
+        .iter()
+        .position(|known| known.as_deref() == Some(name));
+    match (position, name.chars().next()) {
         (Some(index), _) => Ok((index + 1, rest)),
         (None, None) => Err(malformed("named capturing group has 0 length name")),
         (None, Some('0'..='9')) => Err(malformed(&format!(

@@ -100,6 +100,7 @@ impl Translator<'_> {
                 self.write("|");
                 continue;
             }
+
             // Java lets a count without an atom repeat the empty text.
             let atom = if c == '{' {
                 Atom::ZeroWidth
@@ -155,6 +156,7 @@ impl Translator<'_> {
         };
         let is_lazy = self.reader.eat('?');
         let is_possessive = !is_lazy && self.reader.eat('+');
+
         if *atom == Atom::ZeroWidth {
             // The backtracking engine cannot repeat an assertion, and a second round would change nothing.
             if min == 0 && self.out.text.len() > start {
@@ -163,6 +165,7 @@ impl Translator<'_> {
             }
             return Ok(());
         }
+
         let max = max.map(|max| max.to_string()).unwrap_or_default();
         self.write(&format!(
             "{{{min},{max}}}{}",
@@ -182,6 +185,7 @@ impl Translator<'_> {
         if !reader.ahead(0).is_some_and(|c| c.is_ascii_digit()) {
             return Err(reader.error_at(reader.at, "Illegal repetition"));
         }
+
         let min = reader.take_while(|c| c.is_ascii_digit());
         let max = if reader.eat(',') {
             reader.take_while(|c| c.is_ascii_digit())
@@ -191,6 +195,7 @@ impl Translator<'_> {
         if !reader.eat('}') {
             return Err(reader.error_at(reader.at, "Unclosed counted closure"));
         }
+
         match (
             min.parse::<i32>(),
             (!max.is_empty()).then(|| max.parse::<i32>()).transpose(),
@@ -206,15 +211,18 @@ impl Translator<'_> {
         let Some(opening) = self.opening()? else {
             return Ok(Atom::Flags);
         };
+
         let is_look_around = ["(?=", "(?!", "(?<=", "(?<!"].contains(&&*opening);
         self.out.needs_backtracking |= is_look_around || opening == "(?>";
         self.write(&opening);
+
         self.reader.enter()?;
         let consumes = self.alternatives()?;
         self.reader.leave();
         if !self.reader.eat(')') {
             return Err(self.reader.error_at(self.reader.at, "Unclosed group"));
         }
+
         self.write(")");
         self.reader.flags = outer;
         Ok(if consumes && !is_look_around {
@@ -230,6 +238,7 @@ impl Translator<'_> {
             self.out.group_names.push(None);
             return Ok(Some("(".to_owned()));
         }
+
         let is_behind = self.reader.eat('<');
         if let Some(kind) = self
             .reader
@@ -245,6 +254,7 @@ impl Translator<'_> {
         if is_behind {
             return self.named_opening().map(Some);
         }
+
         let mut on = true;
         loop {
             match self.reader.take() {
@@ -314,6 +324,7 @@ impl Translator<'_> {
             }
             return Ok(Atom::Consuming);
         };
+
         self.reader.at += 1;
         Ok(match letter {
             'A' => self.assertion(r"\A", r"\A"),
@@ -343,17 +354,16 @@ impl Translator<'_> {
                     .error("\\k is not followed by '<' for named capturing group"));
             }
         };
+
         // A number takes as many digits as name a group that was opened before.
-        while let Some(digit) = self
-            .reader
-            .peek()
-            .and_then(|c| c.to_digit(10))
-            .filter(|_| first != 'k')
+        while let Some(digit) = self.reader.peek().and_then(|c| c.to_digit(10))
+            && first != 'k'
             && number * 10 + digit as usize <= self.out.group_names.len()
         {
             number = number * 10 + digit as usize;
             self.reader.at += 1;
         }
+
         self.out.needs_backtracking = true;
         self.write(&format!(
             r"(?{}:\{number})",
