@@ -24,7 +24,7 @@ pub struct Broker(Cluster);
 
 /// Nodes with the ids 1, 2, and so on. Each is a broker and a controller.
 pub struct Cluster {
-    /// Before the folder, so that they stop before it is removed.
+    /// Declared before the folder, so that the nodes stop before it is removed.
     nodes: Vec<Node>,
     bootstrap_servers: String,
     _folder: TempDir,
@@ -44,7 +44,7 @@ pub enum Error {
     Node {
         /// The node's id.
         id: i32,
-        /// The broker's own words.
+        /// The broker's error message.
         problem: String,
     },
 }
@@ -105,6 +105,7 @@ impl Cluster {
                 "a cluster needs at least one node".to_owned(),
             ));
         }
+
         let folder = tempfile::Builder::new().prefix("klamm-").tempdir()?;
         let ports = (0..count)
             .map(|_| Port::reserve())
@@ -113,6 +114,7 @@ impl Cluster {
             .zip(&ports)
             .map(|(id, port)| format!("{id}@{port}"))
             .collect();
+
         let mut all = defaults(count);
         all.push(format!("controller.quorum.voters={}", voters.join(",")));
         all.extend(
@@ -120,6 +122,7 @@ impl Cluster {
                 .iter()
                 .map(|(name, value)| format!("{name}={value}")),
         );
+
         let cluster_id = klamm_node::random_uuid().to_string();
         let nodes = (1..)
             .zip(ports)
@@ -129,6 +132,7 @@ impl Cluster {
             .iter()
             .map(|node| node.client_port.to_string())
             .collect();
+
         let mut cluster = Self {
             nodes,
             bootstrap_servers: servers.join(","),
@@ -156,15 +160,19 @@ impl Cluster {
     /// Starts all stopped nodes, and waits until every node sees every other.
     pub fn start_nodes(&mut self) -> Result<(), Error> {
         // All are launched before any is waited for, since none gets ready without a majority.
-        self.nodes.iter_mut().try_for_each(Node::launch)?;
+        for node in &mut self.nodes {
+            node.launch()?;
+        }
+
         let count = self.nodes.len();
-        self.nodes
-            .iter_mut()
-            .try_for_each(|node| node.wait_for_brokers(count))
+        for node in &mut self.nodes {
+            node.wait_for_brokers(count)?;
+        }
+        Ok(())
     }
 }
 
-/// Small internal topics and short waits suit a test.
+/// Returns the default settings: small internal topics and short waits, as suit a test.
 fn defaults(count: usize) -> Vec<String> {
     let replicas = count.min(3);
     let min_isr = if count < 3 { 1 } else { 2 };
@@ -178,6 +186,7 @@ fn defaults(count: usize) -> Vec<String> {
         "controller.quorum.election.timeout.ms=200".to_owned(),
         "klamm.worker.threads=1".to_owned(),
     ];
+
     for topic in [
         "offsets.topic",
         "transaction.state.log",
@@ -188,6 +197,7 @@ fn defaults(count: usize) -> Vec<String> {
             format!("{topic}.replication.factor={replicas}"),
         ]);
     }
+
     // Members of these groups learn of their partitions from a heartbeat.
     for kind in ["consumer", "share", "streams"] {
         let waits = [

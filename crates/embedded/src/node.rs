@@ -16,7 +16,7 @@ use tracing::level_filters::LevelFilter;
 
 use crate::Error;
 
-/// For a start or a stop, on a very busy machine.
+/// How long a start or a stop may take, on a very busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A port that stays ours while its node is down. A socket that is bound and does not listen keeps the system
@@ -54,7 +54,7 @@ pub(crate) struct Node {
 }
 
 struct Running {
-    /// First, so that a drop ends the node before `stop` asks it for an orderly stop.
+    /// Declared first, so that a drop ends the node before `stop` asks it for an orderly stop.
     _threads: Threads,
     stop: oneshot::Sender<()>,
     reports: mpsc::Receiver<Report>,
@@ -107,11 +107,12 @@ impl Node {
         if self.running.is_some() {
             return Ok(());
         }
+
         let loaded = load(&self.options).map_err(|error| Error::Settings(error.to_string()))?;
-        loaded
-            .warnings
-            .iter()
-            .for_each(|warning| tracing::warn!("{warning}"));
+        for warning in &loaded.warnings {
+            tracing::warn!("{warning}");
+        }
+
         let threads = Threads(Arc::new(WorkerThreads::start(loaded.node.worker_threads)?));
         let environment = environment(&threads);
         let format = FormatOptions {
@@ -123,6 +124,7 @@ impl Node {
         };
         klamm_broker::format(&environment, &loaded.node, &format)
             .map_err(|error| failure(self.id, error))?;
+
         let (stop, stopped) = oneshot::channel();
         let (report, reports) = mpsc::channel();
         let launch = with_services(loaded, environment.clone())?;
@@ -149,6 +151,7 @@ impl Node {
         if observer.is_none() {
             *observer = next_report(self.id, reports)?;
         }
+
         let deadline = Instant::now() + PATIENCE;
         while observer
             .as_ref()
