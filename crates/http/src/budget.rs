@@ -1,4 +1,4 @@
-//! Each user's budget of something that a port has only so many of: connections, tails, exports.
+//! Each user's budget of a resource that a port has in limited number: connections, tails, exports.
 //!
 //! A user gets a further share only while it holds fewer than are still free. So the first user can take half of
 //! all, the second half of the rest, and so on, and a user that holds none gets one while any is free. A fixed
@@ -73,7 +73,8 @@ impl Budget {
         }
     }
 
-    /// Takes a share without waiting. `user` is `None` where nobody logs in, and then all shares can be taken.
+    /// Takes a share without waiting. `user` is `None` on a port without logins, and then all
+    /// shares can be taken.
     ///
     /// # Errors
     /// If the user has its part already, or no share is free.
@@ -87,6 +88,7 @@ impl Budget {
                 all: self.all_max,
             });
         }
+
         if let Some(user) = user {
             let own = held.by_user.get(user).copied().unwrap_or(0);
             if own >= free.min(self.of_user_max) {
@@ -94,6 +96,7 @@ impl Budget {
             }
             held.by_user.insert(user.to_owned(), own + 1);
         }
+
         held.all += 1;
         Ok(Share {
             budget: self.clone(),

@@ -61,7 +61,7 @@ impl Page {
         if !labels.is_empty() {
             self.text.push('}');
         }
-        // A string takes whatever is written.
+        // Writing to a string cannot fail.
         let _ = writeln!(self.text, " {value}");
     }
 
@@ -75,7 +75,7 @@ impl Page {
         self.text
     }
 
-    /// A quotation mark is written as `quote`, since only labels escape it.
+    /// Appends escaped text. A quotation mark is written as `quote`, since only labels escape it.
     fn push_escaped(&mut self, text: &str, quote: &str) {
         for character in text.chars() {
             match character {

@@ -65,6 +65,7 @@ impl Guard {
     ) -> Result<(), Foreign> {
         // A page can put any byte into some headers, and must not hide the header that way.
         let header = |name: &str| header(name).map(String::from_utf8_lossy);
+
         // Senders of CloudEvents put a bare host name into `Origin`; browsers never do.
         let origin = header("origin").filter(|origin| origin.contains(':') || *origin == "null");
         let is_safe = matches!(method, "GET" | "HEAD" | "OPTIONS");
@@ -75,6 +76,7 @@ impl Guard {
         {
             return Err(Foreign::Origin);
         }
+
         let is_browser = origin.is_some()
             || header("sec-fetch-site").is_some()
             || header("user-agent").is_some_and(|agent| agent.contains("Gecko"));

@@ -60,6 +60,7 @@ impl Places {
         while self.table.is_full_and_evicts() {
             let _ = timeout(ACCEPT_PAUSE, self.table.room.notified()).await;
         }
+
         self.next_id += 1;
         let eviction = Arc::new(Notify::new());
         let occupant = Occupant {

@@ -89,6 +89,7 @@ impl Connector {
         if !is_secure {
             return Ok(stream);
         }
+
         let host = target.host().unwrap_or_default().trim_matches(['[', ']']);
         let secured = self
             .tls

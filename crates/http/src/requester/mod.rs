@@ -101,6 +101,7 @@ impl Request {
         if self.url.username().is_empty() && self.url.password().is_none() {
             return;
         }
+
         let login = format!(
             "{}:{}",
             self.url.username(),
@@ -111,6 +112,7 @@ impl Request {
             HeaderValue::try_from(format!("Basic {login}")).expect("Base64 fits into a header");
         login.set_sensitive(true);
         self.headers.entry(AUTHORIZATION).or_insert(login);
+
         // These fail only for a URL that cannot have a login.
         let _ = self.url.set_username("");
         let _ = self.url.set_password(None);
@@ -167,6 +169,7 @@ impl Requester {
             let Some(next) = answer.moved_to.take() else {
                 return Ok(answer);
             };
+
             let becomes_get = match answer.status {
                 StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND => request.method == Method::POST,
                 status => status == StatusCode::SEE_OTHER,
@@ -199,12 +202,14 @@ impl Requester {
                 "the URL does not begin with http:// or https://".to_owned(),
             ));
         }
+
         let uri: hyper::Uri = url[..url::Position::AfterQuery]
             .parse()
             .map_err(|error| root_cause(&error))?;
         headers
             .entry(ACCEPT)
             .or_insert(HeaderValue::from_static("*/*"));
+
         // For https the proxy's login goes into the request for the tunnel, so that the server never sees it.
         let proxy = self
             .proxies
@@ -214,6 +219,7 @@ impl Requester {
         if let Some(login) = proxy.as_ref().and_then(|proxy| proxy.basic_auth()) {
             headers.insert(PROXY_AUTHORIZATION, login.clone());
         }
+
         let mut sent = hyper::Request::new(Full::new(Bytes::from(body)));
         *sent.method_mut() = method;
         *sent.uri_mut() = uri;
@@ -225,6 +231,7 @@ impl Requester {
             .await
             .map_err(|error| root_cause(&error))?
             .into_parts();
+
         let mut body = Vec::new();
         while let Some(frame) = frames.frame().await {
             let Ok(data) = frame.map_err(|error| root_cause(&error))?.into_data() else {
@@ -235,6 +242,7 @@ impl Requester {
             }
             body.extend_from_slice(&data);
         }
+
         let location = head
             .headers
             .get(LOCATION)

@@ -34,8 +34,9 @@ pub(super) struct Port {
     pub(super) budget: Budget,
 }
 
-/// Counts the connection of a request in its user's budget, until the end of the answer, streamed or not. For that
-/// time it leaves its place in the port's cap to others. `user` is `None` where nobody logs in.
+/// Counts the connection of a request in its user's budget, until the end of the answer, streamed
+/// or not. For that time it leaves its place in the port's cap to others. `user` is `None` on a
+/// port without logins.
 ///
 /// Call it once for a request, after the login and before the body is read.
 ///
@@ -44,7 +45,9 @@ pub(super) struct Port {
 pub fn charge_connection(request: &Extensions, user: Option<&str>) -> Result<(), Spent> {
     // There is nothing to count once the client has hung up.
     if let Some(busy) = request.get::<Weak<Busy>>().and_then(Weak::upgrade) {
-        busy.0.place.move_to_budget(busy.0.port.budget.take(user)?);
+        let Busy(connection) = &*busy;
+        let share = connection.port.budget.take(user)?;
+        connection.place.move_to_budget(share);
     }
     Ok(())
 }
@@ -73,11 +76,13 @@ impl Connection {
         socket.set_nodelay(true)?;
         // A peer that stops reading would otherwise keep its place and its answer for ever.
         klamm_net::limit_blocked_writes(&socket, STEP_TIMEOUT)?;
+
         let mut unwanted = pin!(self.unwanted());
         let stream = tokio::select! {
             stream = self.secure(socket, peer) => stream?,
             () = &mut unwanted => return Ok(()),
         };
+
         let this = self.clone();
         let service = hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
             request.extensions_mut().insert(peer);
@@ -86,6 +91,7 @@ impl Connection {
             let answer = (this.port.handler)(request.map(Body::new));
             async move { Ok::<_, Infallible>(answer.await.map(|body| Answer { body, busy })) }
         });
+
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new())
             .header_read_timeout(IDLE_TIMEOUT)
@@ -96,6 +102,7 @@ impl Connection {
             () = unwanted => {}
             ended = &mut requests => return ended.map_err(io::Error::other),
         }
+
         // hyper would wait for the rest of a first head that has begun.
         if !self.has_had_request.load(Ordering::Relaxed) {
             return Ok(());

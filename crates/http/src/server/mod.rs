@@ -46,6 +46,7 @@ pub fn serve(
         stopped,
         budget: connection_budget(),
     };
+
     Box::pin(async move {
         let _running = running;
         let mut places = Places::default();
@@ -64,7 +65,8 @@ pub fn serve(
     })
 }
 
-/// A port inside a broker must leave most file descriptors to the logs and to Kafka's clients.
+/// Returns a port's budget of connections. A port inside a broker must leave most file descriptors
+/// to the logs and to Kafka's clients.
 fn connection_budget() -> Budget {
     #[cfg(unix)]
     let open_files_max = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
