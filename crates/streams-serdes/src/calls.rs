@@ -36,7 +36,8 @@ pub(crate) fn wait_out<T>(call: impl AsyncFnMut() -> Result<T, Outage>) -> Resul
     wait_out_with(SILENCE_MAX, call)
 }
 
-/// A slow call is not started again. It would never end if the registry needs longer than one attempt.
+/// Like [`wait_out`], with this limit for an attempt. A slow call is not started again: it would
+/// never end if the registry needs longer than one attempt.
 fn wait_out_with<T>(
     silence_max: Duration,
     mut call: impl AsyncFnMut() -> Result<T, Outage>,
@@ -52,6 +53,7 @@ fn wait_out_with<T>(
             tokio::task::yield_now().await;
         }
     });
+
     Outage::wait_out(|| {
         let attempt = poll_fn(|context| match calls.as_mut().poll(context) {
             Poll::Ready(value) => Poll::Ready(Ok(value)),
@@ -71,6 +73,7 @@ fn run<T>(silence_max: Duration, call: impl Future<Output = T>) -> Result<T, Out
         silence_max,
         call
     )));
+
     let ended = WAKER.with(|waker| {
         loop {
             match call.as_mut().poll(&mut Context::from_waker(waker)) {
@@ -86,7 +89,8 @@ fn run<T>(silence_max: Duration, call: impl Future<Output = T>) -> Result<T, Out
     })
 }
 
-/// Returns whether a failed call is waited out. Confluent's codes begin with the status of HTTP.
+/// Turns a failed call's error into an outage, which is passing if it is worth waiting out.
+/// Confluent's codes begin with the HTTP status.
 pub(crate) fn outage(error: &Error, attempt: &str) -> Outage {
     let reason = format!("{attempt}: {error}");
     match error {

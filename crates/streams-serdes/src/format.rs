@@ -78,7 +78,8 @@ fn read_with<T>(
     read?.map_err(|error| unreadable::<T>(&error))
 }
 
-/// Any other refusal, such as that of a login, would make every record look bad.
+/// Returns whether the record is at fault. Treating any other refusal as such, such as that of a
+/// login, would make every record look bad.
 fn is_records_fault(error: &Error) -> bool {
     matches!(
         error,

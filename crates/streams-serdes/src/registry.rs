@@ -80,7 +80,7 @@ impl Registry {
         self.protobuf_with(Schema::new(SchemaType::Protobuf, schema), message)
     }
 
-    /// The same for a schema that refers to others.
+    /// Like [`Registry::protobuf`], for a schema that refers to others.
     pub fn protobuf_with<M: prost::Message + Default + 'static>(
         &self,
         schema: Schema,
@@ -94,8 +94,8 @@ impl Registry {
         )
     }
 
-    /// Returns the serde of a serde type for a schema of any language, which may refer to others. Of a Protobuf
-    /// schema it writes the first message.
+    /// Returns the serde of a serde type for a schema of any language, which may refer to others.
+    /// With a Protobuf schema it writes the first message.
     pub fn serde<T: Serialize + DeserializeOwned + 'static>(
         &self,
         schema: Schema,

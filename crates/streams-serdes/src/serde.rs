@@ -56,6 +56,7 @@ impl<F> RegistrySerde<F> {
         if let Some(writer) = self.writers.read().get(subject) {
             return Ok(Arc::clone(writer));
         }
+
         let writer = Arc::new(calls::wait_out(async || {
             let writer = self
                 .resolve(subject)
@@ -68,6 +69,7 @@ impl<F> RegistrySerde<F> {
                 )
             })
         })?);
+
         self.writers
             .write()
             .insert(subject.to_owned(), Arc::clone(&writer));
@@ -118,14 +120,12 @@ impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
     }
 
     fn schema_prefix<'b>(&self, context: &SerdeContext<'_>, bytes: &'b [u8]) -> Option<&'b [u8]> {
-        bytes.get(
-            ..Payload {
-                bytes,
-                header: header(context),
-            }
-            .schema_prefix()?
-            .len(),
-        )
+        let payload = Payload {
+            bytes,
+            header: header(context),
+        };
+        let length = payload.schema_prefix()?.len();
+        bytes.get(..length)
     }
 }
 
