@@ -10,7 +10,7 @@ use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::net::{SendFlags, sockopt};
 
-/// From this kernel on syncing a volume reports writes that failed.
+/// The first kernel version in which syncing a volume reports writes that failed.
 const VOLUME_SYNC_SINCE: (u32, u32) = (5, 8);
 
 /// Makes all writes to the volume of this folder durable.
@@ -18,12 +18,12 @@ pub fn sync_volume(folder: &File) -> io::Result<()> {
     Ok(rustix::fs::syncfs(folder)?)
 }
 
-/// Whether [`sync_volume`] fails where a write was lost.
+/// Returns whether [`sync_volume`] fails if a write was lost.
 pub fn syncs_volumes() -> bool {
     kernel_version(&rustix::system::uname().release().to_string_lossy()) >= VOLUME_SYNC_SINCE
 }
 
-/// The first two numbers of a kernel's release, as in `5.15.0-91-generic`.
+/// Returns the first two numbers of a kernel's release, as in `5.15.0-91-generic`.
 fn kernel_version(release: &str) -> (u32, u32) {
     let mut numbers = release
         .split(|c: char| !c.is_ascii_digit())
@@ -31,7 +31,8 @@ fn kernel_version(release: &str) -> (u32, u32) {
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
-/// Reads one byte without waiting. Where the kernel cannot tell, the page counts as cached, and its reader waits.
+/// Returns whether a page is cached, by reading one byte without waiting. If the kernel cannot
+/// tell, the page counts as cached, and its reader waits.
 pub fn is_page_cached(file: &File, position: u64) -> bool {
     match rustix::io::preadv2(
         file,
@@ -40,7 +41,7 @@ pub fn is_page_cached(file: &File, position: u64) -> bool {
         ReadWriteFlags::NOWAIT,
     ) {
         Err(error) => error != Errno::AGAIN,
-        // Linux 5.9 and 5.10 may say so in place of the error.
+        // Linux 5.9 and 5.10 may return 0 bytes in place of the error.
         Ok(0) => file.metadata().is_ok_and(|found| position >= found.len()),
         Ok(_) => true,
     }
@@ -56,13 +57,15 @@ pub fn forget_cached(file: &File) {
     let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
 }
 
-/// Reserves blocks behind a file's end. It is only a hint, since the append reports a disk that is full.
+/// Reserves blocks after a file's end. It is only a hint, since the append reports a disk that is
+/// full.
 ///
 /// Only on ext4, which otherwise accounts for every appended block by itself, and never from the last tenth of a
 /// volume. XFS reserves ahead by itself, and Btrfs would stop compressing.
 pub fn reserve(file: &File, position: u64, length: u64) {
     const EXT4: rustix::fs::FsWord = 0xef53;
-    if rustix::fs::fstatfs(file).is_ok_and(|it| it.f_type == EXT4 && it.f_bavail > it.f_blocks / 10)
+    if rustix::fs::fstatfs(file)
+        .is_ok_and(|volume| volume.f_type == EXT4 && volume.f_bavail > volume.f_blocks / 10)
     {
         let _ = rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, position, length);
     }
@@ -118,7 +121,8 @@ pub fn limit_blocked_writes(socket: BorrowedFd<'_>, limit: Duration) -> io::Resu
     )?)
 }
 
-/// Lets other threads run before the calling one, for good. The threads that it starts inherit that.
+/// Permanently lets other threads run before the calling one. The threads that it starts inherit
+/// that.
 pub fn lower_thread_priority() {
     /// Such a thread still gets a quarter of a core that it shares with a busy one.
     const NICENESS: i32 = 5;
