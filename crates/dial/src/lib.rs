@@ -61,7 +61,8 @@ impl Address {
         self.shake_hands(tls.config(), stream).await
     }
 
-    /// The same, but any certificate will do. That hides the traffic only from listeners who cannot redirect it.
+    /// Like [`Address::secure`], but accepts any certificate. That hides the traffic only from
+    /// listeners who cannot redirect it.
     pub async fn secure_unverified(&self, stream: TcpStream) -> io::Result<Box<dyn Socket>> {
         let Some(tls) = &self.tls else {
             return Ok(Box::new(stream));
@@ -88,7 +89,8 @@ impl Address {
     }
 }
 
-/// Checks no signature either: that proves nothing of an unknown key, and old servers' certificates cannot be read.
+/// Accepts any certificate, and checks no signature either: a signature proves nothing about an
+/// unknown key, and old servers' certificates cannot be read.
 #[derive(Debug)]
 struct AnyCertificate(WebPkiSupportedAlgorithms);
 
