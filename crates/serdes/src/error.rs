@@ -30,7 +30,7 @@ pub enum Error {
     Value(SchemaId, String),
 }
 
-/// Why a setting is not taken.
+/// Why a setting is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The registry has no such setting.

@@ -8,16 +8,20 @@ pub fn hash_order<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<&'a st
     hash_order_from(16, names.into_iter().map(String::as_str))
 }
 
-/// The same for a set that was made with this capacity.
+/// Returns the distinct names in the order of a `HashSet` that was made with this capacity.
 pub fn hash_order_from<'a>(
     capacity: usize,
-    names: impl IntoIterator<Item = &'a str>,
+    given: impl IntoIterator<Item = &'a str>,
 ) -> Vec<&'a str> {
     let mut seen = HashSet::new();
-    let mut names: Vec<&str> = names
-        .into_iter()
-        .filter(|name| seen.insert(*name))
-        .collect();
+    let mut names = Vec::new();
+    for name in given {
+        if seen.insert(name) {
+            names.push(name);
+        }
+    }
+
+    // This follows Java: a load factor of 3/4, `String.hashCode`, and `HashMap`'s spreading of it.
     let buckets = (names.len() * 4)
         .div_ceil(3)
         .max(capacity)

@@ -8,8 +8,9 @@ pub const ANSWER_BYTES_MAX: usize = 64 << 20;
 pub const PARSED_BYTES_MAX: usize = 64 << 20;
 /// Comparisons of names and bytes that normalising a Protobuf schema may take: some seconds.
 pub(crate) const NORMALIZING_STEPS_MAX: usize = 1 << 30;
-/// Memory for a decoded value, unless its deserializer has a bound of its own: so many bytes, and so many
-/// more for each byte of the input. Large values stay readable, and small ones cannot stand for huge ones.
+/// Memory for a decoded value, unless its deserializer has a bound of its own: `DECODED_BYTES_MAX`,
+/// and `DECODED_GROWTH_MAX` more for each byte of the input. Large values stay readable, and small
+/// ones cannot stand for huge ones.
 const DECODED_BYTES_MAX: usize = 256 << 20;
 const DECODED_GROWTH_MAX: usize = 256;
 /// Incompatibilities that one check reports.

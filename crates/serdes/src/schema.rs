@@ -112,6 +112,7 @@ impl Schema {
             hash.update(&reference.subject);
             hash.update(reference.version.to_be_bytes());
         }
+
         if let Some(metadata) = &self.metadata {
             hash.update([1]);
             let tags = metadata
@@ -122,10 +123,11 @@ impl Schema {
                 .properties
                 .iter()
                 .flat_map(|(name, value)| [name, value]);
-            tags.chain(properties)
-                .chain(&metadata.sensitive)
-                .for_each(|text| hash.update(text));
+            for text in tags.chain(properties).chain(&metadata.sensitive) {
+                hash.update(text);
+            }
         }
+
         if let Some(rules) = &self.rule_set {
             hash.update(rules.to_string());
         }

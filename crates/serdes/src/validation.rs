@@ -33,7 +33,8 @@ pub struct Rules {
 /// Takes the header that names the schema, if the record has one, and the key or value. Fails with the reason.
 pub type Check = Arc<dyn Fn(Option<&[u8]>, &[u8]) -> Result<(), String> + Send + Sync>;
 
-/// The check that each record with a schema has to pass, if there is one; or the reason why none may name it.
+/// The check that each record with a schema has to pass, if there is one; or the reason why no
+/// record may name the schema.
 pub type Admission = Result<Option<Check>, String>;
 
 impl Rules {
@@ -65,6 +66,7 @@ impl Rules {
                 return Ok(admitted.map(|()| None));
             }
         }
+
         let schema = client.schema(id).await?;
         let parsed = client.parse("", &schema).await?;
         let admitted = match &parsed {
@@ -75,6 +77,7 @@ impl Rules {
             }
             _ => subjects.admit(parsed.record_name().as_deref()),
         };
+
         let check = move |header: Option<&[u8]>, mut bytes: &[u8]| {
             if header.is_none() {
                 SchemaId::take(&mut bytes);
@@ -141,6 +144,7 @@ impl Subjects {
             let message =
                 message.ok_or_else(|| unfit("its message indexes name no message".to_owned()))?;
             self.admit(Some(message.full_name()))?;
+
             if !self.rules.checks_content {
                 return Ok(());
             }
@@ -167,6 +171,7 @@ fn check_known(message: &DynamicMessage) -> Result<(), String> {
             unknown.number()
         ));
     }
+
     message.fields().try_for_each(|(_, value)| {
         let entries = value.as_map().into_iter().flat_map(|map| map.values());
         let items = value
@@ -201,6 +206,7 @@ async fn subjects_of(client: &Client, id: SchemaId) -> Result<HashSet<String>, E
         SchemaId::Id(number) => number.to_string(),
         SchemaId::Guid(guid) => number_of(client, guid).await?,
     };
+
     let answer = client
         .request(
             "GET",
@@ -225,7 +231,8 @@ async fn number_of(client: &Client, guid: Guid) -> Result<String, Error> {
             Value::Null,
         )
         .await?;
-    for number in listed(&ids)?.iter().map(|it| it["id"].to_string()) {
+
+    for number in listed(&ids)?.iter().map(|entry| entry["id"].to_string()) {
         match client
             .request("GET", &["schemas", "ids", &number], "", Value::Null)
             .await

@@ -50,18 +50,18 @@ impl fmt::Display for SchemaId {
     }
 }
 
-/// Writes the place of a message in its file. The first message is written as an empty list.
+/// Writes the indexes of a message in its file. The first message is written as an empty list.
 pub fn put_message_indexes(out: &mut Vec<u8>, message: &MessageDescriptor) {
     // A descriptor's path alternates between field numbers and indexes.
     let indexes: Vec<_> = message.path().iter().copied().skip(1).step_by(2).collect();
     let indexes = if indexes == [0] { &[] } else { &indexes[..] };
     out.put_long(indexes.len() as i64);
-    indexes
-        .iter()
-        .for_each(|index| out.put_long((*index).into()));
+    for &index in indexes {
+        out.put_long(index.into());
+    }
 }
 
-/// Reads the place of a message in its file.
+/// Reads the indexes of a message in its file, and returns that message.
 pub fn take_message(file: &FileDescriptor, input: &mut &[u8]) -> Option<MessageDescriptor> {
     let mut indexes = take_indexes(input)?.into_iter();
     let outermost = file.messages().nth(indexes.next()?)?;

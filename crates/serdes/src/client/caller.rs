@@ -1,7 +1,8 @@
-//! Calls on behalf of somebody else, for the console and other servers. They may change in any release.
+//! Calls on behalf of a user, for the console and other servers. They may change in any release.
 //!
-//! A caller's password goes to a registry only after that has asked for a login, and never if the client has
-//! credentials of its own: such a registry may belong to somebody who must not learn it.
+//! A caller's password goes to a registry only after that registry has asked for a login. It never
+//! does if the client has credentials of its own: the operator of such a registry may not be
+//! trusted with it.
 
 use klamm_http::requester::header::{AUTHORIZATION, HeaderValue};
 use klamm_http::requester::{Method, Request};
@@ -19,9 +20,10 @@ impl Client {
         let mut caller = HeaderValue::try_from(header)
             .ok()
             .filter(|_| !has_credentials);
-        caller
-            .iter_mut()
-            .for_each(|header| header.set_sensitive(true));
+        if let Some(header) = &mut caller {
+            header.set_sensitive(true);
+        }
+
         Self {
             caller,
             ..self.clone()
@@ -34,6 +36,7 @@ impl Client {
         if self.caller.is_none() {
             return Ok(false);
         }
+
         let anonymous = Self {
             caller: None,
             ..self.clone()

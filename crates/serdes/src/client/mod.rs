@@ -78,6 +78,7 @@ impl Client {
             .map(node)
             .collect::<Option<_>>()
             .ok_or(Error::Address)?;
+
         let requester = Requester::new(&Options {
             tls,
             connect_timeout: CONNECT_TIMEOUT,
@@ -201,22 +202,28 @@ impl Client {
     pub async fn imports(&self, subject: &str, schema: &Schema) -> Result<Vec<Import>, Error> {
         let mut imports = Vec::new();
         let mut seen = HashSet::new();
+        // A stack of the schemas whose references are being fetched. Each becomes an import after
+        // all that it refers to.
         let mut open = vec![(
             subject.to_owned(),
             schema.references.clone().into_iter(),
             None,
         )];
         while let Some((parent, references, _)) = open.last_mut() {
-            let Some(reference) = references.find(|reference| seen.insert(reference.name.clone()))
-            else {
+            let Some(reference) = references.next() else {
                 imports.extend(open.pop().and_then(|(_, _, import)| import));
                 continue;
             };
+            if !seen.insert(reference.name.clone()) {
+                continue;
+            }
+
             if seen.len() > IMPORTS_MAX {
                 return Err(Error::Schema(format!(
                     "it has more than {IMPORTS_MAX} references"
                 )));
             }
+
             let Registered {
                 subject, schema, ..
             } = self
@@ -225,6 +232,7 @@ impl Client {
                     reference.version,
                 )
                 .await?;
+
             open.push((
                 subject,
                 schema.references.into_iter(),
@@ -258,7 +266,7 @@ impl Client {
         query: &str,
         body: Value,
     ) -> Result<Value, Failure> {
-        // Registering and looking up may happen twice. The repeat of a deletion would be refused.
+        // Registering and looking up may happen twice. A repeated deletion would be refused.
         let may_overlap = method == Method::GET
             || (method == Method::POST && matches!(path, ["subjects" | "compatibility", ..]));
         let ask = |node| self.call_node(node, &method, path, query, &body);
@@ -284,14 +292,15 @@ impl Client {
         if let Some(local) = &self.local {
             return local::call(local, method, &url, body).await;
         }
+
         let login = self.login.clone().filter(|_| url.username().is_empty());
         let mut request = Request::new(method.clone(), url);
         request
             .headers
             .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-        request
-            .headers
-            .extend(login.map(|login| (AUTHORIZATION, login)));
+        if let Some(login) = login {
+            request.headers.insert(AUTHORIZATION, login);
+        }
         if !body.is_null() {
             request.body = body.to_string().into_bytes();
         }

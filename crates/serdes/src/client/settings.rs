@@ -17,6 +17,7 @@ impl Client {
         let mut urls = "";
         let mut tls = None::<SecuritySettings>;
         let mut login = None;
+
         for (name, value) in properties {
             let own = name.strip_prefix("schema.registry.");
             let value = value.trim();
@@ -27,6 +28,7 @@ impl Client {
                 login = Some(header);
                 Ok(())
             };
+
             match own.unwrap_or(name) {
                 "url" if own.is_some() => urls = value,
                 "basic.auth.user.info" => {
@@ -39,6 +41,7 @@ impl Client {
                 _ => {}
             }
         }
+
         let tls = tls.as_ref().map(TlsConnector::new).transpose();
         let tls =
             tls.map_err(|error| invalid(&format!("schema.registry.{}", error.name), error.reason))?;

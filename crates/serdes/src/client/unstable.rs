@@ -52,6 +52,7 @@ impl Client {
                 return registered(&answer);
             }
         }
+
         registered(
             &self
                 .call(Method::POST, &["subjects", subject], query, json!(schema))
@@ -62,7 +63,8 @@ impl Client {
     /// Returns the schema with an id, which is looked for in the context of the subject first.
     #[doc(hidden)]
     pub async fn schema_for(&self, subject: Option<&str>, id: SchemaId) -> Result<Schema, Error> {
-        let (SchemaId::Id(id), Some(subject)) = (id, subject.filter(|it| it.starts_with(":.")))
+        let (SchemaId::Id(id), Some(subject)) =
+            (id, subject.filter(|subject| subject.starts_with(":.")))
         else {
             return self.schema(id).await;
         };

@@ -158,12 +158,14 @@ impl Deserializer {
         }
     }
 
-    /// The same as one line of JSON text, in which every number of a JSON record stays as it was written.
+    /// Decodes a value like [`to_json`](Self::to_json), as one line of JSON text. Every number of a
+    /// JSON record stays as it was written.
     pub async fn to_json_text(&mut self, payload: Payload<'_>) -> Result<String, Error> {
         self.text(payload, Form::ForPeople).await
     }
 
-    /// The same in the JSON encoding that Avro or Protobuf specify, as Confluent's REST proxy gives it.
+    /// Decodes a value into the JSON encoding that Avro or Protobuf specify, as Confluent's REST
+    /// proxy gives it.
     #[doc(hidden)]
     pub async fn to_standard_json(&mut self, payload: Payload<'_>) -> Result<String, Error> {
         self.text(payload, Form::Standard).await
@@ -191,12 +193,14 @@ impl Deserializer {
         let Codec::Protobuf(file) = &self.codecs[&id] else {
             return Err(unfit("its schema is not one of Protobuf".to_owned()));
         };
+
         let message =
             take_message(file, payload.prefix()).ok_or_else(|| unfit(NO_MESSAGE.to_owned()))?;
         let full_name = message.full_name();
         let short_name = full_name
             .strip_prefix(file.package_name())
             .and_then(|rest| rest.strip_prefix('.'));
+
         if full_name != name && short_name != Some(name) {
             return Err(unfit(format!("it is a message {full_name}, not {name}")));
         }
@@ -214,6 +218,7 @@ impl Deserializer {
                 self.codecs.clear();
                 self.cached_bytes = 0;
             }
+
             self.cached_bytes +=
                 footprint::of_schema(&schema.text) + schema.references.len() * REFERENCE_BYTES;
             self.codecs.insert(id, codec);
@@ -230,6 +235,7 @@ impl Deserializer {
         let bytes_max = self
             .bytes_max
             .unwrap_or(decoded_bytes_max(payload.bytes.len()));
+
         let value = match &self.codecs[&id] {
             Codec::Avro(avro) => avro
                 .decode(payload.bytes, form, bytes_max)

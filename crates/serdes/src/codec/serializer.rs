@@ -74,7 +74,7 @@ impl Serializer {
         self.encode(&self.text_of(value)?, self.prefix(SchemaId::Id(self.id)))
     }
 
-    /// The same for a value that is given as JSON text. Its numbers keep all their digits.
+    /// Serializes a value that is given as JSON text. Its numbers keep all their digits.
     pub fn serialize_json(&self, json: &str) -> Result<Vec<u8>, Error> {
         let checked = Raw::whole(json.as_bytes()).map_err(|error| self.unfit(error.to_string()))?;
         self.encode(
@@ -83,8 +83,8 @@ impl Serializer {
         )
     }
 
-    /// The same for a type that prost generated from this schema. The message is not checked against the
-    /// schema.
+    /// Serializes a type that prost generated from this schema. The message is not checked against
+    /// the schema.
     pub fn serialize_message(&self, message: &impl Message) -> Result<Vec<u8>, Error> {
         self.message()
             .map(|_| [self.prefix(SchemaId::Id(self.id)), message.encode_to_vec()].concat())
@@ -129,6 +129,7 @@ impl Serializer {
         let unfit = |problem| self.unfit(problem);
         let parse =
             |form| digits::parse(text.as_bytes(), form).map_err(|error| unfit(error.to_string()));
+
         match &self.codec {
             Codec::Avro(avro) => avro
                 .encode(&parse(LongAs::Marked)?, self.is_standard, &mut out)

@@ -47,6 +47,7 @@ impl Resolution<'_> {
         if !self.budget.enter() {
             return Vec::new();
         }
+
         self.known.insert((reader, writer), Vec::new());
         let mut faults = self.resolve(reader, writer, path);
         faults.truncate(FAULTS_MAX);
@@ -115,6 +116,7 @@ impl Resolution<'_> {
             .iter()
             .filter(is_source)
             .collect();
+
         let of = &self.reader.types[field.of];
         match sources[..] {
             [written] => self.pair(field.of, written.of, &format!("{path}/type")),
@@ -154,6 +156,7 @@ fn own_faults(reader: &Type, writer: &Type, path: &str) -> Vec<Fault> {
             format!("expected: {}", writer.name),
         ));
     }
+
     match (&reader.kind, &writer.kind) {
         (Kind::Fixed(read), Kind::Fixed(written)) if read != written => {
             faults.push(Rule::Size.broken(
@@ -234,6 +237,7 @@ impl Fault {
         let lacks = |what: &str| {
             format!("The {reader} schema is missing {what} at path '{path}' in the {writer} schema")
         };
+
         let (name, description) = match rule {
             Rule::Type => (
                 "TYPE_MISMATCH",

@@ -54,6 +54,7 @@ impl Parsed {
             allowance.spend(footprint::of_schema(text));
             allowance.check()?;
         }
+
         Ok(match &schema.schema_type {
             SchemaType::Other(_) => {
                 return Err("the type must be AVRO, JSON or PROTOBUF".to_owned());
@@ -170,6 +171,7 @@ impl Parsed {
             }
             _ => vec![OTHER_TYPE.to_owned()],
         };
+
         faults.truncate(FAULTS_MAX);
         if budget.is_spent() {
             faults.push(

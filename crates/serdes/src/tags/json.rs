@@ -33,6 +33,7 @@ pub(super) fn types(text: &str, imports: &[Import]) -> Result<Vec<Type>, String>
             json: serde_json::from_str(text).map_err(|error| error.to_string())?,
         });
     }
+
     let mut walk = Walk {
         documents: &documents,
         met: Vec::new(),
@@ -41,6 +42,7 @@ pub(super) fn types(text: &str, imports: &[Import]) -> Result<Vec<Type>, String>
     for document in &documents {
         walk.id(&document.json, document);
     }
+
     let mut types = Vec::new();
     while let Some(&(schema, document)) = walk.met.get(types.len()) {
         types.push(walk.convert(schema, document));
@@ -68,6 +70,7 @@ impl<'d> Walk<'d> {
             is_bytes,
             ..Type::default()
         };
+
         for (keyword, given) in schema.as_object().into_iter().flatten() {
             let items = given
                 .as_array()

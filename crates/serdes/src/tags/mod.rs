@@ -67,7 +67,7 @@ pub struct Holders {
     pub has_root: bool,
 }
 
-/// A place in a value: the types that it may have there, as far as they have fields.
+/// A position in a value: the types that the value may have there, as far as they have fields.
 #[derive(Clone, Default)]
 pub struct Position(Vec<Id>);
 
@@ -82,6 +82,7 @@ impl FieldTags {
             ),
             Parsed::Protobuf(parsed) => protobuf::types(&parsed)?,
         };
+
         let mut fields = Self {
             types,
             root,
@@ -152,6 +153,7 @@ impl FieldTags {
                 open.extend(&self.types[id].alike);
             }
         }
+
         Position(
             found
                 .into_iter()
@@ -164,11 +166,11 @@ impl FieldTags {
     fn holders(&self, is_chosen: impl Fn(&Type) -> bool) -> Holders {
         let mut containers = vec![Vec::new(); self.types.len()];
         for (id, of) in self.types.iter().enumerate() {
-            of.alike
-                .iter()
-                .chain(&of.values)
-                .for_each(|inner| containers[*inner].push(id));
+            for inner in of.alike.iter().chain(&of.values) {
+                containers[*inner].push(id);
+            }
         }
+
         let mut open: Vec<Id> = (0..self.types.len())
             .filter(|id| is_chosen(&self.types[*id]))
             .collect();
@@ -178,6 +180,7 @@ impl FieldTags {
                 open.extend(&containers[id]);
             }
         }
+
         let fields = self.types.iter().flat_map(|of| &of.fields);
         Holders {
             names: fields
@@ -203,6 +206,7 @@ impl FieldTags {
                 }
             }
         }
+
         // The paths of a JSON Schema lead through the value, so only their last name can be used.
         if !is_placed {
             let last = pattern.rsplit('.').next().unwrap_or(pattern);
@@ -246,6 +250,7 @@ fn listed(attribute: Option<&Value>) -> Tags {
 fn fits(pattern: &str, name: &str) -> bool {
     let name = name.as_bytes();
     let mut signs = pattern.bytes().peekable();
+
     // For each length, whether the pattern so far fits the name's start of that length.
     let mut fitting = vec![false; name.len() + 1];
     fitting[0] = true;

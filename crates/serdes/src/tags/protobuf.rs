@@ -15,6 +15,7 @@ pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
     let file = schema.link()?;
     let tags = schema.tags();
     let messages: Vec<MessageDescriptor> = file.parent_pool().all_messages().collect();
+
     let mut types = vec![
         Type::default(),
         Type {
@@ -27,6 +28,7 @@ pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
         .map(|message| message.full_name().to_owned())
         .zip(types.len()..)
         .collect();
+
     let id_of = |kind: Kind| match kind {
         Kind::Bytes => BYTES,
         Kind::Message(message) => ids[message.full_name()],
@@ -37,6 +39,7 @@ pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
         tags: tags_of(full_name),
         of: id_of(kind),
     };
+
     for message in &messages {
         let name = message.full_name();
         let mut of = Type {

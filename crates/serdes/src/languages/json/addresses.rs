@@ -50,8 +50,11 @@ impl<'a> Addresses<'a> {
 
     fn walk(&mut self, json: &'a Value, base: &Rc<Url>) {
         let own = own_address(json, base).map(Rc::new);
-        own.iter().for_each(|own| self.add(own, json));
+        if let Some(own) = &own {
+            self.add(own, json);
+        }
         let base = own.as_ref().unwrap_or(base);
+
         let anchor = json["$anchor"].as_str().or(json["$dynamicAnchor"].as_str());
         if let Some(address) = anchor.and_then(|anchor| base.join(&format!("#{anchor}")).ok()) {
             self.add(&address, json);
@@ -59,9 +62,18 @@ impl<'a> Addresses<'a> {
         if json["$ref"].is_string() {
             self.bases.insert(json, base.clone());
         }
+
         match json {
-            Value::Object(members) => members.values().for_each(|member| self.walk(member, base)),
-            Value::Array(items) => items.iter().for_each(|item| self.walk(item, base)),
+            Value::Object(members) => {
+                for member in members.values() {
+                    self.walk(member, base);
+                }
+            }
+            Value::Array(items) => {
+                for item in items {
+                    self.walk(item, base);
+                }
+            }
             _ => {}
         }
     }
@@ -78,6 +90,7 @@ impl<'a> Addresses<'a> {
             .map(Url::as_str)
             .chain([written])
             .find_map(|address| self.find(address));
+
         // The drafts' own schemas need no reference; they describe any schema.
         found.or_else(|| {
             (absolute?.host_str() == Some("json-schema.org")).then_some(&Value::Bool(true))

@@ -60,6 +60,7 @@ impl Annotations {
         // The default loader would open the files that a `$ref` names.
         compiler.use_loader(Box::new(SchemeUrlLoader::new()));
         compiler.add_resource(ORIGIN, document.clone()).ok()?;
+
         let base = Url::parse(ORIGIN)
             .ok()?
             .join(document["$id"].as_str().unwrap_or_default())
@@ -69,6 +70,7 @@ impl Annotations {
                 .add_resource(base.join(name).ok()?.as_str(), text.parse().ok()?)
                 .ok()?;
         }
+
         let root = compiler.compile(ORIGIN, &mut schemas).ok()?;
         Some((schemas, root))
     }

@@ -44,15 +44,15 @@ pub(crate) fn compare(
             return vec![format!("Invalid schema of type JSON, details: {error}")];
         }
     };
-    let (faults, assumed, trail) = Default::default();
+
     let mut comparison = Comparison {
         reader,
         writer,
         check,
         budget,
-        faults,
-        assumed,
-        trail,
+        faults: Vec::new(),
+        assumed: HashSet::new(),
+        trail: Vec::new(),
     };
     comparison.pair(ROOT, ROOT, "");
     comparison
@@ -99,6 +99,7 @@ impl Comparison<'_> {
         if self.faults.len() > FAULTS_MAX || self.assumed.contains(&pair) || !self.budget.enter() {
             return true;
         }
+
         let faults = self.faults.len();
         let trail = self.trail.len();
         self.assumed.insert(pair);
@@ -113,11 +114,12 @@ impl Comparison<'_> {
             self.fault("TYPE_CHANGED", path);
         }
         self.budget.leave();
+
         let holds = self.faults.len() == faults;
         if !holds {
-            self.trail
-                .drain(trail..)
-                .for_each(|pair| _ = self.assumed.remove(&pair));
+            for pair in self.trail.drain(trail..) {
+                self.assumed.remove(&pair);
+            }
         }
         holds
     }
@@ -190,6 +192,7 @@ impl Comparison<'_> {
                     path,
                 ),
             (Shape::Not(read), Shape::Not(written)) => {
+                // Under `not` the sides swap: the writer must exclude all that the reader excludes.
                 swap(&mut self.reader, &mut self.writer);
                 let excludes_no_more = self.accepts(*written, *read);
                 swap(&mut self.reader, &mut self.writer);
@@ -256,16 +259,12 @@ impl Comparison<'_> {
                         (true, true) => "REQUIRED_PROPERTY_WITH_DEFAULT",
                         (false, _) => "OPTIONAL_PROPERTY",
                     };
-                    self.added(
-                        *read,
-                        model,
-                        if model == Others::Open {
-                            what
-                        } else {
-                            "PROPERTY"
-                        },
-                        path,
-                    );
+                    let added = if model == Others::Open {
+                        what
+                    } else {
+                        "PROPERTY"
+                    };
+                    self.added(*read, model, added, path);
                     if model != Others::Open && what == "REQUIRED_PROPERTY" {
                         self.fault("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", path);
                     }
@@ -280,6 +279,7 @@ impl Comparison<'_> {
             (Some(_), None) => self.fault("SCHEMA_ADDED", &format!("{path}/items")),
             (None, _) => {}
         }
+
         for index in 0..reader.tuple.len().max(writer.tuple.len()) {
             let path = &format!("{path}/items/{index}");
             match (reader.tuple.get(index), writer.tuple.get(index)) {
@@ -363,6 +363,7 @@ impl Comparison<'_> {
                 &format!("{path}/dependencies/{name}"),
             );
         }
+
         for name in hash_order(reader.dependent_schemas.keys()) {
             let path = &format!("{path}/dependencies/{name}");
             match writer.dependent_schemas.get(name) {
@@ -385,18 +386,24 @@ impl Comparison<'_> {
             ((Any, _), _) | ((One, _) | (_, 1), (_, 1)) | ((_, 1), (All, _))
         );
         if read_by != written_by && !is_wider {
-            return self.fault("COMBINED_TYPE_CHANGED", path);
+            self.fault("COMBINED_TYPE_CHANGED", path);
+            return;
         }
+
         if read.len() > written.len() && read_by == All {
             self.fault("PRODUCT_TYPE_EXTENDED", path);
         } else if read.len() < written.len() && written_by != All {
             self.fault("SUM_TYPE_NARROWED", path);
         }
+
         let mut partners = vec![None; read.len()];
-        let matched = written
-            .iter()
-            .filter(|branch| self.find_partner(**branch, read, &mut partners, &mut HashSet::new()));
-        if matched.count() < read.len().min(written.len()) {
+        let mut matched = 0;
+        for &branch in written {
+            if self.find_partner(branch, read, &mut partners, &mut HashSet::new()) {
+                matched += 1;
+            }
+        }
+        if matched < read.len().min(written.len()) {
             self.fault("COMBINED_TYPE_SUBSCHEMAS_CHANGED", path);
         }
     }
@@ -413,28 +420,36 @@ impl Comparison<'_> {
         if !self.budget.enter() {
             return false;
         }
+
         let (free, taken): (Vec<_>, Vec<_>) =
             (0..read.len()).partition(|index| partners[*index].is_none());
-        let found = free.into_iter().chain(taken).find(|&index| {
-            self.accepts(read[index], written)
+        let mut is_found = false;
+        for index in free.into_iter().chain(taken) {
+            if self.accepts(read[index], written)
                 && tried.insert(index)
                 && partners[index]
                     .is_none_or(|other| self.find_partner(other, read, partners, tried))
-        });
+            {
+                partners[index] = Some(written);
+                is_found = true;
+                break;
+            }
+        }
+
         self.budget.leave();
-        found
-            .inspect(|index| partners[*index] = Some(written))
-            .is_some()
+        is_found
     }
 }
 
 fn distinct(branches: &[Id]) -> Vec<Id> {
     let mut seen = HashSet::new();
-    branches
-        .iter()
-        .copied()
-        .filter(|id| seen.insert(*id))
-        .collect()
+    let mut distinct = Vec::new();
+    for &id in branches {
+        if seen.insert(id) {
+            distinct.push(id);
+        }
+    }
+    distinct
 }
 
 /// Returns the fault, and its keyword, of a constraint that is neither a subschema nor a number.
@@ -470,7 +485,7 @@ fn narrowing(reader: &Shape, writer: &Shape) -> Option<(&'static str, &'static s
 }
 
 impl Graph {
-    /// Follows `$ref`. A circle of them ends on one of its nodes.
+    /// Follows `$ref`. A cycle of them ends on one of its nodes.
     fn target(&self, id: Id) -> &Node {
         let mut node = &self.nodes[id];
         for _ in 0..NESTING_MAX {

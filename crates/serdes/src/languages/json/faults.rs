@@ -23,6 +23,7 @@ pub(super) fn message(name: &str, path: &str, Check { reader, writer, .. }: Chec
     let theirs = format!("the {writer} schema");
     let missing = format!("{at} which is missing in {theirs}");
     let uncovered = "and is not covered by its partially open content model";
+
     let description = match (name, name.rsplit('_').next().unwrap_or(name)) {
         ("SCHEMA_ADDED", _) => String::new(),
         ("PATTERN_CHANGED" | "MULTIPLE_OF_CHANGED" | "DEPENDENCY_ARRAY_CHANGED", _) => {

@@ -66,6 +66,7 @@ pub(super) fn graph(root: &Value, imports: &[Import]) -> Result<Graph, String> {
             .map_err(|error| format!("reference {name}: {error}"))?;
         documents.push((name.as_str(), document));
     }
+
     let is_modern = root["$schema"]
         .as_str()
         .is_some_and(|draft| draft.contains("/draft/20"));
@@ -77,6 +78,7 @@ pub(super) fn graph(root: &Value, imports: &[Import]) -> Result<Graph, String> {
         ids: HashMap::new(),
         queue: Vec::new(),
     };
+
     loader.id(root);
     while let Some((id, json)) = loader.queue.pop() {
         loader.nodes[id] = loader
@@ -126,6 +128,7 @@ impl<'a> Loader<'a> {
             Value::Object(_) => self.parts(json)?,
             _ => return Err("a schema must be an object or a boolean".to_owned()),
         };
+
         let node = if parts.len() > 1 {
             self.combined(Combinator::All, parts)
         } else {
@@ -150,6 +153,7 @@ impl<'a> Loader<'a> {
                 return Ok(parts);
             }
         }
+
         parts.extend(list(json, "enum")?.map(|values| plain(Shape::Enum(values.clone()))));
         for (keyword, combinator) in [
             ("allOf", Combinator::All),
@@ -165,6 +169,7 @@ impl<'a> Loader<'a> {
                 parts.push(plain(Shape::Combined(combinator, ids.collect())));
             }
         }
+
         parts.extend(self.child(json, "not").map(|id| plain(Shape::Not(id))));
         parts.extend(
             json.get("const")
@@ -172,7 +177,9 @@ impl<'a> Loader<'a> {
         );
         parts.extend(self.types(json)?);
         let conditional = ["if", "then", "else"].map(|keyword| self.child(json, keyword));
-        parts.extend((conditional != [None; 3]).then(|| plain(Shape::Conditional(conditional))));
+        if conditional != [None; 3] {
+            parts.push(plain(Shape::Conditional(conditional)));
+        }
         Ok(parts)
     }
 
@@ -182,6 +189,7 @@ impl<'a> Loader<'a> {
             Some(Value::String(name)) => BTreeSet::from([name.clone()]),
             Some(several) => names(several).ok_or("\"type\" must be a name or a list of names")?,
         };
+
         let mut parts = declared
             .iter()
             .map(|name| self.typed(json, name))
@@ -189,6 +197,7 @@ impl<'a> Loader<'a> {
         if json["type"].is_array() {
             parts = vec![self.combined(Combinator::Any, parts)];
         }
+
         for (name, numeric, others) in KEYWORDS {
             let is_implied = numeric
                 .iter()
@@ -204,7 +213,7 @@ impl<'a> Loader<'a> {
         Ok(parts)
     }
 
-    /// Whether a keyword stands in a schema and says something in its draft.
+    /// Whether a schema has a keyword that has an effect in its draft.
     fn has(&self, json: &Value, keyword: &str) -> bool {
         match (keyword, json.get(keyword)) {
             ("unevaluatedProperties" | "unevaluatedItems", found) => {
@@ -244,6 +253,7 @@ impl<'a> Loader<'a> {
             "array" => Shape::Array(self.array(json)),
             _ => return Err(format!("\"{name}\" is not a type")),
         };
+
         let mut bounds = bounds(json, family(name))?;
         if self.is_modern && name == "array" && json.get("contains").is_some() {
             bounds.entry("minContains").or_insert(1.0);
@@ -269,9 +279,11 @@ impl<'a> Loader<'a> {
             dependent_names: BTreeMap::new(),
             dependent_schemas: BTreeMap::new(),
         };
+
         for (text, of) in members(json, "patternProperties")? {
             object.patterns.push((pattern(text)?, self.id(of)));
         }
+
         let keywords: &[&str] = if self.is_modern {
             &["dependentRequired", "dependentSchemas"]
         } else {
@@ -394,8 +406,9 @@ fn members<'a>(
     json: &'a Value,
     keyword: &str,
 ) -> Result<impl Iterator<Item = (&'a String, &'a Value)>, String> {
-    let members = json.get(keyword).map(|it| {
-        it.as_object()
+    let members = json.get(keyword).map(|members| {
+        members
+            .as_object()
             .ok_or_else(|| format!("\"{keyword}\" must be an object"))
     });
     Ok(members.transpose()?.into_iter().flatten())

@@ -25,14 +25,17 @@ impl JsonSchema {
         if let Some(error) = matcher.given_up {
             return Err(error.to_string());
         }
+
         ensure(
             !matcher.budget.is_spent(),
             "the value is too large or nested too deeply",
         )
         .and(result)?;
-        self.annotations.as_ref().map_or(Ok(()), |annotations| {
-            annotations.check(&self.document, value)
-        })
+
+        match &self.annotations {
+            Some(annotations) => annotations.check(&self.document, value),
+            None => Ok(()),
+        }
     }
 }
 
@@ -57,7 +60,10 @@ impl Matcher<'_> {
     }
 
     fn optional(&mut self, id: Option<Id>, value: &Value) -> Result<(), String> {
-        id.map_or(Ok(()), |id| self.any(id, value))
+        match id {
+            Some(id) => self.any(id, value),
+            None => Ok(()),
+        }
     }
 
     fn node(&mut self, node: &Node, value: &Value) -> Result<(), String> {
@@ -149,6 +155,7 @@ impl Matcher<'_> {
         {
             return Err(format!("the property {name} is missing"));
         }
+
         for (name, member) in members {
             self.optional(object.dependent_schemas.get(name).copied(), whole)?;
             let mut listed = object
@@ -165,6 +172,7 @@ impl Matcher<'_> {
 
     fn array(&mut self, node: &Node, array: &Array, items: &[Value]) -> Result<(), String> {
         within_bounds(node, items.len() as f64, &[])?;
+
         let others = if array.tuple.is_empty() {
             Others::Open
         } else {
@@ -175,6 +183,7 @@ impl Matcher<'_> {
             self.member(listed.as_slice(), others, item)
                 .map_err(|error| format!("item {index}: {error}"))?;
         }
+
         if let Some(id) = array.contains {
             let count = items
                 .iter()
@@ -187,6 +196,7 @@ impl Matcher<'_> {
                 "too few or too many items match contains",
             )?;
         }
+
         ensure(
             !array.is_unique || HashSet::<_>::from_iter(items).len() == items.len(),
             "an item occurs twice",
@@ -231,9 +241,9 @@ fn is_same(one: &Value, other: &Value) -> bool {
         }
         (Value::Object(one), Value::Object(other)) => {
             one.len() == other.len()
-                && one
-                    .iter()
-                    .all(|(name, it)| other.get(name).is_some_and(|other| is_same(it, other)))
+                && one.iter().all(|(name, member)| {
+                    other.get(name).is_some_and(|other| is_same(member, other))
+                })
         }
         _ => one == other || ((one.is_f64() || other.is_f64()) && one.as_f64() == other.as_f64()),
     }

@@ -122,8 +122,8 @@ impl JsonSchema {
         let document = digits::parse(text.as_bytes(), LongAs::Rounded)
             .map_err(|error| format!("it is not JSON: {error}"))?;
         let graph = load::graph(&document, imports);
-        let annotations =
-            Annotations::of(text, imports).filter(|_| graph.as_ref().is_ok_and(|it| it.is_modern));
+        let annotations = Annotations::of(text, imports)
+            .filter(|_| graph.as_ref().is_ok_and(|graph| graph.is_modern));
         Ok(Self {
             source: text.to_owned(),
             graph,

@@ -23,14 +23,15 @@ pub(crate) fn compare(
         faults: Vec::new(),
         assumed: HashSet::new(),
     };
-    let place = Place {
+    let location = Location {
         path: "#".to_owned(),
         scopes: [reader.file.scope(), writer.file.scope()],
     };
+
     if reader.file.top.name != writer.file.top.name {
-        comparison.fault(Fault::Package, &place.at(""));
+        comparison.fault(Fault::Package, &location.at(""));
     }
-    comparison.message(&reader.file.top, &writer.file.top, &place);
+    comparison.message(&reader.file.top, &writer.file.top, &location);
     comparison.faults
 }
 
@@ -44,12 +45,14 @@ struct Comparison<'a> {
     assumed: HashSet<[&'a str; 2]>,
 }
 
-struct Place {
+/// The path that a fault's message names, and the scopes in which both sides' type names are looked
+/// up.
+struct Location {
     path: String,
     scopes: [String; 2],
 }
 
-impl Place {
+impl Location {
     fn at(&self, step: &str) -> Self {
         Self {
             path: format!("{}/{step}", self.path),
@@ -66,50 +69,55 @@ enum Kind<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    fn fault(&mut self, fault: Fault, place: &Place) {
-        self.faults.push(fault.message(&place.path, self.check));
+    fn fault(&mut self, fault: Fault, location: &Location) {
+        self.faults.push(fault.message(&location.path, self.check));
     }
 
-    fn message(&mut self, reader: &'a Block, writer: &'a Block, place: &Place) {
+    fn message(&mut self, reader: &'a Block, writer: &'a Block, location: &Location) {
         if self.faults.len() > FAULTS_MAX || !self.budget.enter() {
             return;
         }
+
         let read = by_number(reader);
         let mut written = by_number(writer);
-        self.oneofs(reader, writer, &mut written, place);
+        self.oneofs(reader, writer, &mut written, location);
+
         for number in BTreeSet::from_iter(read.keys().chain(written.keys())) {
-            let place = &place.at(&number.to_string());
+            let location = &location.at(&number.to_string());
             match (read.get(number), written.get(number)) {
-                (Some(read), Some(written)) => self.field([read, written], place),
+                (Some(read), Some(written)) => self.field([read, written], location),
                 (
                     Some(Field {
                         label: Some("required"),
                         ..
                     }),
                     _,
-                ) => self.fault(Fault::RequiredAdded, place),
+                ) => self.fault(Fault::RequiredAdded, location),
                 (
                     _,
                     Some(Field {
                         label: Some("required"),
                         ..
                     }),
-                ) => self.fault(Fault::RequiredRemoved, place),
+                ) => self.fault(Fault::RequiredRemoved, location),
                 _ => {}
             }
         }
+
         for (read, written) in paired(&reader.messages, &writer.messages) {
-            let scopes = place
+            let scopes = location
                 .scopes
                 .each_ref()
                 .map(|scope| format!("{scope}.{}", written.name));
-            let place = &Place {
+            let location = &Location {
                 scopes,
-                ..place.at(&written.name)
+                ..location.at(&written.name)
             };
             match read {
-                Some(read) => self.message(read, written, place),
-                None if written.map_entry().is_none() => self.fault(Fault::MessageRemoved, place),
+                Some(read) => self.message(read, written, location),
+                None if written.map_entry().is_none() => {
+                    self.fault(Fault::MessageRemoved, location)
+                }
                 None => {}
             }
         }
@@ -122,7 +130,7 @@ impl<'a> Comparison<'a> {
         reader: &'a Block,
         writer: &'a Block,
         plain: &mut BTreeMap<i32, &Field>,
-        place: &Place,
+        location: &Location,
     ) {
         let in_oneofs: BTreeMap<_, _> = writer.oneofs.iter().flat_map(by_number).collect();
         for oneof in &reader.oneofs {
@@ -130,55 +138,62 @@ impl<'a> Comparison<'a> {
                 .fields
                 .iter()
                 .any(|field| in_oneofs.contains_key(&field.number));
-            match oneof
-                .fields
-                .iter()
-                .filter_map(|field| plain.remove(&field.number))
-                .count()
-            {
-                1 if has_old_fields => self.fault(Fault::MovedToExisting, &place.at(&oneof.name)),
-                2.. => self.fault(Fault::SeveralMoved, &place.at(&oneof.name)),
+            let mut moved = 0;
+            for field in &oneof.fields {
+                if plain.remove(&field.number).is_some() {
+                    moved += 1;
+                }
+            }
+            match moved {
+                1 if has_old_fields => {
+                    self.fault(Fault::MovedToExisting, &location.at(&oneof.name))
+                }
+                2.. => self.fault(Fault::SeveralMoved, &location.at(&oneof.name)),
                 _ => {}
             }
         }
+
         for (read, oneof) in paired(&reader.oneofs, &writer.oneofs) {
             let Some(read) = read.map(by_number) else {
                 continue;
             };
             for (number, written) in by_number(oneof) {
-                let place = &place.at(&format!("{}/{number}", oneof.name));
+                let location = &location.at(&format!("{}/{number}", oneof.name));
                 match read.get(&number) {
-                    Some(read) => self.field([read, written], place),
-                    None => self.fault(Fault::OneofFieldRemoved, place),
+                    Some(read) => self.field([read, written], location),
+                    None => self.fault(Fault::OneofFieldRemoved, location),
                 }
             }
         }
     }
 
-    fn field(&mut self, fields: [&'a Field; 2], place: &Place) {
+    fn field(&mut self, fields: [&'a Field; 2], location: &Location) {
         let is_relabeled = matches!(fields.map(|field| field.label), [Some(read), Some(written)] if read != written);
         let kinds = [0, 1].map(|side| match &fields[side].key {
             Some(key) => Kind::Map(key, &fields[side].of),
-            None => self.kind(side, &fields[side].of, place),
+            None => self.kind(side, &fields[side].of, location),
         });
         match kinds {
             [Kind::Map(read_key, read), Kind::Map(written_key, written)] => {
                 for (read, written) in [(read_key, written_key), (read, written)] {
                     self.types(
-                        [self.kind(0, read, place), self.kind(1, written, place)],
+                        [
+                            self.kind(0, read, location),
+                            self.kind(1, written, location),
+                        ],
                         false,
-                        place,
+                        location,
                     );
                 }
             }
-            kinds => self.types(kinds, is_relabeled, place),
+            kinds => self.types(kinds, is_relabeled, location),
         }
     }
 
-    fn kind(&self, side: usize, name: &'a str, place: &Place) -> Kind<'a> {
+    fn kind(&self, side: usize, name: &'a str, location: &Location) -> Kind<'a> {
         match (
             scalar_group(name),
-            self.names[side].find(&place.scopes[side], name),
+            self.names[side].find(&location.scopes[side], name),
         ) {
             (Some(group), _) => Kind::Scalar(group),
             (_, None) => Kind::Message(name, None),
@@ -192,7 +207,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn types(&mut self, kinds: [Kind<'a>; 2], is_relabeled: bool, place: &Place) {
+    fn types(&mut self, kinds: [Kind<'a>; 2], is_relabeled: bool, location: &Location) {
         let fault = match kinds {
             [Kind::Scalar(read), Kind::Scalar(written)] if read != written => {
                 Some(Fault::ScalarKind)
@@ -203,14 +218,16 @@ impl<'a> Comparison<'a> {
             [
                 Kind::Message(read, Some(reader)),
                 Kind::Message(written, Some(writer)),
-            ] => (!self.is_same_message([read, written], reader, writer, place))
+            ] => (!self.is_same_message([read, written], reader, writer, location))
                 .then_some(Fault::NamedType),
             [Kind::Message(read, _), Kind::Message(written, _)] => {
                 (read != written).then_some(Fault::NamedType)
             }
             _ => Some(Fault::Kind),
         };
-        fault.into_iter().for_each(|fault| self.fault(fault, place));
+        if let Some(fault) = fault {
+            self.fault(fault, location);
+        }
     }
 
     /// The file's own messages are compared where they are declared, imported ones where they are used.
@@ -219,22 +236,24 @@ impl<'a> Comparison<'a> {
         names: [&'a str; 2],
         reader: &Declared<'a>,
         writer: &Declared<'a>,
-        place: &Place,
+        location: &Location,
     ) -> bool {
         if reader.local_name != writer.local_name {
             return false;
         }
+
         let faults = self.faults.len();
         if (reader.is_imported || writer.is_imported) && self.assumed.insert(names) {
             self.message(
                 reader.block,
                 writer.block,
-                &Place {
-                    path: place.path.clone(),
+                &Location {
+                    path: location.path.clone(),
                     scopes: names.map(str::to_owned),
                 },
             );
         }
+
         if self.faults.len() > faults {
             self.assumed.remove(&names);
         }
@@ -253,7 +272,7 @@ fn by_number(block: &Block) -> BTreeMap<i32, &Field> {
 /// Returns each of the writer's blocks with the reader's of the same name.
 fn paired<'a>(reader: &'a [Block], writer: &'a [Block]) -> Vec<(Option<&'a Block>, &'a Block)> {
     let [read, written] = [reader, writer]
-        .map(|blocks| BTreeMap::from_iter(blocks.iter().map(|it| (it.name.as_str(), it))));
+        .map(|blocks| BTreeMap::from_iter(blocks.iter().map(|block| (block.name.as_str(), block))));
     let names = hash_order(writer.iter().map(|block| &block.name));
     names
         .into_iter()

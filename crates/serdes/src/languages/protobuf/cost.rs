@@ -134,7 +134,11 @@ impl Size {
         self.values += 1;
         match value {
             Constant::Text(text) | Constant::Word(text) => self.text_bytes += text.len(),
-            Constant::List(items) => items.iter().for_each(|item| self.add(item)),
+            Constant::List(items) => {
+                for item in items {
+                    self.add(item);
+                }
+            }
             Constant::Message(members) => {
                 for (name, member) in members {
                     self.text_bytes += name.len();

@@ -36,6 +36,7 @@ pub fn decode_message(
     let walked = walk.message(Some(&of), &mut &*bytes, 0);
     walk.allowance.check()?;
     walked.ok_or("it is no Protobuf message, or is nested too deeply")?;
+
     // One part could name the type of an `Any` and another hold its message, which the walk would miss.
     if walk.has_any && walk.has_merge {
         return Err(
@@ -73,7 +74,10 @@ impl Walk {
         rest: &mut &[u8],
         depth: usize,
     ) -> Option<()> {
-        (depth <= NESTING_MAX).then_some(())?;
+        if depth > NESTING_MAX {
+            return None;
+        }
+
         self.allowance.spend(MESSAGE_BYTES)?;
         for field in of
             .iter()
@@ -85,6 +89,7 @@ impl Walk {
                 self.allowance.spend(symbols.default_value().name().len())?;
             }
         }
+
         // The last texts of the fields 1 and 2, which in an `Any` are a type's URL and its message.
         let mut texts: [&[u8]; 2] = [&[], &[]];
         let mut singles = BTreeSet::new();
@@ -95,12 +100,16 @@ impl Walk {
             if wire_type == GROUP_END {
                 break;
             }
+
             let (kind, name_bytes, is_repeated) = of
                 .and_then(|of| field(of, number))
                 .unwrap_or((None, 0, true));
             self.allowance.spend(VALUE_BYTES + name_bytes)?;
             let is_single_message = !is_repeated && matches!(kind, Some(Kind::Message(_)));
-            self.has_merge |= is_single_message && !singles.insert(number);
+            if is_single_message && !singles.insert(number) {
+                self.has_merge = true;
+            }
+
             match wire_type {
                 GROUP_START => {
                     self.message(kind.as_ref().and_then(Kind::as_message), rest, depth + 1)?
@@ -116,6 +125,7 @@ impl Walk {
                 _ => self.scalar(kind.as_ref(), wire_type, rest)?,
             }
         }
+
         let any = of.filter(|of| of.full_name() == "google.protobuf.Any");
         self.has_any |= any.is_some();
         match any.and_then(|of| packed_type(of, texts[0])) {
@@ -132,6 +142,7 @@ impl Walk {
             Some(Kind::Float | Kind::Fixed32 | Kind::Sfixed32) => FIXED_32,
             Some(_) => VARINT,
         };
+
         while !content.is_empty() {
             self.allowance.spend(VALUE_BYTES)?;
             self.scalar(kind, wire_type, &mut content)?;
@@ -158,16 +169,21 @@ impl Walk {
 
 /// Returns the type of a field or an extension, the length of its name, and whether it is repeated.
 fn field(of: &MessageDescriptor, number: u32) -> Option<(Option<Kind>, usize, bool)> {
-    let declared = of.get_field(number).map(|it| {
+    let declared = of.get_field(number).map(|field| {
         (
-            Some(it.kind()),
-            it.name().len(),
-            it.is_list() || it.is_map(),
+            Some(field.kind()),
+            field.name().len(),
+            field.is_list() || field.is_map(),
         )
     });
     declared.or_else(|| {
-        of.get_extension(number)
-            .map(|it| (Some(it.kind()), it.full_name().len(), it.is_list()))
+        of.get_extension(number).map(|extension| {
+            (
+                Some(extension.kind()),
+                extension.full_name().len(),
+                extension.is_list(),
+            )
+        })
     })
 }
 

@@ -65,11 +65,10 @@ pub(super) fn file(descriptor: &DynamicMessage) -> Option<File> {
         .collect();
     for (index, name) in (0..).zip(each(json, "dependency")) {
         if public.contains(&index) {
-            &mut file.public_imports
+            file.public_imports.push(text(name));
         } else {
-            &mut file.imports
+            file.imports.push(text(name));
         }
-        .push(text(name));
     }
     Some(file)
 }
@@ -83,6 +82,7 @@ fn block(json: &Value, is_proto3: bool) -> Block {
         ranges: vec![Range::Name(text(name))],
         options: Vec::new(),
     });
+
     let mut block = Block {
         reserved: numbers("reserved_range").chain(names).collect(),
         options: options(json),
@@ -96,6 +96,7 @@ fn block(json: &Value, is_proto3: bool) -> Block {
         methods: each(json, "method").map(method).collect(),
         ..Block::named(&text(&json["name"]))
     };
+
     for given in ["field", "value", "extension"]
         .into_iter()
         .flat_map(|name| each(json, name))
@@ -148,15 +149,15 @@ fn field(json: &Value, is_proto3: bool) -> Field {
     } else {
         Constant::Word
     };
+
     let mut options = options(json);
-    options.extend(
-        json.get("default_value")
-            .map(|value| Setting::new("default", default(text(value)))),
-    );
-    options.extend(
-        json.get("json_name")
-            .map(|name| Setting::new("json_name", constant(name))),
-    );
+    if let Some(value) = json.get("default_value") {
+        options.push(Setting::new("default", default(text(value))));
+    }
+    if let Some(name) = json.get("json_name") {
+        options.push(Setting::new("json_name", constant(name)));
+    }
+
     Field {
         label,
         key: None,
@@ -209,6 +210,7 @@ fn options(json: &Value) -> Vec<Setting> {
             });
         }
     }
+
     options.sort_by_key(|option| {
         FIRST_OPTIONS
             .iter()
@@ -221,8 +223,8 @@ fn options(json: &Value) -> Vec<Setting> {
 fn with_enum_members(mut option: Constant) -> Constant {
     if let Constant::Message(members) = &mut option {
         for (name, member) in members {
-            if let (Constant::Text(word), false) =
-                (&*member, matches!(&**name, "value" | "deprecation_warning"))
+            if let Constant::Text(word) = &*member
+                && !matches!(&**name, "value" | "deprecation_warning")
             {
                 *member = Constant::Word(word.clone());
             }

@@ -17,7 +17,10 @@ pub(super) fn without_stray_groups(of: &MessageDescriptor, mut bytes: &[u8]) -> 
 
 /// Reads to the end of the bytes or of the group.
 fn rewrite(of: &MessageDescriptor, rest: &mut &[u8], depth: usize) -> Option<Vec<u8>> {
-    (depth <= NESTING_MAX).then_some(())?;
+    if depth > NESTING_MAX {
+        return None;
+    }
+
     let mut out = Vec::new();
     while !rest.is_empty() {
         let start = *rest;
@@ -39,6 +42,7 @@ fn rewrite(of: &MessageDescriptor, rest: &mut &[u8], depth: usize) -> Option<Vec
                 continue;
             }
         };
+
         if field.is_some_and(|field| field.is_group()) {
             encode_key(number, WireType::StartGroup, &mut out);
             out.extend(content);

@@ -196,15 +196,12 @@ impl Block {
 
     fn check_names(&self) -> Result<(), String> {
         let mut seen = HashSet::new();
-        match self
-            .messages
-            .iter()
-            .chain(&self.enums)
-            .find(|nested| !seen.insert(&nested.name))
-        {
-            Some(again) => Err(format!("the type {} is defined twice", again.name)),
-            None => self.messages.iter().try_for_each(Self::check_names),
+        for nested in self.messages.iter().chain(&self.enums) {
+            if !seen.insert(&nested.name) {
+                return Err(format!("the type {} is defined twice", nested.name));
+            }
         }
+        self.messages.iter().try_for_each(Self::check_names)
     }
 
     /// Returns the types of key and value, if this is the message that `protoc` makes for a map.

@@ -35,13 +35,14 @@ impl<'a> Names<'a> {
             self.extensions
                 .insert(format!("{package}{scope}.{}", field.name), field);
         }
+
         let messages = outer
             .messages
             .iter()
             .chain(outer.groups.iter().map(|(_, group)| group));
         for (block, is_enum) in messages
-            .map(|it| (it, false))
-            .chain(outer.enums.iter().map(|it| (it, true)))
+            .map(|message| (message, false))
+            .chain(outer.enums.iter().map(|enumeration| (enumeration, true)))
         {
             let local_name = format!("{scope}.{}", block.name);
             self.add(block, package, &local_name, is_imported);

@@ -33,6 +33,7 @@ impl Names<'_> {
             .messages
             .retain(|message| message.map_entry().is_none());
         self.merge_extends(&mut block.extends, scope)?;
+
         for nested in block
             .messages
             .iter_mut()
@@ -51,10 +52,10 @@ impl Names<'_> {
         {
             self.normalize(nested, scope)?;
         }
-        block
-            .fields
-            .iter_mut()
-            .try_for_each(|field| self.normalize_field(field, scope))?;
+
+        for field in &mut block.fields {
+            self.normalize_field(field, scope)?;
+        }
         for (_, of) in block
             .methods
             .iter_mut()
@@ -62,16 +63,18 @@ impl Names<'_> {
         {
             *of = self.full_name(scope, of)?;
         }
-        option_lists(block).for_each(|options| *options = self.normalized_options(options, scope));
+        for options in option_lists(block) {
+            *options = self.normalized_options(options, scope);
+        }
+
         block
             .fields
             .sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
         block.oneofs.retain(|oneof| !oneof.fields.is_empty());
         block.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
         block.groups.sort_by_key(|(field, _)| field.number);
-        [&mut block.reserved, &mut block.extensions]
-            .into_iter()
-            .for_each(one_range_each);
+        one_range_each(&mut block.reserved);
+        one_range_each(&mut block.extensions);
         Ok(())
     }
 
@@ -91,7 +94,8 @@ impl Names<'_> {
             .find(scope, &field.of)
             .and_then(|(_, found)| found.block.map_entry())
         {
-            (field.key, field.of) = (Some(key.to_owned()), value.to_owned());
+            field.key = Some(key.to_owned());
+            field.of = value.to_owned();
         }
         if !field.of.is_empty() && scalar_group(&field.of).is_none() {
             field.of = self.full_name(scope, &field.of)?;
@@ -112,9 +116,8 @@ impl Names<'_> {
         let mut options: Vec<Setting> = Vec::new();
         for mut option in given.iter().cloned() {
             let is_joinable = option.is_custom && !option.path.contains('(');
-            if let Some((full, field)) = self
-                .find_extension(scope, &option.name)
-                .filter(|_| is_joinable)
+            if let Some((full, field)) = self.find_extension(scope, &option.name)
+                && is_joinable
             {
                 option.name = full[1..].to_owned();
                 for part in take(&mut option.path)
@@ -123,6 +126,7 @@ impl Names<'_> {
                 {
                     option.value = Constant::Message(vec![(part.to_owned(), option.value)]);
                 }
+
                 let earlier = options
                     .iter_mut()
                     .find(|earlier| earlier.is_custom && earlier.name == option.name);
@@ -133,9 +137,10 @@ impl Names<'_> {
             }
             options.push(option);
         }
-        options
-            .iter_mut()
-            .for_each(|option| normalize_constant(&mut option.value));
+
+        for option in &mut options {
+            normalize_constant(&mut option.value);
+        }
         options.sort_by(|a, b| a.name.cmp(&b.name));
         options
     }
@@ -195,16 +200,18 @@ fn normalize_constant(value: &mut Constant) {
             _ => {}
         },
         Constant::List(items) => {
-            items.iter_mut().for_each(normalize_constant);
+            for item in items.iter_mut() {
+                normalize_constant(item);
+            }
             if items.len() == 1 {
                 *value = items.remove(0);
             }
         }
         Constant::Message(members) => {
             members.retain(|(_, member)| !member.items().is_empty());
-            members
-                .iter_mut()
-                .for_each(|(_, member)| normalize_constant(member));
+            for (_, member) in members.iter_mut() {
+                normalize_constant(member);
+            }
             members.sort_by(|a, b| a.0.cmp(&b.0));
         }
     }
@@ -216,11 +223,14 @@ fn drop_extensions(block: &mut Block) {
     for options in option_lists(block) {
         options.retain(|option| !option.is_custom || option.name.starts_with("confluent."));
     }
+
     let nested = [
         &mut block.messages,
         &mut block.enums,
         &mut block.oneofs,
         &mut block.services,
     ];
-    nested.into_iter().flatten().for_each(drop_extensions);
+    for nested in nested.into_iter().flatten() {
+        drop_extensions(nested);
+    }
 }

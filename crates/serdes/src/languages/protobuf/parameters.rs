@@ -50,6 +50,7 @@ fn collect_tags(block: &Block, scope: &str, found: &mut HashMap<String, BTreeSet
             tags(&field.options, "confluent.field_meta"),
         );
     }
+
     for nested in block
         .messages
         .iter()
@@ -85,6 +86,7 @@ fn tags(options: &[Setting], name: &str) -> BTreeSet<String> {
             _ => {}
         }
     }
+
     let text = |tag: &Constant| {
         if let Constant::Text(text) = tag {
             Some(text.clone())
@@ -119,7 +121,7 @@ fn parameters(field: &Field) -> impl Iterator<Item = (&String, &String)> {
     let options = field
         .options
         .iter()
-        .filter(|it| it.name.trim_start_matches('.') == "confluent.field_meta");
+        .filter(|option| option.name.trim_start_matches('.') == "confluent.field_meta");
     let lists = options.filter_map(|option| match option.path.as_str() {
         ".params" => Some(&option.value),
         _ => member(&option.value, "params"),

@@ -27,6 +27,7 @@ pub(super) fn file(text: &str) -> Result<File> {
         input,
         is_proto3: file.is_proto3(),
     };
+
     while parser.input.peek().is_some() {
         let input = &mut parser.input;
         if file.top.name.is_empty() && input.eat_word("package") {
@@ -55,6 +56,7 @@ fn syntax(input: &mut Scanner<'_>) -> Result<Option<String>> {
     if !input.eat_word("syntax") {
         return Ok(None);
     }
+
     input.expect('=')?;
     let syntax = input.string()?;
     if syntax != "proto2" && syntax != "proto3" {
@@ -87,6 +89,7 @@ impl Parser<'_> {
         if self.input.eat(';') {
             return Ok(());
         }
+
         let start = self.input;
         let (list, kind) = match (self.input.word()?, within) {
             ("message", In::File | In::Message) => (&mut block.messages, In::Message),
@@ -94,12 +97,17 @@ impl Parser<'_> {
             ("extend", In::File | In::Message) => (&mut block.extends, In::Extend),
             ("service", In::File) => (&mut block.services, In::Service),
             ("oneof", In::Message) => (&mut block.oneofs, In::Oneof),
-            ("rpc", In::Service) => return self.method().map(|method| block.methods.push(method)),
+            ("rpc", In::Service) => {
+                block.methods.push(self.method()?);
+                return Ok(());
+            }
             ("reserved", In::Message | In::Enum) => {
-                return self.ranges().map(|it| block.reserved.push(it));
+                block.reserved.push(self.ranges()?);
+                return Ok(());
             }
             ("extensions", In::Message) => {
-                return self.ranges().map(|it| block.extensions.push(it));
+                block.extensions.push(self.ranges()?);
+                return Ok(());
             }
             ("option", _) => {
                 block.options.push(self.option()?);
@@ -113,7 +121,8 @@ impl Parser<'_> {
                 return self.field(within, block);
             }
         };
-        self.block(kind).map(|nested| list.push(nested))
+        list.push(self.block(kind)?);
+        Ok(())
     }
 
     fn field(&mut self, within: In, block: &mut Block) -> Result<()> {
@@ -126,16 +135,18 @@ impl Parser<'_> {
         self.input.expect('=')?;
         field.number = self.input.number()?;
         field.options = self.bracketed_options()?;
+
         // These two are no options in a descriptor, and are printed last.
         field.options.sort_by_key(|option| {
             ["default", "json_name"]
                 .iter()
                 .position(|name| *name == option.name)
         });
+
         if field.of == "group" && self.input.peek() == Some('{') {
-            return self
-                .body(In::Message, &field.name)
-                .map(|body| block.groups.push((field, body)));
+            let body = self.body(In::Message, &field.name)?;
+            block.groups.push((field, body));
+            return Ok(());
         }
         block.fields.push(field);
         self.input.end_field()
@@ -151,12 +162,14 @@ impl Parser<'_> {
             of: input.word()?.to_owned(),
             ..Field::default()
         };
+
         if field.of == "map" && input.eat('<') {
             field.key = Some(input.word()?.to_owned());
             input.expect(',')?;
             field.of = input.word()?.to_owned();
             input.expect('>')?;
         }
+
         match (label, field.key.is_some() || within == In::Oneof) {
             (Some(_), true) => input.fail("a map or a field of a oneof has no label"),
             (Some("required"), _) if self.is_proto3 => input.fail("proto3 has no required fields"),
@@ -182,14 +195,14 @@ impl Parser<'_> {
             return input.string().map(Range::Name);
         }
         let first = input.number()?;
-        let last = input.eat_word("to").then(|| {
-            if input.eat_word("max") {
-                Ok(NUMBER_MAX)
-            } else {
-                input.number()
-            }
-        });
-        Ok(Range::Numbers(first, last.transpose()?))
+        let last = if !input.eat_word("to") {
+            None
+        } else if input.eat_word("max") {
+            Some(NUMBER_MAX)
+        } else {
+            Some(input.number()?)
+        };
+        Ok(Range::Numbers(first, last))
     }
 
     fn method(&mut self) -> Result<Method> {
@@ -247,6 +260,7 @@ impl Parser<'_> {
         if is_custom {
             input.expect(')')?;
         }
+
         let mut path = String::new();
         while input.peek() == Some('.') {
             path += input.word()?;

@@ -15,6 +15,7 @@ impl Display for File {
         if !top.name.is_empty() {
             writeln!(f, "package {};", top.name)?;
         }
+
         let imports = each(&self.imports, |name| format!("import {};\n", quoted(name)))
             + &each(&self.public_imports, |name| {
                 format!("import public {};\n", quoted(name))
@@ -26,10 +27,12 @@ impl Display for File {
             blocks("extend", &top.extends),
             blocks("service", &top.services),
         ];
-        sections
-            .iter()
-            .filter(|section| !section.is_empty())
-            .try_for_each(|section| write!(f, "\n{section}"))
+        for section in sections {
+            if !section.is_empty() {
+                write!(f, "\n{section}")?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -64,10 +67,11 @@ fn body(block: &Block, gap: &str) -> String {
         types(block),
         each(&block.methods, method),
     ];
+
     let sections: Vec<_> = sections
         .iter()
         .filter(|section| !section.is_empty())
-        .map(|it| indented(it))
+        .map(|section| indented(section))
         .collect();
     if sections.is_empty() {
         "{}".to_owned()

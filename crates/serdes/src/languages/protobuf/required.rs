@@ -12,6 +12,7 @@ pub(crate) fn check_required(message: &DynamicMessage) -> Result<(), String> {
             ));
         }
     }
+
     message.fields().try_for_each(|(_, value)| {
         let items = value
             .as_list()

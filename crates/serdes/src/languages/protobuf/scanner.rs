@@ -166,6 +166,7 @@ impl<'a> Scanner<'a> {
             self.rest = &digits[count..];
             return Ok(byte.into());
         }
+
         let letter = self.character()?;
         Ok(ESCAPES
             .iter()

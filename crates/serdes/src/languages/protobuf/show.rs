@@ -45,6 +45,7 @@ fn any(message: &DynamicMessage) -> Option<Value> {
     let bytes = message.get_field_by_number(2)?;
     let url = url.as_str()?;
     let bytes = bytes.as_bytes()?;
+
     let packed = packed_type(&message.descriptor(), url.as_bytes())
         .and_then(|of| regrouped_message(of, bytes).ok());
     Some(
@@ -70,11 +71,12 @@ fn fields(message: &DynamicMessage) -> Map<String, Value> {
             value(&field.kind(), &message.get_field(&field)),
         )
     });
-    own.chain(
-        message
-            .extensions()
-            .map(|(it, given)| (format!("[{}]", it.full_name()), value(&it.kind(), given))),
-    )
+    own.chain(message.extensions().map(|(extension, given)| {
+        (
+            format!("[{}]", extension.full_name()),
+            value(&extension.kind(), given),
+        )
+    }))
     .collect()
 }
 
@@ -92,8 +94,8 @@ fn value(kind: &Kind, given: &Proto) -> Value {
         Proto::EnumNumber(number) => match kind.as_enum() {
             Some(symbols) if symbols.full_name() == "google.protobuf.NullValue" => Value::Null,
             symbols => symbols
-                .and_then(|it| it.get_value(*number))
-                .map_or((*number).into(), |it| it.name().into()),
+                .and_then(|symbols| symbols.get_value(*number))
+                .map_or((*number).into(), |symbol| symbol.name().into()),
         },
         Proto::Message(message) => to_json(message),
         Proto::List(items) => items.iter().map(|item| value(kind, item)).collect(),

@@ -42,6 +42,7 @@ impl Protobuf {
             .imported
             .iter()
             .map(|(name, file)| (name.as_str(), &**file));
+
         let mut files = Vec::new();
         for (name, file) in imported.chain([(FILE_NAME, &self.file)]) {
             let mut file = file.clone();
@@ -57,6 +58,7 @@ impl Protobuf {
                     .map_err(|error| error.to_string())?,
             );
         }
+
         pool.add_file_descriptor_protos(files)
             .map_err(|error| error.to_string())?;
         Ok(pool
@@ -68,9 +70,10 @@ impl Protobuf {
 /// Drops the options that values do not depend on, so that an odd one cannot make a schema unusable. Defaults
 /// get the spelling of descriptors.
 fn keep_encoding_options(block: &mut Block) {
-    option_lists(block).for_each(|options| {
-        options.retain(|it| !it.is_custom && ENCODING_OPTIONS.contains(&&*it.name))
-    });
+    for options in option_lists(block) {
+        options.retain(|option| !option.is_custom && ENCODING_OPTIONS.contains(&&*option.name));
+    }
+
     for field in &mut block.fields {
         for default in field
             .options
@@ -82,12 +85,13 @@ fn keep_encoding_options(block: &mut Block) {
                 Constant::Word(word) => {
                     *word = octal(word)
                         .or(integer(word))
-                        .map_or(word.clone(), |it| it.to_string())
+                        .map_or(word.clone(), |number| number.to_string())
                 }
                 _ => {}
             }
         }
     }
+
     let nested = [
         &mut block.messages,
         &mut block.enums,
@@ -95,11 +99,10 @@ fn keep_encoding_options(block: &mut Block) {
         &mut block.extends,
         &mut block.services,
     ];
-    nested
-        .into_iter()
-        .flatten()
-        .chain(block.groups.iter_mut().map(|(_, group)| group))
-        .for_each(keep_encoding_options);
+    let groups = block.groups.iter_mut().map(|(_, group)| group);
+    for nested in nested.into_iter().flatten().chain(groups) {
+        keep_encoding_options(nested);
+    }
 }
 
 /// The scanner makes one character of each escaped byte.
@@ -122,14 +125,15 @@ impl Names<'_> {
             name: file.scope(),
             is_proto3: file.is_proto3(),
         };
+
         let mut json = scope.block(&file.top, "message_type");
         json["name"] = name.into();
         if !file.top.name.is_empty() {
             json["package"] = file.top.name.as_str().into();
         }
-        file.syntax
-            .iter()
-            .for_each(|syntax| json["syntax"] = syntax.as_str().into());
+        if let Some(syntax) = &file.syntax {
+            json["syntax"] = syntax.as_str().into();
+        }
         json["dependency"] = file
             .imports
             .iter()
@@ -139,6 +143,7 @@ impl Names<'_> {
         json["public_dependency"] = (file.imports.len()..)
             .take(file.public_imports.len())
             .collect();
+
         let form = DeserializeOptions::new().deny_unknown_fields(false);
         DynamicMessage::deserialize_with_options(as_type, &json, &form)
             .map_err(|error| format!("an option: {error}"))
@@ -175,6 +180,7 @@ impl Scope<'_> {
             .iter()
             .map(|method| self.method(method))
             .collect();
+
         for extend in &block.extends {
             for field in &extend.fields {
                 push(&mut json["extension"], self.field(field))["extendee"] =
@@ -190,13 +196,16 @@ impl Scope<'_> {
             ..*self
         };
         let mut json = scope.block(message, "nested_type");
+
         for oneof in &message.oneofs {
             let index = add_oneof(&mut json, &oneof.name);
             for mut field in scope.fields(oneof, &mut json) {
-                (field["label"], field["oneof_index"]) = ("LABEL_OPTIONAL".into(), index.clone());
+                field["label"] = "LABEL_OPTIONAL".into();
+                field["oneof_index"] = index.clone();
                 push(&mut json["field"], field);
             }
         }
+
         for mut field in scope.fields(message, &mut json) {
             if self.is_proto3 && field["label"] == "LABEL_OPTIONAL" {
                 field["oneof_index"] = add_oneof(
@@ -207,6 +216,7 @@ impl Scope<'_> {
             }
             push(&mut json["field"], field);
         }
+
         add_ranges(&mut json, message, 1);
         json
     }
@@ -226,6 +236,7 @@ impl Scope<'_> {
                 ..field.clone()
             }));
         }
+
         for (field, group) in &block.groups {
             push(&mut message["nested_type"], self.message(group));
             let mut json = self.field(&Field {
@@ -245,12 +256,13 @@ impl Scope<'_> {
         };
         let (attributes, options): (Vec<_>, Vec<_>) =
             field.options.iter().cloned().partition(is_attribute);
+
         let mut json = self.named(&field.name, &options);
         json["number"] = field.number.into();
-        field
-            .label
-            .iter()
-            .for_each(|label| json["label"] = format!("LABEL_{}", label.to_uppercase()).into());
+        if let Some(label) = field.label {
+            json["label"] = format!("LABEL_{}", label.to_uppercase()).into();
+        }
+
         if scalar_group(&field.of).is_some() {
             json["type"] = format!("TYPE_{}", field.of.to_uppercase()).into();
         } else if !field.of.is_empty() {
@@ -261,6 +273,7 @@ impl Scope<'_> {
             json["type"] = if is_enum { "TYPE_ENUM" } else { "TYPE_MESSAGE" }.into();
             json["type_name"] = field.of.as_str().into();
         }
+
         for Setting { name, value, .. } in attributes {
             if let Constant::Text(text) | Constant::Word(text) = value {
                 json[name.replace("default", "default_value")] = text.into();
@@ -317,6 +330,7 @@ fn entry_of_map(map: &Field) -> Option<Block> {
         field("key", 1, map.key.as_ref()?),
         field("value", 2, &map.of),
     ];
+
     let words = map
         .name
         .split('_')

@@ -15,8 +15,11 @@ static FILES: LazyLock<HashMap<String, Arc<File>>> = LazyLock::new(|| {
         .filter(|file| file.name().starts_with("google/protobuf/"))
     {
         let file = from_descriptor::file(&known.file_descriptor_proto().transcode_to_dynamic());
-        files.extend(file.map(|file| (known.name().to_owned(), Arc::new(file))));
+        if let Some(file) = file {
+            files.insert(known.name().to_owned(), Arc::new(file));
+        }
     }
+
     for (name, body) in include_str!("well_known.txt")
         .split("\n# ")
         .skip(1)
