@@ -133,7 +133,11 @@ pub(crate) const S3_SINK: &[NameRule] = &[
         Misleads,
         "it needs Confluent's AwsAssumeRoleCredentialsProvider as s3.credentials.provider.class",
     )
-    .unless(|_, settings| settings.get("s3.credentials.provider.class").is_some_and(|it| it.trim() == ASSUME_ROLE)),
+    .unless(|_, settings| {
+        settings
+            .get("s3.credentials.provider.class")
+            .is_some_and(|class| class.trim() == ASSUME_ROLE)
+    }),
     NameRule::ignored(
         &["s3.credentials.provider.*"],
         Misleads,

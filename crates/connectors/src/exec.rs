@@ -59,6 +59,7 @@ impl Reader for ExecSource {
         if offset_field.is_some() && format != TextFormat::Json {
             return Err(Error::config("offset.field needs format=json"));
         }
+
         Ok(Self {
             command,
             format,
@@ -79,6 +80,7 @@ impl Reader for ExecSource {
             .get("cursor")
             .map(json::to_unquoted)
             .unwrap_or_default();
+
         loop {
             let mut program = Program::start(
                 shell(&self.command)
@@ -91,6 +93,7 @@ impl Reader for ExecSource {
                 Ok(program.wait().await)
             })?;
             ended?;
+
             let Some(interval) = self.interval else {
                 return Ok(());
             };
@@ -116,9 +119,12 @@ impl ExecSource {
                 }
                 _ => {}
             }
+
             let parsed = self
                 .record(without_line_end(&line))
                 .map(|record| batch.extend(record));
+            // A batch ends when no whole line is waiting. It also ends at a bad line, so that the
+            // lines before it are sent.
             if parsed.is_err() || !output.buffer().contains(&b'\n') {
                 outbox.send(std::mem::take(&mut batch)).await?;
             }
@@ -134,6 +140,7 @@ impl ExecSource {
         let Some(field) = &self.offset_field else {
             return Ok(Some(record));
         };
+
         let cursor = record
             .value
             .value
@@ -210,6 +217,7 @@ impl Program {
         while errors.read_buf(&mut tail).await? > 0 {
             tail.drain(..tail.len().saturating_sub(QUOTE_BYTES));
         }
+
         let status = self.0.wait().await?;
         let message = format!(
             "the command ended with {status}: {}",

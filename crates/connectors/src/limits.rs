@@ -18,7 +18,8 @@ pub(crate) const QUOTE_BYTES: usize = 1000;
 pub(crate) const CONFLICT_TRIES: usize = 10;
 /// The records that the Elasticsearch sink has not written, and remembers until they prove to be repeats.
 pub(crate) const CONFLICTS_MAX: usize = 100_000;
-/// The time between two looks for rows that polling passes over: so many poll intervals, and at most so long.
+/// The time between two probes for rows that polling passes over, in poll intervals, and its upper
+/// limit.
 pub(crate) const POLLS_PER_PROBE: u32 = 12;
 pub(crate) const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The items of one cursor that the HTTP source remembers.

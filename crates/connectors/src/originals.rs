@@ -34,7 +34,10 @@ const JDBC_PARAMETERS: NameRule = NameRule::ignored(
     "its parameters of JDBC for the schema or for TLS are read only under the class names of Confluent's connectors",
 )
 .unless(|url, _| {
-    let is_of_jdbc = |it: &str| it.starts_with("currentschema=") || ["ssl=true", "usessl=true", "requiressl=true"].contains(&it);
+    let is_of_jdbc = |parameter: &str| {
+        parameter.starts_with("currentschema=")
+            || ["ssl=true", "usessl=true", "requiressl=true"].contains(&parameter)
+    };
     !url.to_ascii_lowercase().split(['?', '&']).skip(1).any(is_of_jdbc)
 });
 
@@ -51,7 +54,7 @@ pub(crate) const SQL_SOURCE: &[NameRule] = &[
         value == "0"
             || settings
                 .get("mode")
-                .is_none_or(|it| it.trim() != "incrementing")
+                .is_none_or(|mode| mode.trim() != "incrementing")
     }),
     NameRule::ignored(
         &["table.blacklist", "table.exclude.list"],

@@ -5,7 +5,7 @@ use klamm_connect_api::data::{DATE, DAY_MS, DECIMAL, Map, Schema, TIME, TIMESTAM
 use crate::change::Typed;
 use crate::types::Kind;
 
-/// The points in which those sinks differ.
+/// The options in which those sinks differ.
 #[derive(Clone, Copy)]
 pub(crate) struct Plain {
     /// Otherwise a decimal is its unscaled bytes.

@@ -24,7 +24,7 @@ use crate::limits::{CONFLICT_TRIES, CONNECT_TIMEOUT};
 use crate::logical;
 use crate::names::expand;
 
-/// The codes of errors that no repeat mends: a wrong login, a missing right, and a Redis Cluster.
+/// The codes of errors that no retry fixes: a wrong login, a missing right, and a Redis Cluster.
 const FINAL_CODES: [&str; 6] = ["NOAUTH", "WRONGPASS", "NOPERM", "MOVED", "ASK", "CROSSSLOT"];
 
 pub(crate) struct RedisSink {
@@ -82,6 +82,7 @@ impl Writer for RedisSink {
         let ConnectionAddr::Tcp(host, port) = info.addr().clone() else {
             return Err(Error::config("connection.url must name a host"));
         };
+
         let is_stream = config.get::<String>("redis.type")? == "stream";
         let default_key = if is_stream {
             "${topic}"
@@ -120,9 +121,12 @@ impl Writer for RedisSink {
         let mut kept_keys = Vec::new();
         for record in records {
             let key = self.key(record)?;
-            keys.extend((!self.is_stream).then(|| key.clone()));
+            if !self.is_stream {
+                keys.insert(key.clone());
+            }
             kept_keys.extend(self.add(key, record, &mut commands)?);
         }
+
         if self.checks_types && !kept_keys.is_empty() {
             self.check_types(&kept_keys).await?;
         }
@@ -146,6 +150,7 @@ impl RedisSink {
                     .await?;
             }
             self.context.confirm_assignment().await?;
+            // Redis answers with nil if a watched key has changed.
             if self.execute::<redis::Value>(commands).await? != redis::Value::Nil {
                 return Ok(());
             }
@@ -167,7 +172,8 @@ impl RedisSink {
         Ok(key)
     }
 
-    /// Returns the key if the commands add to its value instead of replacing it.
+    /// Adds the commands of a record. Returns the key if they add to its value instead of replacing
+    /// it.
     fn add(
         &self,
         key: String,
@@ -189,6 +195,7 @@ impl RedisSink {
             Change::Delete => Vec::new(),
             Change::Truncate => return Err(unsupported_truncate()),
         };
+
         let kept_key = (self.is_stream && !fields.is_empty()).then(|| key.clone());
         match (self.is_stream, fields.is_empty()) {
             (false, true) => commands.cmd("DEL").arg(key),
@@ -216,6 +223,7 @@ impl RedisSink {
             questions.cmd("TYPE").arg(key);
         }
         let types: Vec<String> = self.execute(&questions).await?;
+
         match keys
             .iter()
             .zip(types)
@@ -228,7 +236,7 @@ impl RedisSink {
         }
     }
 
-    /// The connection is kept only after a success.
+    /// Runs commands. The connection is kept only after a success.
     async fn execute<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T, Error> {
         let failed = format!(
             "could not write to Redis at {}:{}",
@@ -241,6 +249,7 @@ impl RedisSink {
                 .retriable(&failed)?
                 .retriable(&failed)?,
         };
+
         let answer = match commands.query_async(&mut connection).await {
             Err(error) if has_code(&error, &["WRONGTYPE"]) => {
                 self.checks_types = true;

@@ -6,7 +6,7 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
 use klamm_connect_api::unstable::given;
 
-/// A database's clock may be so far ahead of the worker's.
+/// The most that a database's clock may be ahead of the worker's.
 const CLOCK_ERROR_SECONDS: i64 = 60;
 
 /// `None` is UTC. Times are microseconds since 1970; a local one counts as if its zone were UTC.
@@ -24,6 +24,7 @@ impl Zone {
         {
             return Ok(Self(None));
         }
+
         let zone = TimeZone::get(&name).ok().or_else(|| fixed(&name));
         let unknown = || {
             Error::config(format!(

@@ -24,7 +24,7 @@ const HASHED_BYTES: u64 = 256;
 /// The most bytes at a file's start that the other hash covers.
 const START_BYTES: u64 = 64 << 10;
 
-/// How all files of a source are read.
+/// The settings with which all files of a source are read.
 pub(super) struct Rules {
     pub(super) format: Format,
     pub(super) encoding: Encoding,
@@ -94,15 +94,22 @@ impl Cursor {
                 "{} was truncated or replaced; reading it from the start",
                 self.path.display()
             );
-            (self.position, self.lines, self.hash, self.layout) = (0, 0, None, None);
+            self.position = 0;
+            self.lines = 0;
+            self.hash = None;
             self.start_hash = None;
+            self.layout = None;
         }
+
         if self.layout.is_none() || self.position == 0 {
             self.layout = self.read_head(file, rules)?;
         }
         let Some((encoding, syntax)) = self.layout.take() else {
             return Ok(false);
         };
+
+        // The window grows until it holds a whole entry. It starts before the position, since each
+        // offset has a hash of the bytes before it.
         let mut size = BATCH_BYTES;
         while size <= TEXT_BYTES_MAX {
             let mut end = self.position.min(HASHED_BYTES) as usize;
@@ -115,19 +122,24 @@ impl Cursor {
                 size *= 4;
                 continue;
             }
+
             let first = read_at(file, 0, START_BYTES as usize)?;
             let mut start_hasher = XxHash32::with_seed(0);
-            for entry in entries {
-                end += encoding.size_in_file(entry.0);
-                (self.position, self.hash) = (start + end as u64, Some(hash(&bytes[..end])));
+            for (raw, value) in entries {
+                end += encoding.size_in_file(raw);
+                self.position = start + end as u64;
+                self.hash = Some(hash(&bytes[..end]));
+
                 let hashed = start_hasher.total_len() as usize;
                 start_hasher.write(&first[hashed..first.len().min(self.position as usize)]);
                 self.start_hash = Some(start_hasher.finish_32().into());
-                records.extend(self.record(entry, rules)?);
+
+                records.extend(self.record((raw, value), rules)?);
             }
             self.layout = Some((encoding, syntax));
             return Ok(has_more);
         }
+
         Err(Error::data(format!(
             "line {} is longer than 16 MiB, or has a quote that is never closed",
             self.lines + 1
@@ -149,6 +161,7 @@ impl Cursor {
             .take(rules.skipped_lines)
             .map(<[u8]>::len)
             .sum();
+
         let header = match rules.format {
             _ if skipped == text.len() => None,
             Format::Lines(format) => Some((Syntax::Lines(format), 0)),
@@ -161,11 +174,13 @@ impl Cursor {
                 Err(Error::data("the header does not end within 256 KiB"))
             };
         };
+
         let head = &text[..skipped + header_size];
         let end = mark_size + encoding.size_in_file(head);
         if self.position < end as u64 {
-            (self.position, self.lines, self.hash) =
-                (end as u64, line_ends(head), Some(hash(&bytes[..end])));
+            self.position = end as u64;
+            self.lines = line_ends(head);
+            self.hash = Some(hash(&bytes[..end]));
             self.start_hash =
                 Some(XxHash32::oneshot(0, &bytes[..end.min(START_BYTES as usize)]).into());
         }
@@ -199,6 +214,7 @@ impl Cursor {
                 record
             }
         };
+
         let [position, lines] = [self.position, self.lines].map(|count| Value::Int64(count as i64));
         let offset = Map::from([
             ("file", (*file).into()),

@@ -23,7 +23,7 @@ impl Encoding {
         }
     }
 
-    /// Converts to UTF-8. Bytes that should be UTF-8 already are not checked.
+    /// Converts bytes to UTF-8. Bytes that should be UTF-8 already are not checked.
     pub(super) fn decode(self, bytes: &[u8]) -> Vec<u8> {
         match self {
             Self::Utf8 => bytes.to_vec(),

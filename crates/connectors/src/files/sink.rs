@@ -87,6 +87,7 @@ impl Writer for FileSink {
                 .or_default()
                 .push(record.value.clone());
         }
+
         for (path, values) in files {
             let appender = Arc::clone(&self.appender).lock_owned().await;
             blocking(move || {
@@ -106,6 +107,7 @@ impl Appender {
         if path.is_file() && self.is_due(&path.metadata()?)? {
             rotate(path)?;
         }
+
         let bytes = match self.format {
             Format::Lines(format) => values
                 .iter()
@@ -137,6 +139,7 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
         .iter()
         .map(|value| Typed::from(value).fields_or("value"))
         .collect();
+
     let mut header = csv::StringRecord::new();
     if path.is_file() {
         header.clone_from(
@@ -146,12 +149,14 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
                 .headers()?,
         );
     }
+
     let mut columns: Vec<_> = header.iter().collect();
     for (name, _) in rows.iter().flatten() {
         if !columns.contains(name) {
             columns.push(name);
         }
     }
+
     let mut out = csv::WriterBuilder::new()
         .delimiter(delimiter)
         .from_writer(Vec::new());
@@ -161,6 +166,7 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
         }
         out.write_record(&columns)?;
     }
+
     for row in &rows {
         let cell = |column: &&str| {
             row.iter()
@@ -184,8 +190,10 @@ fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
         .append(true)
         .create(true)
         .open(path)?;
+
     let size = file.metadata()?.len();
     let mut last = *b"\n";
+    // An empty file may be new, so its name is made durable too.
     match size {
         0 => File::open(folder)?.sync_all()?,
         _ => file.read_exact_at(&mut last, size - 1)?,
@@ -194,6 +202,7 @@ fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if last != *b"\n" {
         file.write_all(b"\n")?;
     }
+
     file.write_all(bytes)
         .and_then(|()| file.sync_data())
         .inspect_err(|_| drop(file.set_len(size)))

@@ -22,9 +22,11 @@ use crate::blocking;
 use crate::text_format::TextFormat;
 
 const ARCHIVES: [&str; 5] = [".gz", ".zst", ".xz", ".bz2", ".zip"];
-/// A file without a change for this time is closed, and its writer is taken to have left it after a rotation.
+/// A file without a change for this time is closed. After a rotation, its writer is then assumed to
+/// have left it.
 const QUIET: Duration = Duration::from_secs(5);
-/// Files that stay open between two looks, so that their last lines can be read after a deletion.
+/// Files that stay open between two scans of the folder, so that their last lines can be read after
+/// a deletion.
 const OPEN_FILES_MAX: usize = 64;
 
 pub(crate) struct FileSource {
@@ -43,7 +45,8 @@ pub(crate) struct FileSource {
 struct Found {
     path: PathBuf,
     metadata: Metadata,
-    /// Whether its name does not match, or it has none any more. Such a file is finished, but never begun.
+    /// Whether its name does not match, or it no longer has one. Such a file is read to its end if
+    /// it was begun, but is never begun.
     is_rotated: bool,
 }
 
@@ -101,6 +104,7 @@ impl Reader for FileSource {
                 "file must name files of one folder, as in /var/log/app/*.log",
             ));
         }
+
         let format = Format::new(config)?;
         let rules = Rules {
             format,
@@ -117,6 +121,7 @@ impl Reader for FileSource {
                 .get::<Option<_>>("last.line.wait.ms")?
                 .or((format != Format::Lines(TextFormat::Text)).then_some(QUIET)),
         };
+
         let pattern = format!(
             "^{}$",
             regex::escape(&name)
@@ -158,6 +163,7 @@ impl Reader for FileSource {
 impl FileSource {
     /// Lists the files that may have to be read, the oldest change first, and forgets those that are gone.
     fn look(&mut self) -> io::Result<Vec<Found>> {
+        // An open file counts as rotated, unless the folder still lists it under a matching name.
         let mut found = BTreeMap::new();
         for (inode, file) in &self.open {
             found.insert(
@@ -169,6 +175,7 @@ impl FileSource {
                 },
             );
         }
+
         for entry in fs::read_dir(&self.folder)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -179,6 +186,7 @@ impl FileSource {
             let Some(metadata) = if_present(fs::metadata(&path))?.filter(Metadata::is_file) else {
                 continue;
             };
+
             // A link may give a file a second name.
             if found
                 .get(&metadata.ino())
@@ -194,6 +202,7 @@ impl FileSource {
                 );
             }
         }
+
         self.cursors.retain(|inode, _| found.contains_key(inode));
         let mut found: Vec<_> = found.into_values().collect();
         found.sort_by_cached_key(|file| {
@@ -213,6 +222,7 @@ impl FileSource {
         if self.cursors.contains_key(&inode) {
             return Ok(());
         }
+
         let partition = Map::from([("inode", inode.to_string().into())]);
         let stored = context.offset(&partition).await?;
         if stored.is_some() || !file.is_rotated {
@@ -222,6 +232,8 @@ impl FileSource {
         Ok(())
     }
 
+    /// Sends the file's new lines. It takes and returns `self`, since the reading moves to another
+    /// thread.
     async fn catch_up(mut self, found: Found, outbox: &mut Outbox) -> Result<Self, Error> {
         let inode = found.metadata.ino();
         let changed = found.metadata.modified()?;
@@ -232,6 +244,7 @@ impl FileSource {
             .or(found.is_rotated.then_some(QUIET))
             .is_some_and(|time| age >= time);
         let version = (found.metadata.len(), changed, is_settled);
+
         let mut has_more = self
             .cursors
             .get(&inode)
@@ -245,6 +258,7 @@ impl FileSource {
             outbox.send(records).await?;
             has_more = outcome.context(format!("could not read {}", found.path.display()))?;
         }
+
         if age >= QUIET || self.open.len() > OPEN_FILES_MAX {
             self.open.remove(&inode);
         }
@@ -260,10 +274,10 @@ impl FileSource {
     ) -> Result<bool, Error> {
         let inode = found.metadata.ino();
         let (size, _, is_settled) = version;
-        let file = self
-            .open
-            .remove(&inode)
-            .map_or_else(|| open(&found.path, inode), |file| Ok(Some(file)))?;
+        let file = match self.open.remove(&inode) {
+            Some(file) => Some(file),
+            None => open(&found.path, inode)?,
+        };
         let (Some(file), Some(cursor)) = (file, self.cursors.get_mut(&inode)) else {
             return Ok(false);
         };
@@ -272,6 +286,7 @@ impl FileSource {
             self.cursors.remove(&inode);
             return Ok(false);
         }
+
         cursor.path.clone_from(&found.path);
         let is_unchanged = file.metadata()?.len() == size;
         let has_more = cursor.read(&file, &self.rules, is_settled && is_unchanged, records)?;

@@ -22,6 +22,7 @@ impl Syntax {
             [b's', b'e', b'p', b'=', named, b'\r' | b'\n', ..] => (*named, 5),
             _ => (delimiter.unwrap_or_else(|| guess_delimiter(text)), 0),
         };
+
         for (raw, names) in rows(&text[size..], delimiter, false) {
             size += raw.len();
             if !is_blank(&names) {
@@ -66,6 +67,7 @@ impl Syntax {
                         )
                     })
                     .collect();
+
                 let rest = &text[entries.iter().map(|(raw, _)| raw.len()).sum::<usize>()..];
                 if is_final && !rest.trim_ascii().is_empty() {
                     entries.push((rest, Err(Error::data("a quote is never closed"))));
@@ -76,8 +78,8 @@ impl Syntax {
     }
 }
 
-/// The parser ends a row at the end of its input. So a letter is appended, and the row that holds it is left
-/// out.
+/// Returns the complete rows, each with its text. The parser ends a row at the end of its input. So
+/// a letter is appended, and the row that holds it is left out.
 fn rows(text: &[u8], delimiter: u8, is_final: bool) -> impl Iterator<Item = (&[u8], ByteRecord)> {
     let tail: &[u8] = if is_final { b"\nx" } else { b"x" };
     let mut reader = ReaderBuilder::new()
@@ -94,8 +96,8 @@ fn rows(text: &[u8], delimiter: u8, is_final: bool) -> impl Iterator<Item = (&[u
     })
 }
 
-/// The parser takes text after a closing quote as more of the field. But that quote may be rows after a stray
-/// opening one, and then these rows would become one.
+/// Fails if text follows a closing quote. The parser would take it as more of the field. But that
+/// quote may come several rows after a stray opening one, and these rows would then become one.
 fn check_quotes(mut rest: &[u8], delimiter: u8) -> Result<(), Error> {
     let ends_field = |byte: &u8| [delimiter, b'\r', b'\n'].contains(byte);
     while !rest.is_empty() {
@@ -107,6 +109,7 @@ fn check_quotes(mut rest: &[u8], delimiter: u8) -> Result<(), Error> {
                 .position(|byte| *byte == b'"')
                 .map_or(&[], |end| &inner[end + 1..]);
         }
+
         let end = rest.iter().position(ends_field).unwrap_or(rest.len());
         if is_quoted && !rest[..end].trim_ascii().is_empty() {
             return Err(Error::data(
@@ -141,24 +144,25 @@ fn columns(names: &ByteRecord) -> Result<Schema, Error> {
             "the header has NUL bytes, as in UTF-16 without a byte-order mark; save the file as UTF-8",
         ));
     }
+
     let mut names = names
         .iter()
         .map(|name| utf_8(name).map(str::trim))
         .collect::<Result<Vec<_>, _>>()?;
     while names.pop_if(|name| name.is_empty()).is_some() {}
-    names
-        .into_iter()
-        .zip(1..)
-        .try_fold(Schema::structure(), |schema, (name, number)| {
-            let name = if name.is_empty() {
-                format!("column{number}")
-            } else {
-                name.to_owned()
-            };
-            schema
-                .try_field(&name, Schema::string().optional())
-                .map_err(|_| Error::data(format!("the header has the column {name} twice")))
-        })
+
+    let mut schema = Schema::structure();
+    for (name, number) in names.into_iter().zip(1..) {
+        let name = if name.is_empty() {
+            format!("column{number}")
+        } else {
+            name.to_owned()
+        };
+        schema = schema
+            .try_field(&name, Schema::string().optional())
+            .map_err(|_| Error::data(format!("the header has the column {name} twice")))?;
+    }
+    Ok(schema)
 }
 
 fn row_value(columns: &Schema, row: &ByteRecord) -> Result<Option<SchemaAndValue>, Error> {
@@ -172,6 +176,7 @@ fn row_value(columns: &Schema, row: &ByteRecord) -> Result<Option<SchemaAndValue
             row.len()
         )));
     }
+
     let values = row.iter().take(width).map(|field| {
         if field.is_empty() {
             Ok(Value::Null)

@@ -1,7 +1,8 @@
-//! The HTTP source's place in a list of items.
+//! The HTTP source's position in a list of items.
 //!
-//! Several items may share a cursor, and a server may or may not repeat the items of the cursor that it was asked
-//! with. So the place is the last cursor together with the hashes of the items that had it.
+//! Several items may share a cursor, and a server may or may not repeat the items of the cursor
+//! that it was asked with. So the position is the last cursor together with the hashes of the items
+//! that had it.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -45,7 +46,7 @@ impl Cursor {
             let seen = offset.get("seen").and_then(|seen| seen.as_str());
             self.seen = seen.map(|seen| {
                 seen.split(' ')
-                    .filter_map(|it| u64::from_str_radix(it, 16).ok())
+                    .filter_map(|digits| u64::from_str_radix(digits, 16).ok())
                     .collect()
             });
         }
@@ -64,7 +65,7 @@ impl Cursor {
         ])
     }
 
-    /// Returns the new items of a response, and moves behind them.
+    /// Returns the new items of a response, and moves the cursor past them.
     pub(super) fn advance(&mut self, items: Vec<Json>) -> Result<Vec<Json>, Error> {
         self.may_be_stuck = false;
         let (Some(first), Some(last)) = (items.first(), items.last()) else {
@@ -77,15 +78,16 @@ impl Cursor {
             ))
         })?;
         self.check_order(first, &last_cursor)?;
-        let stands = last_cursor == self.value;
+
+        let is_unmoved = last_cursor == self.value;
         self.longest_page = self.longest_page.max(items.len());
-        self.may_be_stuck = stands
+        self.may_be_stuck = is_unmoved
             && self.page_size.is_none()
             && items.len() == self.longest_page
             && items.len() > 1;
         let is_full = self.page_size.is_some_and(|size| items.len() >= size);
 
-        let mut seen = self.seen.clone().filter(|_| stands).unwrap_or_default();
+        let mut seen = self.seen.clone().filter(|_| is_unmoved).unwrap_or_default();
         seen.extend(
             items
                 .iter()
@@ -94,29 +96,32 @@ impl Cursor {
         );
         let new: Vec<_> = items
             .into_iter()
-            .filter(|item| self.is_new(item, stands))
+            .filter(|item| self.is_new(item, is_unmoved))
             .collect();
-        if (stands && is_full && new.is_empty()) || seen.len() > SEEN_ITEMS_MAX {
+        if (is_unmoved && is_full && new.is_empty()) || seen.len() > SEEN_ITEMS_MAX {
             return Err(Error::halt(
                 "a whole page has one value at offset.pointer, so the items after it cannot be reached. Ask for longer \
                  pages or point to a unique field, and restart the task",
             ));
         }
-        (self.value, self.seen) = (last_cursor, Some(seen));
+
+        self.value = last_cursor;
+        self.seen = Some(seen);
         Ok(new)
     }
 
-    fn is_new(&self, item: &Json, stands: bool) -> bool {
+    fn is_new(&self, item: &Json, is_unmoved: bool) -> bool {
         match self.of(item) {
             Some(cursor) if cursor == self.value => self
                 .seen
                 .as_ref()
-                .map_or(!stands, |seen| !seen.contains(&hash(item))),
-            _ => !stands,
+                .map_or(!is_unmoved, |seen| !seen.contains(&hash(item))),
+            _ => !is_unmoved,
         }
     }
 
-    /// A list may be read downwards, but its last item has to be the one that is farthest from the cursor.
+    /// Halts if the response's items are in the wrong order. A list may be read downwards, but its
+    /// last item has to be the one that is farthest from the cursor.
     fn check_order(&mut self, first: &Json, last: &str) -> Result<(), Error> {
         let Some(first_cursor) = self
             .of(first)
@@ -124,14 +129,18 @@ impl Cursor {
         else {
             return Ok(());
         };
+
         let is_reversed = compare(&first_cursor, last) == Some(Ordering::Greater)
             && compare(last, &self.value) == Some(Ordering::Greater);
-        if is_reversed || self.passed.replace(hash(first)) == Some(hash(first)) {
+        let is_repeated = self.passed == Some(hash(first));
+        if is_reversed || is_repeated {
             return Err(Error::halt(
                 "the response's last item is not its newest, so its items would be sent again and again. Have \
                  connection.url list the oldest first, and restart the task",
             ));
         }
+
+        self.passed = Some(hash(first));
         Ok(())
     }
 

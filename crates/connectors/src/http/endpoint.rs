@@ -48,7 +48,7 @@ impl Endpoint {
         Self::at(config, config.get("connection.url")?, "connection.user")
     }
 
-    /// The same for one of several URLs, with the user from the setting `user`.
+    /// Returns the endpoint for one of several URLs, with the user from the setting `user`.
     pub(super) fn at(config: &Config, url: String, user: &str) -> Result<Self, Error> {
         let parsed = Url::parse(&url)
             .ok()
@@ -62,6 +62,7 @@ impl Endpoint {
                 "connection.url may have placeholders only after the host",
             ));
         }
+
         let mut headers = HeaderMap::new();
         for (name, value) in config.with_prefix("http.header.") {
             let invalid = format!("http.header.{name} is no valid header");
@@ -70,6 +71,7 @@ impl Endpoint {
                 value.parse().context(invalid)?,
             );
         }
+
         Ok(Self {
             url,
             origin,
@@ -104,6 +106,7 @@ impl Endpoint {
         let mut response = sent
             .map_err(reqwest::Error::without_url)
             .retriable(&failed)?;
+
         let mut body = Vec::new();
         let wait = retry_after(response.headers()).unwrap_or_default();
         let broken = |error: Error| error.retry_after(wait);
@@ -123,6 +126,7 @@ impl Endpoint {
                 ))));
             }
         }
+
         let status = response.status();
         if status.is_success() {
             return Ok((status.as_u16(), Ok(body)));
@@ -136,7 +140,7 @@ impl Endpoint {
     }
 }
 
-/// Decides by the status whether the data, the moment or the configuration was wrong.
+/// Returns the error for a status: one of the data, a transient one, or one of the configuration.
 pub(super) fn refusal(status: u16, message: String) -> Error {
     match status {
         400 | 409 | 413 | 422 => Error::data(message),

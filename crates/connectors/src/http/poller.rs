@@ -88,6 +88,7 @@ impl Reader for Poller {
                 .map(|pointer| Cursor::new(pointer, initial, page_size)),
             hash: String::new(),
         };
+
         if poller.cursor.is_some() != poller.endpoint.url.contains("${offset}") {
             return Err(Error::config(
                 "offset.pointer and ${offset} in connection.url work only together",
@@ -107,9 +108,10 @@ impl Reader for Poller {
             .get("hash")
             .map(json::to_unquoted)
             .unwrap_or_default();
-        self.cursor
-            .iter_mut()
-            .for_each(|cursor| cursor.load(&stored));
+        if let Some(cursor) = &mut self.cursor {
+            cursor.load(&stored);
+        }
+
         loop {
             let (items, offset) = self.fetch().await?;
             if self
@@ -121,6 +123,7 @@ impl Reader for Poller {
             } else {
                 context.warnings().clear("cursor")
             }
+
             let record = |item| {
                 SourceRecord::new(
                     self.topic.as_str(),
@@ -128,10 +131,12 @@ impl Reader for Poller {
                 )
             };
             let mut records: Vec<_> = items.into_iter().map(record).collect();
-            // Several items may share a cursor, so only the end of a response is a place to resume at.
+            // Several items may share a cursor, so the task can resume only at the end of a
+            // response.
             let last = records.pop().map(|last| last.at(partition.clone(), offset));
             let may_have_more = last.is_some() && self.cursor.is_some();
             records.extend(last);
+
             outbox.send(records).await?;
             if !may_have_more {
                 tokio::time::sleep(self.interval).await;
@@ -141,7 +146,7 @@ impl Reader for Poller {
 }
 
 impl Poller {
-    /// Returns the new items, and the offset behind them.
+    /// Returns the new items, and the offset after them.
     async fn fetch(&mut self) -> Result<(Vec<Json>, Map), Error> {
         let after = self.cursor.as_ref().map_or("", |cursor| &cursor.value);
         let url = self.endpoint.url.replace("${offset}", &url_encoded(after));
@@ -154,9 +159,11 @@ impl Poller {
         if let Some(cursor) = &mut self.cursor {
             return Ok((cursor.advance(items)?, cursor.offset()));
         }
+
         let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
         let hash = format!("{:016x}", XxHash3_64::oneshot(lines.as_bytes()));
-        let is_new = std::mem::replace(&mut self.hash, hash) != self.hash;
+        let is_new = hash != self.hash;
+        self.hash = hash;
         Ok((
             if is_new { items } else { Vec::new() },
             Map::from([("hash", self.hash.as_str().into())]),
@@ -167,6 +174,7 @@ impl Poller {
         if body.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut document: Json =
             serde_json::from_slice(&json::with_long_numbers_quoted(without_mark(body)))
                 .context("the response is no JSON")?;

@@ -56,6 +56,7 @@ impl Writer for HttpSink {
         if values(records).next().is_none() {
             return Ok(());
         }
+
         let body = if self.is_array {
             let items: Vec<_> = values(records)
                 .map(|value| self.format.print(value))
@@ -64,6 +65,7 @@ impl Writer for HttpSink {
         } else {
             self.format.lines(records)
         };
+
         let request = self
             .endpoint
             .request(self.method.clone(), &self.endpoint.url);

@@ -92,6 +92,7 @@ impl Reader for Webhook {
         let listener = TcpListener::bind(&self.listen)
             .await
             .context(format!("could not listen on {}", self.listen))?;
+
         let webhook = Arc::new(self);
         let outbox = Arc::new(Mutex::new(outbox));
         let handler: Handler = Arc::new(move |request| {
@@ -113,7 +114,8 @@ impl Webhook {
     async fn receive(&self, request: Request, outbox: &Mutex<Outbox>) -> Result<(), Refusal> {
         let (head, body) = request.into_parts();
         self.admit(&head)?;
-        let _place = self.in_flight.acquire().await.map_err(unavailable)?;
+        let _permit = self.in_flight.acquire().await.map_err(unavailable)?;
+
         let too_large = |_| {
             (
                 StatusCode::PAYLOAD_TOO_LARGE,
@@ -123,6 +125,7 @@ impl Webhook {
         let body = axum::body::to_bytes(body, self.body_bytes_max)
             .await
             .map_err(too_large)?;
+
         let value = self
             .format
             .parse(&body)
@@ -144,6 +147,7 @@ impl Webhook {
                 "use POST or PUT\n".to_owned(),
             ));
         }
+
         let Some(token) = &self.token else {
             let refuse = |foreign| {
                 (
@@ -153,6 +157,7 @@ impl Webhook {
             };
             return self.guard.check_head(head).map_err(refuse);
         };
+
         let is_token = |given: &[u8]| bool::from(given.ct_eq(token.as_bytes()));
         let bearer = head
             .headers

@@ -57,6 +57,7 @@ fn record_schema(fields: &[(String, Shape)], record: &str) -> Json {
         {
             name.insert(0, '_');
         }
+
         let branches = json!(["null", schema(shape, &format!("{record}.{name}.Value"))]);
         let mut field = json!({ "name": name, "type": branches, "default": null });
         if name != *original {
@@ -77,9 +78,9 @@ fn put(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static s
         }
         (Shape::List(shape), Value::Array(items)) => {
             out.begin_items(items.len());
-            items
-                .iter()
-                .try_for_each(|item| put_nullable(out, shape, item))?;
+            for item in items {
+                put_nullable(out, shape, item)?;
+            }
             out.end_items();
         }
         (

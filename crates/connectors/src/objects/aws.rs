@@ -61,6 +61,7 @@ pub(super) fn access(config: &Config, sts_endpoint: String) -> Result<S3Access, 
             endpoint: given(config, STS_ENDPOINT)?.unwrap_or(sts_endpoint),
         });
     }
+
     if let Some(url) = given(config, "s3.proxy.url")? {
         let password = given(config, "s3.proxy.password")?.unwrap_or_default();
         access.proxy = Some(Proxy {
@@ -78,7 +79,7 @@ pub(super) fn credentials(config: &Config) -> Result<Login, Error> {
     }
     let login = chain(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
     let needs_keys = given(config, PROVIDER)?
-        .is_some_and(|it| it.ends_with("EnvironmentVariableCredentialsProvider"));
+        .is_some_and(|class| class.ends_with("EnvironmentVariableCredentialsProvider"));
     if needs_keys && !matches!(login, Login::Keys { .. }) {
         Err(no_login())
     } else {
@@ -93,6 +94,7 @@ fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
             "aws.access.key.id is not set, and {reason}"
         )))
     };
+
     if let Some((id, secret)) = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"))
     {
         return Ok(Login::Keys {
@@ -106,6 +108,7 @@ fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
             metadata_endpoint: None,
         });
     }
+
     if variable("AWS_PROFILE").is_some_and(|profile| profile != "default") {
         return refuse("the worker has AWS_PROFILE, but only the profile `default` is read");
     }
@@ -116,6 +119,7 @@ fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
     if let Some(file) = variable("AWS_SHARED_CREDENTIALS_FILE").or(usual_file) {
         return Ok(Login::File(file));
     }
+
     let is_container =
         has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") || has("AWS_CONTAINER_CREDENTIALS_FULL_URI");
     if is_container
@@ -127,12 +131,14 @@ fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
         );
     }
     if !is_container
-        && variable("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"))
+        && variable("AWS_EC2_METADATA_DISABLED")
+            .is_some_and(|flag| flag.eq_ignore_ascii_case("true"))
     {
         return refuse(
             "the worker has no credentials of AWS, since AWS_EC2_METADATA_DISABLED is true",
         );
     }
+
     Ok(Login::Instance {
         metadata_endpoint: variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
     })

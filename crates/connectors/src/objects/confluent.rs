@@ -11,7 +11,7 @@ use super::format::{Encoding, Format, Line};
 use super::partitioner::Partitioner;
 use super::shape::Types;
 use super::store::Location;
-use super::{Layout, Place, Plan, aws};
+use super::{Destination, Layout, Plan, aws};
 use crate::plain::Plain;
 
 pub(crate) struct Confluent {
@@ -121,6 +121,7 @@ impl Layout for Confluent {
             .chain(scheduled_ms)
             .min()
             .map_or(Duration::MAX, |ms| Duration::from_millis(ms as u64));
+
         let layout = Self {
             partitioner: Partitioner::new(config)?,
             skips_tombstones: chosen(config, "behavior.on.null.values")? == "ignore",
@@ -140,13 +141,15 @@ impl Layout for Confluent {
         ))
     }
 
-    fn place(&self, record: &SinkRecord) -> Result<Option<Place>, Error> {
-        match record.value.value.is_null() {
-            false => self.partitioner.place(record).map(Some),
-            true if self.skips_tombstones => Ok(None),
-            true => Err(Error::data(
+    fn place(&self, record: &SinkRecord) -> Result<Option<Destination>, Error> {
+        if !record.value.value.is_null() {
+            self.partitioner.place(record).map(Some)
+        } else if self.skips_tombstones {
+            Ok(None)
+        } else {
+            Err(Error::data(
                 "it is a tombstone; set behavior.on.null.values=ignore",
-            )),
+            ))
         }
     }
 
@@ -159,7 +162,7 @@ impl Layout for Confluent {
         )
     }
 
-    fn parts(&self, first: &Place, next: &Place) -> bool {
+    fn parts(&self, first: &Destination, next: &Destination) -> bool {
         let (Some(span_ms), Some(first_ms), Some(next_ms)) =
             (self.span_ms, first.time_ms, next.time_ms)
         else {
@@ -174,11 +177,13 @@ fn location(config: &Config) -> Result<Location, Error> {
     if region != crate::names::topic_name(&region) || region.contains('.') {
         return Err(Error::config("s3.region is no name of a region"));
     }
+
     let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
     let of_aws = |service: &str| format!("https://{service}.{region}.amazonaws.com{suffix}");
     let endpoint = given(config, "store.url")?
         .or(given(config, "s3.endpoint")?)
         .unwrap_or_else(|| of_aws("s3"));
+
     let login = aws::credentials(config)?;
     let access = aws::access(config, of_aws("sts"))?;
     let prefix =
@@ -206,6 +211,7 @@ fn format(config: &Config) -> Result<Format, Error> {
             format!("{extension}{}", if is_gzip { ".gz" } else { "" }),
         )
     };
+
     let (encoding, extension) = match config
         .get::<String>("format.class")?
         .strip_prefix("io.confluent.connect.s3.format.")

@@ -52,7 +52,8 @@ impl Folders {
         })
     }
 
-    /// Slashes and dots in the record's text are escaped, so it cannot leave the topic's folder.
+    /// Returns a record's folder. Slashes and dots in the record's text are escaped, so it cannot
+    /// leave the topic's folder.
     pub(super) fn of(&self, record: &Record) -> Result<String, Error> {
         let mut names = vec![record.topic.to_string()];
         for path in &self.fields {
@@ -73,6 +74,7 @@ impl Folders {
                     .map(str::to_owned),
             );
         }
+
         joined(
             &names
                 .into_iter()
@@ -88,6 +90,7 @@ impl Folders {
                 .timestamp_ms
                 .ok_or_else(|| Error::data("it has no timestamp"));
         };
+
         let value = Typed::from(&record.value)
             .at(path)
             .map(Typed::readable)

@@ -3,7 +3,7 @@
 //! 1. The files are uploaded under temporary names into the partition's journal folder.
 //! 2. A commit with the next number is created, on the condition that it does not exist. This is the atomic
 //!    step.
-//! 3. The files are renamed to their places, and older entries of the folder are deleted.
+//! 3. The files are renamed to their final paths, and older entries of the folder are deleted.
 //!
 //! A task that opens the partition repeats step 3 for the newest commit. Of two tasks that both believe that
 //! they own the partition, the second fails at step 2. File boundaries need not be reproducible, so files may
@@ -159,6 +159,7 @@ impl Journal {
             }
             return Err(error.into());
         }
+
         match self
             .store
             .put_opts(
@@ -171,12 +172,15 @@ impl Journal {
             Err(object_store::Error::AlreadyExists { .. }) => return Err(FENCED.into()),
             outcome => outcome?,
         };
+
         // The number is also free if its commit was superseded and deleted.
         let entries = self.entries().await?;
         if newest_commit(&entries) != number {
             return Err(FENCED.into());
         }
-        (self.number, self.newest) = (number, commit);
+
+        self.number = number;
+        self.newest = commit;
         self.publish(entries).await
     }
 
@@ -197,7 +201,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Entries with a higher number stay, since another task may be about to commit them.
+    /// Gives the newest commit's files their final paths, and deletes older entries. Entries with a
+    /// higher number stay, since another task may be about to commit them.
     async fn publish(&self, mut entries: Vec<(u64, Path)>) -> Result<(), Failure> {
         for (name, path) in &self.newest.files {
             let staged = self.path(name);

@@ -45,14 +45,15 @@ pub(crate) trait Layout: Sized + Send + Sync + 'static {
     /// Checks the settings, and connects to nothing.
     fn new(config: &Config) -> Result<(Self, Plan), Error>;
 
-    /// `None` skips the record.
-    fn place(&self, record: &SinkRecord) -> Result<Option<Place>, Error>;
+    /// Returns where a record goes. `None` skips the record.
+    fn place(&self, record: &SinkRecord) -> Result<Option<Destination>, Error>;
 
     /// Returns a file's name without its extension.
     fn file_stem(&self, partition: &TopicPartition, first_offset: i64, commit: u64) -> String;
 
-    /// Whether the files that began with the first record end before the other.
-    fn parts(&self, _first: &Place, _next: &Place) -> bool {
+    /// Whether the files that began with the record `first` must be written before the record
+    /// `next` is added.
+    fn parts(&self, _first: &Destination, _next: &Destination) -> bool {
         false
     }
 }
@@ -64,11 +65,12 @@ pub(crate) struct Plan {
     wait_max: Duration,
 }
 
+/// The folder of a record.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct Destination {
     /// It begins with the topic.
     folder: String,
-    /// The time that chose the folder, if the layout parts files by it.
+    /// The time that chose the folder, if the layout divides files by it.
     time_ms: Option<i64>,
 }
 
@@ -97,12 +99,9 @@ impl<L: Layout> SinkConnector for Connector<L> {
     }
 
     async fn check(config: Config) -> Result<Vec<Problem>, Error> {
-        L::new(&config)?
-            .1
-            .location
-            .check()
-            .await
-            .map(|()| Vec::new())
+        let (_, plan) = L::new(&config)?;
+        plan.location.check().await?;
+        Ok(Vec::new())
     }
 
     async fn alter_offsets(
@@ -110,8 +109,10 @@ impl<L: Layout> SinkConnector for Connector<L> {
         offsets: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> Result<bool, Error> {
         let config = Config::new(Self::config(), settings.clone())?;
-        let store = L::new(&config)?.1.location.open().await?;
+        let (_, plan) = L::new(&config)?;
+        let store = plan.location.open().await?;
         let connector = config.get::<String>("name")?;
+
         for (partition, offset) in offsets {
             Journal::recover(&store, &connector, partition)
                 .await?
@@ -123,7 +124,8 @@ impl<L: Layout> SinkConnector for Connector<L> {
 
     async fn reset_offsets(settings: &Settings) -> Result<(), Error> {
         let config = Config::new(Self::config(), settings.clone())?;
-        let store = L::new(&config)?.1.location.open().await?;
+        let (_, plan) = L::new(&config)?;
+        let store = plan.location.open().await?;
         let connector = config.get::<String>("name")?;
         Journal::reset_all(&store, &connector).await
     }

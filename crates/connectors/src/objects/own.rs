@@ -6,7 +6,7 @@ use klamm_connect_api::{Error, SinkRecord, TopicPartition};
 use super::folders::Folders;
 use super::format::Format;
 use super::store::Location;
-use super::{Layout, Place, Plan};
+use super::{Destination, Layout, Plan};
 
 pub(crate) struct Own(Folders);
 
@@ -47,14 +47,14 @@ impl Layout for Own {
         ))
     }
 
-    fn place(&self, record: &SinkRecord) -> Result<Option<Place>, Error> {
-        let place = || {
-            Ok(Place {
-                folder: self.0.of(record)?,
-                time_ms: None,
-            })
-        };
-        (!record.value.value.is_null()).then(place).transpose()
+    fn place(&self, record: &SinkRecord) -> Result<Option<Destination>, Error> {
+        if record.value.value.is_null() {
+            return Ok(None);
+        }
+        Ok(Some(Destination {
+            folder: self.0.of(record)?,
+            time_ms: None,
+        }))
     }
 
     /// With the commit's number, a file after a reset of offsets has another name than the older one.

@@ -22,6 +22,7 @@ pub(super) fn encode(draft: &Draft, compression: Compression) -> Result<Vec<u8>>
         .set_compression(compression)
         .build();
     let mut file = SerializedFileWriter::new(Vec::new(), Arc::new(root), Arc::new(properties))?;
+
     let physical: Vec<_> = file
         .schema_descr()
         .columns()
@@ -39,10 +40,9 @@ pub(super) fn encode(draft: &Draft, compression: Compression) -> Result<Vec<u8>>
                 repetition: 0,
                 lists: 0,
             };
-            draft
-                .values
-                .iter()
-                .try_for_each(|value| add(&mut column, &path, value, root))?;
+            for value in &draft.values {
+                add(&mut column, &path, value, root)?;
+            }
             Ok(column)
         });
     write_group(&mut file, &mut columns)?;

@@ -6,7 +6,7 @@ use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Context, Error, SinkRecord};
 use object_store::path::PathPart;
 
-use super::Place;
+use super::Destination;
 use super::folders::{escaped, joined};
 use crate::change::Typed;
 use crate::types::Kind;
@@ -113,6 +113,8 @@ impl Partitioner {
                 "timezone, and for TimeBasedPartitioner path.format and partition.duration.ms, are needed",
             ));
         }
+
+        // Every second part stands outside of quotes.
         let mut parts: Vec<String> = pattern.split('\'').map(str::to_owned).collect();
         for letters in parts.iter_mut().step_by(2) {
             if letters.contains("MMM")
@@ -124,6 +126,7 @@ impl Partitioner {
             }
             *letters = letters.replace('Y', "y");
         }
+
         let clock = match config.get::<String>("timestamp.extractor")?.as_str() {
             "Wallclock" => Clock::Wall,
             "Record" => Clock::Record,
@@ -138,8 +141,9 @@ impl Partitioner {
         })
     }
 
-    /// A name is escaped only if it would leave its folder or be no path.
-    pub(super) fn place(&self, record: &SinkRecord) -> Result<Place, Error> {
+    /// Returns a record's folder. A name is escaped only if it would leave its folder or be no
+    /// path.
+    pub(super) fn place(&self, record: &SinkRecord) -> Result<Destination, Error> {
         let mut names = vec![record.topic.to_string()];
         let mut time_ms = None;
         match self {
@@ -167,6 +171,7 @@ impl Partitioner {
                 );
             }
         }
+
         let safe = |name: String| {
             if PathPart::parse(&name).is_ok() {
                 name
@@ -179,7 +184,7 @@ impl Partitioner {
             .filter(|name| !name.is_empty())
             .map(safe)
             .collect();
-        Ok(Place {
+        Ok(Destination {
             folder: joined(&names)?,
             time_ms,
         })

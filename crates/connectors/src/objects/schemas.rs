@@ -45,28 +45,35 @@ impl Schemas {
             &format!("{topic}.schema"),
         ]);
         let path = |number: u64| folder.clone().join(format!("{number:020}.json"));
+
         if !self.known.contains_key(topic) {
             let listed = self.store.list_with_delimiter(Some(&folder)).await?.objects;
-            let numbers = listed
-                .iter()
-                .filter_map(|it| it.location.filename()?.strip_suffix(".json")?.parse().ok());
+            let numbers = listed.iter().filter_map(|object| {
+                object
+                    .location
+                    .filename()?
+                    .strip_suffix(".json")?
+                    .parse()
+                    .ok()
+            });
             let newest: u64 = numbers.max().unwrap_or(0);
+            // The loop below reads the next version, so it starts one before the newest.
             self.known
                 .insert(topic.to_owned(), (newest.saturating_sub(1), Shape::Unknown));
         }
+
         let (number, known) = self.known.get_mut(topic).ok_or("the schema was not read")?;
         loop {
             match self.store.get(&path(*number + 1)).await {
                 Ok(newer) => {
-                    (*number, *known) = (
-                        *number + 1,
-                        Shape::from_stored(&newer.bytes().await?).ok_or("it is malformed")?,
-                    );
+                    *known = Shape::from_stored(&newer.bytes().await?).ok_or("it is malformed")?;
+                    *number += 1;
                     continue;
                 }
                 Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
+
             if !known.admits(shape) {
                 let message = format!(
                     "a file of {topic} has other types than the earlier ones, so they are no longer one table"
@@ -74,6 +81,7 @@ impl Schemas {
                 self.context.warnings().set(topic, &message);
                 return Ok(());
             }
+
             let mut merged = known.clone();
             merged.merge(shape.clone());
             if merged == *known {
@@ -89,13 +97,18 @@ impl Schemas {
                     .warnings()
                     .set(&format!("{topic}{field}"), &message);
             }
+
             let bytes = merged.to_stored()?;
             match self
                 .store
                 .put_opts(&path(*number + 1), bytes.into(), PutMode::Create.into())
                 .await
             {
-                Ok(_) => (*number, *known) = (*number + 1, merged),
+                Ok(_) => {
+                    *number += 1;
+                    *known = merged;
+                }
+                // Another task was faster. The next round reads its version.
                 Err(object_store::Error::AlreadyExists { .. }) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -177,6 +177,7 @@ impl Shape {
         }) {
             return Self::Scalar(kind);
         }
+
         match (schema.kind(), schema.fields()) {
             (Type::Array, _) => Self::List(Box::new(Self::of_schema(schema.value_schema(), types))),
             (_, []) => Self::Scalar(types.kind(schema)),
@@ -212,14 +213,14 @@ impl Types {
         } else {
             None
         };
-        Ok(logical.map(|it| {
+        Ok(logical.map(|logical| {
             (
-                if matches!(it.form, Form::Nanos | Form::Iso) {
+                if matches!(logical.form, Form::Nanos | Form::Iso) {
                     Kind::Text
                 } else {
-                    it.kind
+                    logical.kind
                 },
-                it.value,
+                logical.value,
             )
         }))
     }
@@ -235,7 +236,9 @@ pub(super) fn of_fields(
         let (shape, value) = of_value(field, types)
             .map_err(|error| Error::data(format!("field {name}: {error}")))?;
         shapes.push((name.to_owned(), shape));
-        values.extend((!value.is_null()).then(|| (name.into(), value)));
+        if !value.is_null() {
+            values.push((name.into(), value));
+        }
     }
     Ok((
         Shape::Struct(shapes),
@@ -258,6 +261,7 @@ fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
         };
         return Ok((Shape::Scalar(kind), stored.ok_or_else(|| misfit(kind))?));
     }
+
     let Some(guessed) = Kind::of_value(field.value) else {
         return Ok((Shape::of_schema(field.schema, types), Value::Null));
     };

@@ -13,7 +13,7 @@ use object_store::prefix::PrefixStore;
 
 use crate::limits::REQUEST_TIMEOUT;
 
-/// How the sink logs in to S3.
+/// The credentials with which the sink logs in to S3.
 pub(super) enum Login {
     /// The worker's `AWS_` variables, or else the machine's role.
     Instance { metadata_endpoint: Option<String> },
@@ -120,11 +120,13 @@ impl Location {
         // These fail only for a URL that cannot have a login.
         let _ = endpoint.set_username("");
         let _ = endpoint.set_password(None);
+
         if bucket.is_empty() || bucket != crate::names::topic_name(bucket) {
             return Err(Error::config(format!(
                 "{bucket_setting} has no valid bucket name"
             )));
         }
+
         let unusable = |error: OpenError| {
             Error::config(format!(
                 "{bucket_setting} cannot be used: {}",
@@ -136,6 +138,7 @@ impl Location {
         remote.region = Some(config.get("s3.region")?);
         remote.ca_file = config.get("connection.ca.file")?;
         remote.request_timeout_ms = REQUEST_TIMEOUT.as_millis() as i64;
+
         let mut options = Vec::new();
         match &login {
             Login::Instance { metadata_endpoint } => {
@@ -161,6 +164,7 @@ impl Location {
                 );
             }
         }
+
         let place = Place::open_s3(bucket, &remote, &options, access).map_err(unusable)?;
         Ok(Self::Bucket(Arc::new(PrefixStore::new(
             place.objects().clone(),

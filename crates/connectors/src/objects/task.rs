@@ -17,7 +17,7 @@ use super::format::{Draft, Format};
 use super::journal::Journal;
 use super::schemas::Schemas;
 use super::shape::Shape;
-use super::{Layout, Place, Plan};
+use super::{Destination, Layout, Plan};
 use crate::blocking;
 
 pub(crate) struct Task<L> {
@@ -37,8 +37,8 @@ pub(crate) struct Task<L> {
 struct Buffer {
     /// By folder.
     drafts: BTreeMap<String, Vec<Draft>>,
-    /// The place of the first record.
-    first: Option<Place>,
+    /// The destination of the first record.
+    first: Option<Destination>,
     since: Instant,
     next_offset: i64,
     records: usize,
@@ -122,6 +122,7 @@ impl<L: Layout> Task<L> {
                 .map(|place| Ok((place, self.format.prepare(&record.value)?)))
                 .transpose()
         });
+
         let first = self
             .buffers
             .get(&partition)
@@ -131,6 +132,7 @@ impl<L: Layout> Task<L> {
         {
             self.write(&partition).await?;
         }
+
         let empty = || Buffer {
             drafts: BTreeMap::new(),
             first: None,
@@ -146,6 +148,7 @@ impl<L: Layout> Task<L> {
             Ok(None) => {}
             Err(error) => self.context.reject(&record, error).await?,
         }
+
         if buffer.records >= self.records_max {
             self.write(&partition).await
         } else {
@@ -178,6 +181,7 @@ impl<L: Layout> Task<L> {
                 "got records of {partition}, which is not assigned"
             )));
         };
+
         let mut files = Vec::new();
         for (folder, drafts) in buffer.drafts {
             for mut draft in drafts {
@@ -189,6 +193,7 @@ impl<L: Layout> Task<L> {
                         )
                         .await?;
                 }
+
                 let name =
                     self.layout
                         .file_stem(partition, draft.first_offset, journal.next_number());
@@ -207,13 +212,15 @@ impl<L: Layout> Task<L> {
                 ));
             }
         }
+
         journal.commit(Some(buffer.next_offset), files).await?;
         self.context.request_commit();
         Ok(())
     }
 }
 
-/// Another connector, or this one before a reset, may have taken the name, and publishing overwrites.
+/// Returns a path that no object has. Another connector, or this one before a reset, may have taken
+/// the usual name, and publishing overwrites.
 async fn free_path(store: &dyn ObjectStore, stem: &str, extension: &str) -> Result<String, Error> {
     let path = format!("{stem}{extension}");
     match store
@@ -231,7 +238,7 @@ async fn free_path(store: &dyn ObjectStore, stem: &str, extension: &str) -> Resu
 
 impl Buffer {
     /// A record whose types contradict those of the files so far begins another file.
-    fn add(&mut self, place: Place, offset: i64, shape: Shape, value: Value) {
+    fn add(&mut self, place: Destination, offset: i64, shape: Shape, value: Value) {
         self.first.get_or_insert_with(|| place.clone());
         self.records += 1;
         self.bytes += value.memory_size();

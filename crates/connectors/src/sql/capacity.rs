@@ -1,4 +1,5 @@
-//! What a column can hold. Databases round digits and cut times without an error, so the sink checks first.
+//! The values that a column can hold. Databases round digits and cut times without an error, so the
+//! sink checks first.
 
 use klamm_connect_api::data::Digits;
 
@@ -35,6 +36,7 @@ impl Capacity {
         if dialect == Dialect::Sqlite {
             return Self::of_affinity(&name);
         }
+
         let arguments = name.split(['(', ')']).nth(1).unwrap_or_default();
         let numbers: Vec<i64> = arguments
             .split(',')
@@ -44,6 +46,7 @@ impl Capacity {
         let digits = numbers
             .first()
             .map_or(if is_postgres { 6 } else { 0 }, |digits| *digits as usize);
+
         match (
             name.split(['(', ' ', '[']).next().unwrap_or_default(),
             numbers.as_slice(),
@@ -66,14 +69,19 @@ impl Capacity {
         }
     }
 
+    /// Applies SQLite's rules for the affinity of a column, in their order.
     fn of_affinity(name: &str) -> Self {
         let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-        match name {
-            _ if has(&["int"]) => Self::IntegerOrFloat64,
-            _ if has(&["char", "clob", "text"]) => Self::Text,
-            _ if has(&["blob"]) || name.is_empty() => Self::Any,
-            _ if has(&["real", "floa", "doub"]) => Self::Float64,
-            _ => Self::IntegerOrFloat64,
+        if has(&["int"]) {
+            Self::IntegerOrFloat64
+        } else if has(&["char", "clob", "text"]) {
+            Self::Text
+        } else if has(&["blob"]) || name.is_empty() {
+            Self::Any
+        } else if has(&["real", "floa", "doub"]) {
+            Self::Float64
+        } else {
+            Self::IntegerOrFloat64
         }
     }
 
@@ -97,7 +105,8 @@ impl Capacity {
         }
     }
 
-    /// A text of another form passes, since the database refuses it.
+    /// Whether the column would change this text. A text of another form passes, since the database
+    /// refuses it.
     fn changes_text(self, text: &str) -> bool {
         let number = |fits: &dyn Fn(&Digits) -> bool| {
             Digits::parse(text).is_some_and(|digits| !fits(&digits))

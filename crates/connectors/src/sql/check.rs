@@ -1,4 +1,4 @@
-//! Looks at a sink's table for `klamm connect validate`: its rights and its key.
+//! Checks a sink's table for `klamm connect validate`: its rights and its key.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +18,7 @@ pub(super) async fn rights(
     if dialect != Dialect::Postgres {
         return Ok(None);
     }
+
     let query = format!(
         "SELECT string_agg(it, ', '), quote_ident(current_user) FROM unnest({}::text[]) it
          WHERE NOT has_table_privilege({}, it) AND (it = 'DELETE' OR NOT has_any_column_privilege({1}, replace(it, 'DELETE', 'SELECT')))",
@@ -54,6 +55,7 @@ pub(super) async fn key(
         Dialect::Sqlite => return Ok(None),
     };
     let rows = database.query(query).await?.rows;
+
     let wanted: BTreeSet<_> = columns
         .iter()
         .map(|column| dialect.folded(column))
@@ -70,11 +72,14 @@ pub(super) async fn key(
     {
         return Ok(None);
     }
+
     let problem = Problem::error(format!(
         "{name} has no primary or unique key of the records' key, which an upsert needs"
     ));
+    if columns.is_empty() {
+        return Ok(Some(problem));
+    }
     let names: Vec<_> = columns.iter().map(|column| dialect.name(column)).collect();
-    let remedy = (!names.is_empty())
-        .then(|| format!("ALTER TABLE {name} ADD UNIQUE ({});", names.join(", ")));
-    Ok(Some(remedy.into_iter().fold(problem, Problem::remedy)))
+    let remedy = format!("ALTER TABLE {name} ADD UNIQUE ({});", names.join(", "));
+    Ok(Some(problem.remedy(remedy)))
 }

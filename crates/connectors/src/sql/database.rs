@@ -78,7 +78,7 @@ impl Database {
         )
     }
 
-    /// The same with another URL than that of the settings.
+    /// Like [`Self::new`], with another URL than that of the settings.
     pub(super) fn at(config: &Config, url: &str) -> Result<Self, Error> {
         const INVALID: &str = "connection.url is not valid";
         let url = url_with_login(config, url)?;
@@ -122,6 +122,7 @@ impl Database {
                 ));
             }
         };
+
         Ok(Self {
             dialect,
             driver,
@@ -160,6 +161,7 @@ impl Database {
             ),
             _ => (String::new(), "COMMIT"),
         };
+
         self.query(format!("BEGIN{limits}{statements}")).await?;
         // A failure or a cancellation closes the session, which rolls the transaction back.
         let session = self.session.take();
@@ -168,7 +170,8 @@ impl Database {
         self.query(ending.to_owned()).await.map(drop)
     }
 
-    /// MySQL's defaults may cut values without an error, and keep a poller in the view of its first query.
+    /// Opens a session. MySQL's defaults are changed, since they may cut values without an error,
+    /// and keep a poller in the view of its first query.
     async fn open(&mut self) -> sqlx::Result<Box<dyn Session>> {
         let mut session = self.driver.open().await?;
         if self.dialect == Dialect::MySql {
@@ -220,6 +223,7 @@ impl Database {
                 return Ok(());
             }
         }
+
         drop(stream);
         self.session = Some(session);
         Ok(())
@@ -232,6 +236,7 @@ impl Database {
             .await
             .retriable(SILENT)?;
         let outcome = outcome.map_err(|error| self.classify(&error));
+
         let is_usable = match &outcome {
             Ok(_) => true,
             Err(error) => error.is_data() && session.run("ROLLBACK".to_owned()).await.is_ok(),
@@ -240,8 +245,8 @@ impl Database {
         outcome
     }
 
-    /// Only a refused value or a violated constraint is the fault of a record. All else may pass, even a
-    /// missing column.
+    /// Converts a driver's error. Only a refused value or a violated constraint is the fault of a
+    /// record. Every other error is retriable, even a missing column.
     fn classify(&self, error: &sqlx::Error) -> Error {
         let code = error
             .as_database_error()
@@ -264,6 +269,7 @@ impl Database {
                 .iter()
                 .any(|class| code.starts_with(class)),
         };
+
         if is_data && text(error).contains(&format!("{OVERFLOW} + ")) {
             return Error::data("another row has the same value in a unique key");
         }
@@ -298,6 +304,7 @@ fn url_with_login(config: &Config, url: &str) -> Result<String, Error> {
     else {
         return Ok(url.to_owned());
     };
+
     let no_host = |()| Error::config("connection.url must name a host");
     // The setters escape all but the percent sign.
     if let Some(user) = config.get::<Option<String>>("connection.user")? {
@@ -397,6 +404,7 @@ where
             info.name()
         }
     };
+
     Ok(Rows {
         columns: columns
             .iter()

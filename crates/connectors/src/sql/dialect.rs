@@ -39,7 +39,8 @@ impl TableName {
 }
 
 impl Dialect {
-    /// SQLite gets backticks too, since it reads an unknown name in double quotes as a string.
+    /// Quotes a name. SQLite gets backticks too, since it reads an unknown name in double quotes as
+    /// a string.
     pub(super) fn name(self, name: &str) -> String {
         let quote = if self == Self::Postgres { "\"" } else { "`" };
         [quote, &name.replace(quote, &quote.repeat(2)), quote].concat()
@@ -129,7 +130,7 @@ impl Dialect {
                 format!(
                     "{}[]",
                     self.type_name(
-                        logical.map_or_else(|| Kind::of_schema(items), |it| it.kind),
+                        logical.map_or_else(|| Kind::of_schema(items), |logical| logical.kind),
                         false
                     )
                 )
@@ -152,6 +153,7 @@ impl Dialect {
     }
 
     fn type_name(self, kind: Kind, is_key: bool) -> &'static str {
+        // The names are in the order of the dialects: PostgreSQL, MySQL and SQLite.
         let names = match kind {
             Kind::Boolean => ["boolean", "BOOLEAN", "BOOLEAN"],
             Kind::Int16 => ["smallint", "SMALLINT", "INTEGER"],
@@ -280,6 +282,7 @@ impl Dialect {
                 .collect();
             return format!(" ON DUPLICATE KEY UPDATE {guard}{assignments}");
         }
+
         let assignments: Vec<_> = others
             .iter()
             .map(|name| format!("{name} = excluded.{name}"))

@@ -173,6 +173,7 @@ impl Pager {
                 .context(failed)
                 .map(|()| false);
         }
+
         let since = feed.probes.last.map(|last| last.elapsed());
         if since.is_none_or(|since| since >= self.probe_interval) {
             // The source has probed the feed before its first poll.
@@ -182,6 +183,7 @@ impl Pager {
             self.recount(feed, warnings).await?;
             feed.probes.last = Some(Instant::now());
         }
+
         let records = self.page(feed).await.context(failed)?;
         feed.probes.rows += records.len();
         let has_more = records.len() >= self.page_size;
@@ -205,13 +207,14 @@ impl Pager {
         if dialect == Dialect::MySql && self.fetch(feed, "1 = 1 LIMIT 1").await?.rows.is_empty() {
             return Ok(());
         }
+
         let (sender, mut pages) = mpsc::channel(1);
         let reading = self
             .database
             .stream(feed.select(dialect), self.page_size, sender);
         let sending = async move {
             while let Some(mut page) = pages.recv().await {
-                if !feed.mend_floats(dialect, &mut page) {
+                if !feed.replace_floats(dialect, &mut page) {
                     return Err(Error::new("the columns changed while the rows were read"));
                 }
                 outbox.send(feed.records(page)?).await?;
@@ -230,12 +233,14 @@ impl Pager {
         let Some(last) = page.rows.last() else {
             return Ok(Vec::new());
         };
+
         let position = feed.position_of(dialect, &page.columns, last);
         if position.len() < feed.order.len() {
             return Err(Error::new(
                 "the rows lack the incrementing or timestamp column, or it is null",
             ));
         }
+
         // A full page may end among rows of one timestamp, and the next page would miss the rest of them.
         if let ([(_, columns)], Some(time)) = (feed.order.as_slice(), position.get(TIMESTAMP))
             && page.rows.len() == self.page_size
@@ -245,6 +250,7 @@ impl Pager {
             let condition = format!("{} = {}", self.expression(columns), self.bound(time));
             page.rows.extend(self.fetch(feed, &condition).await?.rows);
         }
+
         let identity = self.identity.fields(dialect, &feed.order);
         let mut records = feed.records(page)?;
         let offset = feed.style.offset(&position)?;
@@ -265,7 +271,7 @@ impl Pager {
                 .database
                 .query(format!("{} WHERE {condition}", feed.select(dialect)))
                 .await?;
-            if feed.mend_floats(dialect, &mut page) {
+            if feed.replace_floats(dialect, &mut page) {
                 return Ok(page);
             }
         }
@@ -283,6 +289,7 @@ impl Pager {
             .iter()
             .map_while(|(role, _)| feed.position.get(role));
         let bounds: Vec<_> = bounds.map(|value| self.bound(value)).collect();
+
         let first = &columns[0];
         let mut condition = match bounds.as_slice() {
             [] => format!("{first} IS NOT NULL"),
@@ -292,7 +299,9 @@ impl Pager {
                 columns[1]
             ),
         };
-        if feed.order[0].0 == TIMESTAMP {
+
+        let (first_role, _) = &feed.order[0];
+        if *first_role == TIMESTAMP {
             let settled = jiff::Timestamp::now()
                 .as_second()
                 .saturating_sub(self.delay_seconds);
@@ -302,6 +311,7 @@ impl Pager {
                 self.database.dialect.is_older(first, seconds)
             );
         }
+
         format!(
             "{condition} ORDER BY {} LIMIT {}",
             columns.join(", "),
@@ -330,10 +340,11 @@ impl Feed {
 
     /// Puts the doubles in the places of their floats. Returns `false` if the page has other floats than were
     /// known, and has to be selected again.
-    fn mend_floats(&mut self, dialect: Dialect, page: &mut Rows) -> bool {
+    fn replace_floats(&mut self, dialect: Dialect, page: &mut Rows) -> bool {
         if dialect != Dialect::MySql || page.rows.is_empty() {
             return true;
         }
+
         let width = page.columns.len() - self.floats.len();
         page.columns.truncate(width);
         let places: Vec<_> = (0..width)
@@ -343,14 +354,16 @@ impl Feed {
             .iter()
             .map(|place| page.columns[*place].0.clone())
             .collect();
-        if std::mem::replace(&mut self.floats, floats) != self.floats {
+        if floats != self.floats {
+            self.floats = floats;
             return false;
         }
+
         for row in &mut page.rows {
-            places
-                .iter()
-                .zip(row.split_off(width))
-                .for_each(|(place, double)| row[*place] = double);
+            let doubles = row.split_off(width);
+            for (place, double) in places.iter().zip(doubles) {
+                row[*place] = double;
+            }
         }
         true
     }

@@ -1,4 +1,4 @@
-//! The server, database and columns that a polled position is a position in.
+//! Identifies the server, database and columns that a polled position refers to.
 //!
 //! They are further fields of each offset, which Confluent's connector passes over. An offset that lacks one
 //! adopts what the task finds.
@@ -43,6 +43,7 @@ impl Identity {
             }
             Dialect::Sqlite => "SELECT '', file FROM pragma_database_list WHERE name = 'main'",
         };
+
         let [server, database, gtids] = first_row(database, query).await?;
         Ok(Self {
             server,
@@ -74,8 +75,9 @@ impl Identity {
         let is_ancestor = |server: &Value| {
             self.ancestors
                 .iter()
-                .any(|it| Some(it.as_str()) == server.as_str())
+                .any(|ancestor| Some(ancestor.as_str()) == server.as_str())
         };
+
         for (field, found) in fields.iter() {
             let Some(stored) = offset.get_value(field).filter(|stored| *stored != found) else {
                 continue;

@@ -20,7 +20,7 @@ pub(super) struct Probes {
 }
 
 impl Pager {
-    /// Fails if the feed cannot be read, and warns of rows without a place in its order.
+    /// Fails if the feed cannot be read, and warns of rows that have no position in its order.
     pub(super) async fn probe(&mut self, feed: &Feed, warnings: &Warnings) -> Result<(), Error> {
         let name = &feed.name;
         let from = &feed.from;
@@ -28,14 +28,8 @@ impl Pager {
             .order
             .first()
             .map_or_else(|| "1".to_owned(), |(_, columns)| self.expression(columns));
-        if self
-            .number(
-                feed,
-                format!("SELECT 1 FROM {from} WHERE {column} IS NULL LIMIT 1"),
-            )
-            .await?
-            > 0
-        {
+        let query = format!("SELECT 1 FROM {from} WHERE {column} IS NULL LIMIT 1");
+        if self.number(feed, query).await? > 0 {
             warnings.set(
                 name,
                 &format!("{name} has rows in which {column} is null; they are not read"),
@@ -54,6 +48,7 @@ impl Pager {
         let [(INCREMENTING, columns)] = feed.order.as_slice() else {
             return Ok(());
         };
+
         let column = self.expression(columns);
         let position = feed.position.get(INCREMENTING).cloned();
         let oldest = feed
@@ -69,20 +64,15 @@ impl Pager {
         let Some(last) = position.map(|position| self.bound(&position)) else {
             return Ok(());
         };
+
         let name = &feed.name;
         let from = &feed.from;
         // PostgreSQL has no MAX of every type that it can order.
         let top = format!(
             "SELECT {column} AS top FROM {from} WHERE {column} IS NOT NULL ORDER BY 1 DESC LIMIT 1"
         );
-        if self
-            .number(
-                feed,
-                format!("SELECT 1 FROM ({top}) AS counted WHERE top < {last}"),
-            )
-            .await?
-            > 0
-        {
+        let query = format!("SELECT 1 FROM ({top}) AS counted WHERE top < {last}");
+        if self.number(feed, query).await? > 0 {
             let message = format!(
                 "all rows of {name} have a lower {column} than its offset {last}. If it was restored or counts from the \
                  start again, reset the offsets, because new rows up to there are not read. If only its \
@@ -90,6 +80,7 @@ impl Pager {
             );
             warnings.set(&format!("{name} behind"), &message);
         }
+
         let Some((first, rows)) = oldest else {
             return Ok(());
         };
@@ -97,11 +88,9 @@ impl Pager {
             .map(|first| format!("{column} > {} AND ", self.bound(&first)))
             .unwrap_or_default();
         let range = format!("{above}{column} <= {last}");
-        if self
-            .number(feed, format!("SELECT COUNT(*) FROM {from} WHERE {range}"))
-            .await?
-            > feed.probes.rows - rows
-        {
+        let query = format!("SELECT COUNT(*) FROM {from} WHERE {range}");
+        let rows_read = feed.probes.rows - rows;
+        if self.number(feed, query).await? > rows_read {
             let message = format!(
                 "{name} has rows with {range} that were not read, because they committed after a higher one. Set the \
                  offset back to read them; timestamp+incrementing with a delay, or change capture, misses none"

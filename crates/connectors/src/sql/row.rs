@@ -1,4 +1,4 @@
-//! From a record to the cells of a row, by `pk.mode` and `pk.fields`.
+//! Converts a record into the cells of a row, by `pk.mode` and `pk.fields`.
 
 use klamm_connect_api::config::Config;
 use klamm_connect_api::data::{TIMESTAMP, Value};
@@ -45,7 +45,7 @@ pub(super) struct JdbcLayout {
     /// Names are in lower case, as PostgreSQL reads them without quotes.
     pub(super) folds_names: bool,
     pub(super) zone: Zone,
-    /// What the connector has in place of `pk` in the names `pk.mode` and `pk.fields`.
+    /// The connector's word in place of `pk` in the names `pk.mode` and `pk.fields`.
     pub(super) key_prefix: &'static str,
 }
 
@@ -110,6 +110,7 @@ impl Layout {
                 )));
             }
         };
+
         Ok(Self {
             dialect,
             mode,
@@ -140,6 +141,7 @@ impl Layout {
                     .unwrap_or(field.value);
             }
         }
+
         let mut cells = match self.mode {
             KeyMode::None => Vec::new(),
             KeyMode::Kafka => {
@@ -170,6 +172,7 @@ impl Layout {
             )?,
             KeyMode::RecordValue => self.key(&fields)?,
         };
+
         let key_count = cells.len();
         if let Some(jdbc) = self
             .jdbc
@@ -184,6 +187,7 @@ impl Layout {
                 )));
             }
         }
+
         for (name, field) in fields {
             let column = self.name(name);
             if self
@@ -205,6 +209,7 @@ impl Layout {
             [] => fields.iter().map(|(name, _)| *name).collect(),
             names => names.iter().map(String::as_str).collect(),
         };
+
         let cell = |name| match fields
             .iter()
             .find(|(known, field)| *known == name && !field.value.is_null())
@@ -240,6 +245,7 @@ impl Layout {
             forms: Vec::new(),
             is_unchanged,
         };
+
         if is_unchanged {
             return Ok(Cell {
                 forms: vec![(Holder::Json, dialect.string(&format!("\"{UNAVAILABLE}\"")))],
@@ -251,6 +257,7 @@ impl Layout {
         else {
             return self.for_jdbc_tables(cell(field), field);
         };
+
         let kind = logical.kind;
         let form = logical.form;
         let text = logical.readable();
@@ -258,6 +265,7 @@ impl Layout {
             schema: Some(&kind.schema()),
             value: &text,
         });
+
         let raw = dialect.literal(Typed {
             schema: None,
             value: field.value,
@@ -286,16 +294,19 @@ impl Layout {
         let (Some(jdbc), Some(schema)) = (&self.jdbc, field.schema) else {
             return Ok(cell);
         };
+
         let number = field
             .value
             .as_ms()
             .filter(|_| self.dialect == Dialect::Sqlite)
             .or(schema.name().and(field.value.as_i64()));
-        cell.forms
-            .extend(number.map(|number| (Holder::Integer, number.to_string())));
+        if let Some(number) = number {
+            cell.forms.push((Holder::Integer, number.to_string()));
+        }
         if schema.name() == Some(TIMESTAMP) && self.dialect == Dialect::Postgres {
             cell.column_type = Some("timestamp".to_owned());
         }
+
         if matches!(field.value, Value::Timestamp(_)) && !jdbc.zone.is_utc() {
             let local = Kind::Instant
                 .micros(field.value)

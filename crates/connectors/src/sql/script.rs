@@ -15,6 +15,7 @@ pub(super) struct Script {
 }
 
 impl Script {
+    /// Ends the open statement, and begins a new one with this text.
     pub(super) fn statement(&mut self, start: &str) {
         let Self { text, tail, .. } = std::mem::take(self);
         self.text = text + &tail + ";\n" + start;

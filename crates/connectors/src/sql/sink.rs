@@ -94,6 +94,7 @@ impl Writer for SqlSink {
             return Ok(Vec::new());
         }
         self.connect().await?;
+
         let finds_rows = self.upserts || self.updates;
         let rights = [
             ("INSERT", !self.updates),
@@ -111,6 +112,7 @@ impl Writer for SqlSink {
             .iter()
             .map(|name| self.layout.name(name))
             .collect();
+
         let mut problems = Vec::new();
         for topic in std::mem::take(&mut self.topics) {
             let Some(table) = self.table(&topic, &Value::Null)? else {
@@ -125,6 +127,7 @@ impl Writer for SqlSink {
                 );
             }
         }
+
         problems.extend(
             self.context
                 .warnings()
@@ -178,6 +181,7 @@ impl SqlSink {
                 layout.key_prefix
             )));
         }
+
         Ok(Self {
             database,
             layout,
@@ -216,7 +220,8 @@ impl SqlSink {
         }
     }
 
-    /// For Confluent's sink the dots of a topic's name part the table's name too.
+    /// Parses a table's name. For Confluent's sink, the dots of a topic's name also divide the
+    /// table's name.
     fn jdbc_table(&self, name: &str) -> Result<TableName, Error> {
         let name = self.layout.name(name);
         match name
@@ -243,6 +248,7 @@ impl SqlSink {
         dialect.check_name(&table.1)?;
         let exists = self.look_up(&table).await?;
         let truncates = self.debezium.as_ref().map(|manner| manner.truncates);
+
         match Change::of(record) {
             Change::Put(row) if self.updates => {
                 let mut cells = self.layout.cells(record, Some(row))?;
@@ -308,6 +314,7 @@ impl SqlSink {
                 };
             };
             self.tables.insert(table.clone(), found);
+
             let dialect = self.database.dialect;
             if dialect == Dialect::MySql
                 && !self
@@ -335,6 +342,7 @@ impl SqlSink {
         let exists = known.is_some();
         let is_known = |cell: &Cell| known.is_some_and(|known| known.has(cell));
         cells.retain(|cell| cell.column_type.is_some() || is_known(cell));
+
         let missing: Vec<_> = cells.iter().filter(|cell| !is_known(cell)).collect();
         let mut columns = Vec::new();
         for cell in missing {
@@ -343,32 +351,36 @@ impl SqlSink {
                 .await?;
             columns.push(format!("{} {column_type}", dialect.name(&cell.name)));
         }
+        if cells.is_empty() {
+            return Err(Error::data("its value has no fields"));
+        }
+        if columns.is_empty() {
+            return Ok(());
+        }
+
         let name = dialect.table(table);
-        let statements = match exists {
-            _ if cells.is_empty() => return Err(Error::data("its value has no fields")),
-            _ if columns.is_empty() => return Ok(()),
-            false => {
-                let keys = self.names(cells, true);
-                columns.extend(
-                    (!keys.is_empty()).then(|| format!("PRIMARY KEY ({})", keys.join(", "))),
-                );
-                format!(
-                    "; CREATE TABLE IF NOT EXISTS {name} ({})",
-                    columns.join(", ")
-                )
+        let statements = if !exists {
+            let keys = self.names(cells, true);
+            if !keys.is_empty() {
+                columns.push(format!("PRIMARY KEY ({})", keys.join(", ")));
             }
-            true if self.evolves => columns
+            format!(
+                "; CREATE TABLE IF NOT EXISTS {name} ({})",
+                columns.join(", ")
+            )
+        } else if self.evolves {
+            columns
                 .iter()
                 .map(|column| format!("; ALTER TABLE {name} ADD COLUMN {column}"))
-                .collect(),
-            true => {
-                return Err(Error::data(format!(
-                    "the table {name} has no column {}; add it or set {}",
-                    columns[0],
-                    self.switch("auto.evolve")
-                )));
-            }
+                .collect()
+        } else {
+            return Err(Error::data(format!(
+                "the table {name} has no column {}; add it or set {}",
+                columns[0],
+                self.switch("auto.evolve")
+            )));
         };
+
         tracing::info!("running {:?}", statements.trim_start_matches([';', ' ']));
         let failed = format!("could not create or extend {name}");
         // A race with another task shows as a violated constraint of the catalog, which is not the record's
@@ -377,6 +389,7 @@ impl SqlSink {
             .transact(&statements, &self.context)
             .await
             .retriable(&failed)?;
+
         self.tables.remove(table);
         if self.look_up(table).await? {
             Ok(())
@@ -409,6 +422,7 @@ impl SqlSink {
         ))
     }
 
+    /// Adds a row to the script. It joins the open `INSERT` if that has the same columns.
     fn insert(
         &self,
         table: &TableName,
@@ -421,6 +435,7 @@ impl SqlSink {
         if self.upserts {
             known.check_key(table, cells)?;
         }
+
         let keys = self.names(cells, true);
         let others = self.names(cells, false);
         let head = format!(
@@ -433,28 +448,29 @@ impl SqlSink {
                 ""
             }
         );
+
         let literals: Vec<_> = cells.iter().map(|cell| cell.literal.as_str()).collect();
         let key = self.upserts.then(|| literals[..keys.len()].join(","));
         let assigned = cells
             .iter()
             .filter(|cell| !cell.is_key && !cell.is_unchanged);
         let assigned: Vec<_> = assigned.map(|cell| dialect.name(&cell.name)).collect();
+
         let is_alike = script.head == head && (!self.upserts || script.assigned == assigned);
         // PostgreSQL refuses an upsert that names a row twice.
         if is_alike && key.as_ref().is_none_or(|key| !script.keys.contains(key)) {
             script.text.push(',');
         } else {
             script.statement(&head);
-            (script.head, script.tail) = (
-                head,
-                if self.upserts {
-                    dialect.upsert(&keys, &assigned)
-                } else {
-                    String::new()
-                },
-            );
+            script.head = head;
+            script.tail = if self.upserts {
+                dialect.upsert(&keys, &assigned)
+            } else {
+                String::new()
+            };
             script.assigned = assigned;
         }
+
         script.keys.extend(key);
         script.text.extend(["(", &literals.join(","), ")"]);
         Ok(())

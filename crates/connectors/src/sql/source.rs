@@ -59,6 +59,7 @@ impl Reader for SqlSource {
             self.pager.check_offset(feed, &feed.position)?;
             self.pager.probe(feed, context.warnings()).await?;
         }
+
         loop {
             let mut has_more = false;
             for feed in &mut self.feeds {
@@ -87,6 +88,7 @@ fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
         }
     });
     let order = order.collect::<Result<Vec<_>, _>>()?;
+
     let feed = |kind, name: &str, from, topic: &str| Feed {
         name: name.to_owned(),
         from,
@@ -107,6 +109,7 @@ fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
             &format!("{prefix}{table}"),
         )
     };
+
     match config.get::<Option<String>>("query")? {
         None if !tables.is_empty() => Ok(tables.iter().map(of_table).collect()),
         Some(query) if tables.is_empty() && !prefix.is_empty() => {
@@ -132,6 +135,7 @@ impl Style for Kinds {
             .try_fold(Schema::structure(), |schema, (name, kind)| {
                 schema.try_field(name, kind.schema().optional())
             })?;
+
         let value = |(cell, (name, kind)): (Option<Vec<u8>>, &(&String, Kind))| match cell {
             None => Ok(Value::Null),
             Some(bytes) => parse(self.0, *kind, bytes).ok_or_else(|| unreadable(name, kind)),

@@ -39,20 +39,24 @@ impl Table {
             counter: None,
             unique_keys: HashMap::new(),
         };
+
         for row in database.query(dialect.columns_query(name)).await?.rows {
-            let capacity = Capacity::new(dialect, &text(&row, 1));
+            let column = text(&row, 0);
             let column_type = text(&row, 1);
+            let capacity = Capacity::new(dialect, &column_type);
             table
                 .columns
-                .insert(dialect.folded(&text(&row, 0)), (column_type, capacity));
-            table
-                .required
-                .extend((text(&row, 2) == "1").then(|| dialect.folded(&text(&row, 0))));
-            table.counter = table
-                .counter
-                .or((text(&row, 3) == "1").then(|| text(&row, 0)));
+                .insert(dialect.folded(&column), (column_type, capacity));
+
+            if text(&row, 2) == "1" {
+                table.required.insert(dialect.folded(&column));
+            }
+            if text(&row, 3) == "1" && table.counter.is_none() {
+                table.counter = Some(column);
+            }
             table.has_identity |= text(&row, 4) == "a";
         }
+
         if dialect == Dialect::MySql {
             for row in database.query(dialect.unique_keys_query(name)).await?.rows {
                 table
@@ -92,13 +96,14 @@ impl Table {
                 Holder::Json => matches!(column_type.as_str(), "json" | "jsonb" | "longtext"),
                 Holder::Binary => ["bytea", "binary", "blob", "BLOB"]
                     .iter()
-                    .any(|it| column_type.contains(it)),
+                    .any(|name| column_type.contains(name)),
                 Holder::Bits => column_type.starts_with("bit"),
                 Holder::LocalTime => {
                     column_type.starts_with("datetime")
                         || column_type.ends_with("without time zone")
                 }
             };
+
             if let Some((_, literal)) = cell.forms.drain(..).find(|(holder, _)| holds(*holder)) {
                 cell.literal = literal;
             } else if *capacity == Capacity::Text && cell.literal.parse::<f64>().is_ok() {
@@ -108,26 +113,31 @@ impl Table {
     }
 
     pub(super) fn check_values(&self, cells: &[Cell]) -> Result<(), Error> {
-        cells.iter().try_for_each(|cell| match self.column(cell) {
-            Some((column_type, capacity)) if capacity.changes(&cell.literal) => Err(Error::data(format!(
-                "the column {} of type {column_type} would round or cut {:.60}; change its type or set \
-                 rounding.enabled=true",
-                cell.name,
-                cell.literal.trim_start_matches('E')
-            ))),
-            _ => Ok(()),
-        })
+        for cell in cells {
+            if let Some((column_type, capacity)) = self.column(cell)
+                && capacity.changes(&cell.literal)
+            {
+                return Err(Error::data(format!(
+                    "the column {} of type {column_type} would round or cut {:.60}; change its type or set \
+                     rounding.enabled=true",
+                    cell.name,
+                    cell.literal.trim_start_matches('E')
+                )));
+            }
+        }
+        Ok(())
     }
 
-    /// MySQL's upsert names no key. With another key than the record's, it would merge rows or repeat them.
+    /// Fails unless a MySQL table has the record's key as a unique key. MySQL's upsert names no
+    /// key, so with another key it would merge rows or repeat them.
     pub(super) fn check_key(&self, name: &TableName, cells: &[Cell]) -> Result<(), Error> {
         if self.dialect != Dialect::MySql {
             return Ok(());
         }
         let key: BTreeSet<_> = cells
             .iter()
-            .filter(|it| it.is_key)
-            .map(|it| self.dialect.folded(&it.name))
+            .filter(|cell| cell.is_key)
+            .map(|cell| self.dialect.folded(&cell.name))
             .collect();
         if self.unique_keys.values().any(|known| *known == key) {
             return Ok(());

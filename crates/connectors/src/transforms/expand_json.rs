@@ -93,9 +93,12 @@ impl Expansion {
             (Value::Int64(number), _) if schema.kind() == Type::Int32 => {
                 Value::Int32(number as i32)
             }
-            (Value::Array(items), Some(kind)) => {
-                Value::Array(items.into_iter().map(|it| self.fill(kind, it)).collect())
-            }
+            (Value::Array(items), Some(kind)) => Value::Array(
+                items
+                    .into_iter()
+                    .map(|element| self.fill(kind, element))
+                    .collect(),
+            ),
             (Value::Map(members), _) => {
                 let mut values = vec![Value::Null; schema.fields().len()];
                 for (key, member) in members {

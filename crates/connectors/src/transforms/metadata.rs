@@ -46,6 +46,7 @@ impl Metadata {
             [path, name] => (path, name.to_owned()),
             _ => return None,
         };
+
         let (parent, field) = match path.split('.').collect::<Vec<_>>()[..] {
             [field @ ("op" | "ts_ms" | "ts_us" | "ts_ns")] => (None, field),
             [field @ ("id" | "data_collection_order" | "total_order")] => {
@@ -55,6 +56,7 @@ impl Metadata {
             [parent, field] => (Some(parent), field),
             _ => return None,
         };
+
         let parent = parent.map(str::to_owned);
         let new_name = format!("{prefix}{name}");
         (!field.is_empty() && !name.is_empty()).then(|| Self {
@@ -81,7 +83,7 @@ impl Metadata {
             Some((
                 schema,
                 holder
-                    .and_then(|it| it.get_without_default(&self.field))
+                    .and_then(|holder| holder.get_without_default(&self.field))
                     .unwrap_or(&Value::Null),
             ))
         };

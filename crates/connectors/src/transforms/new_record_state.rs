@@ -101,10 +101,12 @@ impl TransformPlugin for NewRecordState {
                 .iter()
                 .map(|field| Metadata::fixed(Some("source"), field)),
         );
-        if config.get::<bool>("operation.header")? && headers.iter().all(|it| it.new_name != "__op")
+        if config.get::<bool>("operation.header")?
+            && headers.iter().all(|header| header.new_name != "__op")
         {
             headers.push(Metadata::fixed(None, "op"));
         }
+
         let from_key = config.get("drop.fields.from.key")?;
         let only_optional = config.get("drop.fields.keep.schema.compatible")?;
         let dropped = text_of(config, "drop.fields.header.name")?;
@@ -150,17 +152,19 @@ fn delete_handling(config: &Config) -> Result<(Deletes, bool), Error> {
 impl Transform for NewRecordState {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
         if record.value.value.is_null() {
-            let operations = self.headers.iter().filter(|it| it.is_operation());
-            record.headers.extend(operations.map(|it| Header {
-                key: it.new_name.clone(),
+            let operations = self.headers.iter().filter(|header| header.is_operation());
+            record.headers.extend(operations.map(|header| Header {
+                key: header.new_name.clone(),
                 value: "d".into(),
             }));
             return Ok(self.keeps_tombstones.then_some(record));
         }
+
         let Some(event) = envelope(&record) else {
             warn_of_missing_schema(&record, &self.warned);
             return Ok(Some(record));
         };
+
         let has = |name| event.get(name).is_some_and(|row| !row.is_null());
         let is_delete = !has("after");
         let is_truncate =
@@ -168,6 +172,7 @@ impl Transform for NewRecordState {
         if is_truncate || (is_delete && self.deletes == Deletes::Drop) {
             return Ok(None);
         }
+
         let row = row_of(event, if is_delete { "before" } else { "after" })?;
         let topic = row
             .zip(self.route_field.as_deref())
@@ -177,6 +182,7 @@ impl Transform for NewRecordState {
             .flatten()
             .filter(|topic| !topic.trim().is_empty());
         let topic = topic.map_or_else(|| record.topic.clone(), Into::into);
+
         let value = match (row, self.deletes) {
             (Some(row), deletes) if !is_delete || deletes == Deletes::Rewrite => {
                 self.extended(row, event, is_delete)?.into()
@@ -187,6 +193,7 @@ impl Transform for NewRecordState {
                 value: Value::Null,
             },
         };
+
         let headers: Vec<_> = self
             .headers
             .iter()
@@ -198,6 +205,7 @@ impl Transform for NewRecordState {
             value,
             ..record
         };
+
         if let Some(dropped) = &self.dropped {
             dropped.apply(&mut record)?;
         }
@@ -223,6 +231,7 @@ impl NewRecordState {
                 schema.try_field(name, nullable(kind))
             })
         })?;
+
         let mut values = Vec::with_capacity(schema.fields().len());
         for (index, value) in row.values().iter().enumerate() {
             values.push(
@@ -234,8 +243,11 @@ impl NewRecordState {
                 .clone(),
             );
         }
-        values.extend(is_marked.then(|| Value::from(is_delete.to_string())));
+        if is_marked {
+            values.push(Value::from(is_delete.to_string()));
+        }
         values.extend(added().map(|(_, (_, value))| value.clone()));
+
         if values.len() != schema.fields().len() {
             return Err(Error::data(
                 "the row has another schema than its envelope says",
@@ -275,8 +287,8 @@ impl DroppedFields {
         let names = match record
             .headers
             .iter()
-            .find(|it| it.key == self.header)
-            .map(|it| &it.value.value)
+            .find(|header| header.key == self.header)
+            .map(|header| &header.value.value)
         {
             None | Some(Value::Null) => return Ok(()),
             Some(Value::Array(names)) => names,
@@ -287,6 +299,7 @@ impl DroppedFields {
                 )));
             }
         };
+
         if self.from_key {
             self.remove(names, &mut record.key);
         }
@@ -300,7 +313,7 @@ impl DroppedFields {
         };
         let stays = |field: &Field| {
             (self.only_optional && !field.schema.is_optional())
-                || names.iter().all(|it| it.as_str() != Some(&field.name))
+                || names.iter().all(|name| name.as_str() != Some(&field.name))
         };
         let fields = row.schema().fields();
         if !fields.iter().all(stays) {

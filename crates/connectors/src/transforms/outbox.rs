@@ -31,15 +31,15 @@ pub(super) struct EventRouter {
     warned: Once,
 }
 
-/// A further column, and its place in the message.
+/// A further column, and where the message has it.
 struct Addition {
     column: String,
-    place: Place,
+    place: Placement,
     alias: String,
 }
 
 #[derive(PartialEq)]
-enum Place {
+enum Placement {
     Header,
     Envelope,
     Partition,
@@ -118,6 +118,7 @@ impl TransformPlugin for EventRouter {
             keeps_empty_arrays: is("table.json.payload.empty.array.behavior", "optional_string")?,
             names: Adjustment::new(config, "field.name.adjustment.mode")?,
         };
+
         Ok(Self {
             id_column: config.get("table.field.event.id")?,
             key_column: key.unwrap_or_else(|| "aggregateid".to_owned()),
@@ -129,7 +130,7 @@ impl TransformPlugin for EventRouter {
             additions: config
                 .get::<Vec<String>>(PLACEMENT)?
                 .iter()
-                .map(|it| Addition::parse(it))
+                .map(|placement| Addition::parse(placement))
                 .collect::<Result<_, _>>()?,
             skips_missing: match word_of(config, "table.field.additional.missing")? {
                 Some(word) => word == "ignore",
@@ -167,9 +168,9 @@ impl Addition {
             _ => return Err(wrong()),
         };
         let place = match place.to_lowercase().as_str() {
-            "header" => Place::Header,
-            "envelope" => Place::Envelope,
-            "partition" => Place::Partition,
+            "header" => Placement::Header,
+            "envelope" => Placement::Envelope,
+            "partition" => Placement::Partition,
             _ => return Err(wrong()),
         };
         Ok(Self {
@@ -190,11 +191,13 @@ impl Transform for EventRouter {
             warn_of_missing_schema(&record, &self.warned);
             return Ok(Some(Record { headers, ..record }));
         };
+
         match event.get("op").and_then(Value::as_str) {
             Some("d" | "t") => return Ok(None),
             Some("u") => return self.skip_update(&record.topic).map(|()| None),
             _ => {}
         }
+
         let row = event.get("after").and_then(Value::as_struct);
         let row =
             row.ok_or_else(|| Error::data("the field after of the outbox event is no struct"))?;
@@ -205,6 +208,7 @@ impl Transform for EventRouter {
                 self.route_column
             ))
         })?;
+
         headers.push(Header {
             key: "id".to_owned(),
             value: column(row, &self.id_column)?,
@@ -219,14 +223,15 @@ impl Transform for EventRouter {
         {
             match place {
                 _ if self.skips_missing && row.get(name).is_none() => {}
-                Place::Header => headers.push(Header {
+                Placement::Header => headers.push(Header {
                     key: alias.clone(),
                     value: column(row, name)?,
                 }),
-                Place::Envelope => fields.push((alias.as_str(), column(row, name)?)),
-                Place::Partition => partition = int32(row, name)?,
+                Placement::Envelope => fields.push((alias.as_str(), column(row, name)?)),
+                Placement::Partition => partition = int32(row, name)?,
             }
         }
+
         Ok(Some(Record {
             topic: self.topic.apply(route)?.as_deref().unwrap_or(route).into(),
             partition,
@@ -271,6 +276,7 @@ impl EventRouter {
         if is_empty && self.sends_tombstones {
             return Ok(SchemaAndValue::null());
         }
+
         if let Some((expansion, text)) = self.expansion.as_ref().zip(payload.value.as_str()) {
             match expansion.expand(&self.payload_column, text) {
                 Ok(expanded) => payload = expanded,
@@ -285,7 +291,12 @@ impl EventRouter {
                 }
             }
         }
-        if self.additions.iter().all(|it| it.place != Place::Envelope) {
+
+        if self
+            .additions
+            .iter()
+            .all(|addition| addition.place != Placement::Envelope)
+        {
             return Ok(payload);
         }
         let mut schema = Schema::structure().named(schema_name(row.schema(), route));

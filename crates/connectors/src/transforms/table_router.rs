@@ -110,6 +110,7 @@ impl<const IS_BY_TABLE: bool> Transform for TableRouter<IS_BY_TABLE> {
         let Some(route) = self.route(&record.topic)? else {
             return Ok(Some(record));
         };
+
         record.topic = Arc::clone(&route.topic);
         record.key = match record.key.value {
             Value::Null => SchemaAndValue::null(),
@@ -135,23 +136,24 @@ impl<const IS_BY_TABLE: bool> TableRouter<IS_BY_TABLE> {
         if let Some(known) = routes.get(old) {
             return Ok(known.clone());
         }
+
         let topic = self.topic.apply(old)?.filter(|topic| !topic.is_empty());
         let origin = self
             .key_text
             .as_ref()
-            .map(|it| it.apply(old))
+            .map(|replacement| replacement.apply(old))
             .transpose()?
             .flatten();
         let origin = origin.unwrap_or_else(|| old.to_string());
-        let (keys, envelopes) = Default::default();
         let route = topic.map(|topic| {
             Arc::new(Route {
                 topic: topic.into(),
                 origin,
-                keys,
-                envelopes,
+                keys: SchemaCache::default(),
+                envelopes: SchemaCache::default(),
             })
         });
+
         if routes.len() >= ROUTES_MAX {
             routes.clear();
         }
@@ -167,11 +169,9 @@ impl<const IS_BY_TABLE: bool> TableRouter<IS_BY_TABLE> {
             })
         })?;
         let mut values = key.into_values();
-        values.extend(
-            self.key_field
-                .as_ref()
-                .map(|_| Value::from(route.origin.as_str())),
-        );
+        if self.key_field.is_some() {
+            values.push(Value::from(route.origin.as_str()));
+        }
         Ok(Struct::from_values(&schema, values))
     }
 
@@ -195,6 +195,7 @@ impl<const IS_BY_TABLE: bool> TableRouter<IS_BY_TABLE> {
                 },
             ))
         })?;
+
         let values =
             event.into_values().into_iter().zip(schema.fields()).map(
                 |(value, field)| match value {

@@ -29,7 +29,7 @@ struct Rule {
     field: Option<String>,
 }
 
-/// What the name of a rule is compared with.
+/// The name that a rule's name is compared with.
 #[derive(Clone, Copy, PartialEq)]
 enum Scope {
     Topic,
@@ -85,6 +85,7 @@ fn rules(config: &Config, setting: &str) -> Result<Vec<Rule>, Error> {
             };
             parts.remove(0);
         }
+
         if parts.len() > 2 || parts.contains(&"") {
             return Err(Error::invalid_value(
                 setting,
@@ -106,12 +107,14 @@ impl Transform for TimezoneConverter {
         let Some(event) = envelope(&record) else {
             return Ok(Some(record));
         };
+
         let table = event
             .get("source")
             .and_then(|source| source.field("table"))
             .and_then(Value::as_str);
         let rules = self.rules_for(&record.topic, table);
         let fields = Vec::from_iter(rules.iter().filter_map(|rule| rule.field.as_deref()));
+
         let mut values = event.values().to_vec();
         for (value, image) in values.iter_mut().zip(event.schema().fields()) {
             let (Value::Struct(row), "before" | "after") = (value, image.name.as_str()) else {
@@ -186,10 +189,9 @@ impl TimezoneConverter {
                 // A time of day has no date, so it gets the zone's present offset.
                 ("ZonedTime", Value::String(text)) => {
                     let instant: Timestamp = format!("2000-01-01T{text}").parse().ok()?;
-                    with_offset(instant, self.zone.to_offset(Timestamp::now()))
-                        .split_once('T')?
-                        .1
-                        .into()
+                    let text = with_offset(instant, self.zone.to_offset(Timestamp::now()));
+                    let (_, time_of_day) = text.split_once('T')?;
+                    time_of_day.into()
                 }
                 (_, other) => other,
             },

@@ -1,9 +1,10 @@
 //! Carries out actions on documents in their order, so that a request that arrives late changes nothing.
 //!
-//! A whole document and a delete carry an external version, which the server accepts only if it is not lower
-//! than the stored one. Unless the record brings a version, it is the time of the attempt in microseconds. That
-//! grows across partitions, resets of offsets and topics that were made again, as offsets do not. A clock that is
-//! behind shows as a conflict, and is then set past the stored version.
+//! A whole document and a delete carry an external version, which the server accepts only if it is
+//! not lower than the stored one. Unless the record brings a version, it is the time of the attempt
+//! in microseconds. Unlike offsets, that time grows across partitions, resets of offsets and
+//! recreated topics. A clock that is behind shows as a conflict, and is then set past the stored
+//! version.
 //!
 //! A merge cannot carry a version. It names the sequence number that was read before it instead.
 //!
@@ -123,7 +124,7 @@ impl Bulk {
             (403, _) => Ok(Vec::new()),
             (_, answer) => {
                 let is_server = serde_json::from_slice::<Json>(&answer?)
-                    .is_ok_and(|it| it["version"].is_object());
+                    .is_ok_and(|root| root["version"].is_object());
                 Ok(Vec::from_iter((!is_server).then(|| {
                     Problem::error("connection.url is no OpenSearch or Elasticsearch")
                 })))
@@ -150,13 +151,19 @@ impl Bulk {
                     .await?;
             }
         }
+
         while !actions.is_empty() {
             // An action that reads its document has to wait for the earlier ones on that document.
             let mut named = HashSet::new();
-            let count = actions
-                .iter()
-                .take_while(|it| named.insert((&it.index, &it.id)) || !it.reads())
-                .count();
+            let mut count = actions.len();
+            for (index, action) in actions.iter().enumerate() {
+                let is_first = named.insert((&action.index, &action.id));
+                if !is_first && action.reads() {
+                    count = index;
+                    break;
+                }
+            }
+
             self.settle(&actions[..count]).await?;
             actions = &actions[count..];
         }
@@ -174,13 +181,14 @@ impl Bulk {
         ))
     }
 
-    /// Returns whether no action has met a conflict that a repeat resolves.
+    /// Sends the actions once. Returns `false` if one has met a conflict that a retry resolves.
     async fn attempt(&mut self, actions: &[Action]) -> Result<bool, Error> {
         #[derive(Deserialize)]
         struct Response {
             /// Each has one entry, under the name of its action.
             items: Vec<BTreeMap<String, Outcome>>,
         }
+
         let mut stored = self.read(actions).await?.into_iter();
         let mut body = String::new();
         self.last_version = self
@@ -188,28 +196,27 @@ impl Bulk {
             .max(jiff::Timestamp::now().as_microsecond());
         for action in actions {
             self.last_version = self.last_version.saturating_add(1);
-            body += &action.lines(
-                self.last_version,
-                action.reads().then(|| stored.next()).flatten(),
-            )?;
+            let document = if action.reads() { stored.next() } else { None };
+            body += &action.lines(self.last_version, document)?;
         }
+
         self.context.confirm_assignment().await?;
-        let answer = self
+        let (_, answer) = self
             .nodes
             .ask(
                 Method::POST,
                 "_bulk?filter_path=items.*.status,items.*.error",
                 body,
             )
-            .await?
-            .1?;
+            .await?;
         let response: Response =
-            serde_json::from_slice(&answer).context("connection.url gave no bulk response")?;
+            serde_json::from_slice(&answer?).context("connection.url gave no bulk response")?;
         if response.items.len() != actions.len() {
             return Err(Error::new(
                 "connection.url did not answer for each document",
             ));
         }
+
         let mut is_settled = true;
         for (action, (name, outcome)) in actions.iter().zip(response.items.into_iter().flatten()) {
             is_settled &= self.judge(action, &name, outcome)?;
@@ -223,6 +230,7 @@ impl Bulk {
         struct Response {
             docs: Vec<Stored>,
         }
+
         let question = |action: &Action| {
             let has_source = matches!(action.operation, Operation::Replace { .. });
             json!({ "_index": action.index, "_id": action.id, "_source": has_source })
@@ -235,21 +243,22 @@ impl Bulk {
         if questions.is_empty() {
             return Ok(Vec::new());
         }
-        let answer = self
+
+        let (_, answer) = self
             .nodes
             .ask(
                 Method::POST,
                 "_mget",
                 json!({ "docs": questions }).to_string(),
             )
-            .await?
-            .1?;
+            .await?;
         let Response { docs } =
-            serde_json::from_slice(&answer).context("connection.url gave no documents")?;
+            serde_json::from_slice(&answer?).context("connection.url gave no documents")?;
+
         match docs
             .iter()
-            .filter_map(|it| it.error.as_ref())
-            .find(|it| it["type"] != "index_not_found_exception")
+            .filter_map(|stored| stored.error.as_ref())
+            .find(|error| error["type"] != "index_not_found_exception")
         {
             Some(error) => Err(Error::retriable(format!(
                 "could not read a document: {}",
@@ -262,7 +271,7 @@ impl Bulk {
         }
     }
 
-    /// Returns whether the action needs no repeat.
+    /// Handles the server's outcome of an action. Returns `false` if the action has to be retried.
     fn judge(
         &mut self,
         action: &Action,
@@ -277,6 +286,7 @@ impl Bulk {
         let stored: Option<i64> = reason
             .rsplit_once("current version [")
             .and_then(|(_, rest)| rest.split(']').next()?.parse().ok());
+
         if status == 409 && action.version.is_some() {
             if self.has_offset_versions && stored >= Some(TIME_VERSION_MIN) {
                 return Err(Error::halt(format!(
@@ -285,8 +295,9 @@ impl Bulk {
                     action.index
                 )));
             }
-            if let (true, Some(own), Some(stored)) =
-                (self.has_offset_versions, action.version, stored)
+            if self.has_offset_versions
+                && let Some(own) = action.version
+                && let Some(stored) = stored
             {
                 self.outdated
                     .insert((action.index.clone(), action.id.clone(), own), stored);
@@ -301,10 +312,12 @@ impl Bulk {
             }
             return Ok(true);
         }
+
         if status == 409 || kind == "document_missing_exception" {
             self.last_version = self.last_version.max(stored.unwrap_or(0));
             return Ok(false);
         }
+
         let is_of_document = DOCUMENT_ERRORS.contains(&kind)
             || (kind == "illegal_argument_exception"
                 && DOCUMENT_REASONS.iter().any(|part| reason.contains(part)));
@@ -332,8 +345,8 @@ impl Action {
     /// Returns its lines of a bulk request.
     fn lines(&self, time: i64, stored: Option<Stored>) -> Result<String, Error> {
         let head = |name: &str, mut fields: Json| {
-            (fields["_index"], fields["_id"]) =
-                (self.index.as_str().into(), self.id.as_str().into());
+            fields["_index"] = self.index.as_str().into();
+            fields["_id"] = self.id.as_str().into();
             json!({ name: fields })
         };
         let versioned = |name| {
@@ -342,6 +355,7 @@ impl Action {
                 json!({ "version": self.version.unwrap_or(time), "version_type": "external_gte" }),
             )
         };
+
         Ok(
             match (&self.operation, stored.filter(|stored| stored.found)) {
                 (Operation::Delete, _) => format!("{}\n", versioned("delete")),

@@ -1,4 +1,5 @@
-//! Tells a record that is read again from one that is lost, when its document has a higher offset as its version.
+//! Distinguishes a record that is read again from one that is lost, when its document has a higher
+//! offset as its version.
 //!
 //! After a repeat, that version is the offset of a later record of the same partition for the same document. So
 //! the record is lost if the partition ends before that offset, or has another document's record there.
@@ -43,12 +44,14 @@ impl Conflicts {
         if self.open.is_empty() && outdated.is_empty() {
             return Ok(());
         }
+
         let mut ends = BTreeMap::new();
         let mut own = BTreeSet::from_iter(context.assignment());
         for (record, action) in batch {
             let partition = record.origin();
             own.insert(partition.clone());
             self.pass(context, &partition, record.offset, action)?;
+
             let index = action.index.clone();
             let id = action.id.clone();
             let offset = record.offset;
@@ -58,6 +61,7 @@ impl Conflicts {
             if !ends.contains_key(&partition) {
                 ends.insert(partition.clone(), context.end_offset(&partition).await?);
             }
+
             let conflict = Conflict { index, id, offset };
             let place = (partition.clone(), version);
             if ends[&partition].is_some_and(|end| version >= end) {
@@ -72,6 +76,7 @@ impl Conflicts {
                 self.open.insert(place, conflict);
             }
         }
+
         // The records that would explain these go to another task.
         self.open
             .retain(|(partition, _), _| own.contains(partition));
@@ -96,16 +101,23 @@ impl Conflicts {
     ) -> Result<(), Error> {
         let due = (partition.clone(), 0)..=(partition.clone(), offset);
         for (place, conflict) in self.open.extract_if(due, |_, _| true).collect::<Vec<_>>() {
-            match conflict.is_of(action) {
-                true => {}
-                false if place.1 == offset => self.lose(context, &place, &conflict)?,
+            if conflict.is_of(action) {
+                continue;
+            }
+
+            let (_, version) = &place;
+            if *version == offset {
+                self.lose(context, &place, &conflict)?;
+            } else {
                 // Compaction or a transform has removed the record that would tell.
-                false => doubt(context, &place, &conflict),
+                doubt(context, &place, &conflict);
             }
         }
         Ok(())
     }
 
+    /// Reports a record that is known to be lost. It halts the task unless the settings say to
+    /// warn.
     fn lose(
         &self,
         context: &SinkTaskContext,
@@ -129,6 +141,7 @@ impl Conflicts {
     }
 }
 
+/// Warns of a record that may be lost.
 fn doubt(context: &SinkTaskContext, place: &(TopicPartition, i64), conflict: &Conflict) {
     let message = format!(
         "{}, and no later record shows that it was a repeat",

@@ -42,18 +42,21 @@ enum Tombstones {
 }
 
 /// A switch for all topics, or for some.
-struct ForTopics(bool, Vec<String>);
+struct ForTopics {
+    is_for_all: bool,
+    topics: Vec<String>,
+}
 
 impl ForTopics {
     fn new(config: &Config, name: &str) -> Result<Self, Error> {
-        Ok(Self(
-            config.get(name)?,
-            config.get(&format!("topic.{name}"))?,
-        ))
+        Ok(Self {
+            is_for_all: config.get(name)?,
+            topics: config.get(&format!("topic.{name}"))?,
+        })
     }
 
     fn has(&self, topic: &str) -> bool {
-        self.0 || self.1.iter().any(|name| name == topic)
+        self.is_for_all || self.topics.iter().any(|name| name == topic)
     }
 }
 
@@ -143,12 +146,14 @@ impl Writer for ElasticsearchSink {
         if urls.is_empty() {
             return Err(Error::config("connection.url must name a node"));
         }
+
         let endpoints = urls
             .into_iter()
             .map(|url| Endpoint::at(config, url, "connection.username"));
         let mut bulk = Bulk::new(endpoints.collect::<Result<_, _>>()?, Dates::Numbers);
         let version_header = given(config, "external.version.header")?;
         bulk.has_offset_versions = version_header.is_none();
+
         Ok(Self {
             bulk,
             ignores_key: ForTopics::new(config, "key.ignore")?,
@@ -177,9 +182,13 @@ impl Writer for ElasticsearchSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-        let actions = records
-            .iter()
-            .filter_map(|record| Some(self.action(record).transpose()?.map(|it| (record, it))));
+        let actions = records.iter().filter_map(|record| {
+            Some(
+                self.action(record)
+                    .transpose()?
+                    .map(|action| (record, action)),
+            )
+        });
         let (outcome, skips) = match actions.collect::<Result<(Vec<_>, Vec<_>), _>>() {
             Ok((records, actions)) => (
                 self.carry_out(records, &actions).await,
@@ -187,6 +196,7 @@ impl Writer for ElasticsearchSink {
             ),
             Err(error) => (Err(error), self.skips_invalid),
         };
+
         match (outcome, records) {
             // A dead-letter queue gets the record in any case.
             (Err(error), [record])
@@ -228,6 +238,7 @@ impl ElasticsearchSink {
             has_numeric_decimals: uses_schema,
             has_named_entries: uses_schema,
         };
+
         let operation = match (row.value.is_null(), self.tombstones) {
             (true, Tombstones::Fail) => {
                 return Err(Error::data(
@@ -244,18 +255,20 @@ impl ElasticsearchSink {
                 (document, kept) => Operation::Replace { document, kept },
             },
         };
-        let (id, version) = match self.ignores_key.has(&record.topic) {
-            true => (
-                format!(
-                    "{}+{}+{}",
-                    record.topic, record.original_partition, record.offset
-                ),
-                None,
-            ),
+
+        let (id, version) = if self.ignores_key.has(&record.topic) {
+            let id = format!(
+                "{}+{}+{}",
+                record.topic, record.original_partition, record.offset
+            );
+            (id, None)
+        } else if self.merges {
             // Merges count a document's version up, so an offset may be below it.
-            false if self.merges => (id(&record.key.value)?, None),
-            false => (id(&record.key.value)?, Some(self.version(record)?)),
+            (id(&record.key.value)?, None)
+        } else {
+            (id(&record.key.value)?, Some(self.version(record)?))
         };
+
         let schema = row.schema.filter(|_| uses_schema).cloned();
         Ok(Some(Action {
             index: self.index(&record.topic)?,
@@ -278,6 +291,7 @@ impl ElasticsearchSink {
         if let Some(index) = self.exceptions.get(topic) {
             return Ok(index.clone());
         }
+
         let name = topic[..topic.floor_char_boundary(INDEX_BYTES_MAX)].to_lowercase();
         Ok(match name.strip_prefix(['-', '_']).unwrap_or(&name) {
             dots @ ("." | "..") => "dot".repeat(dots.len()),

@@ -57,6 +57,7 @@ impl Mappings {
         {
             return Ok(());
         }
+
         match self.extend(nodes, &url_encoded(index), schema).await {
             Err(error) if error.is_retriable() => return Err(error),
             Err(error) => warnings.set(
@@ -65,6 +66,7 @@ impl Mappings {
             ),
             Ok(()) => {}
         }
+
         let done = self.done.entry(index.to_owned()).or_default();
         done.truncate(SCHEMAS_MAX - 1);
         done.insert(0, schema.clone());
@@ -73,31 +75,36 @@ impl Mappings {
 
     async fn extend(&self, nodes: &mut Nodes, index: &str, schema: &Schema) -> Result<(), Error> {
         let path = format!("{index}/_mapping");
-        let mut answer = nodes.ask(Method::GET, &path, String::new()).await?;
-        if answer.0 == 404 {
+        let (status, mut answer) = nodes.ask(Method::GET, &path, String::new()).await?;
+        if status == 404 {
             // An empty index gets its templates. With 400, another task was faster.
             let (status, created) = nodes.ask(Method::PUT, index, "{}".to_owned()).await?;
             if status != 400 {
                 created?;
             }
-            answer = nodes.ask(Method::GET, &path, String::new()).await?;
+            (_, answer) = nodes.ask(Method::GET, &path, String::new()).await?;
         }
+
         let indexes: Map<String, Json> =
-            serde_json::from_slice(&answer.1?).context("connection.url gave no mapping")?;
+            serde_json::from_slice(&answer?).context("connection.url gave no mapping")?;
         let [only] = Vec::from_iter(indexes.values())[..] else {
             return Ok(());
         };
         let mapping = &only["mappings"];
-        if mapping.as_object().is_none_or(|it| !it.is_empty())
+        if mapping
+            .as_object()
+            .is_none_or(|members| !members.is_empty())
             && mapping["_meta"]["mapped_by"] != "klamm"
         {
             return Ok(());
         }
+
         let mut properties = self.properties(schema);
         properties.retain(|name, _| name != "_id" && mapping["properties"].get(name).is_none());
         if !properties.is_empty() {
             let body = json!({ "_meta": { "mapped_by": "klamm" }, "properties": properties });
-            nodes.ask(Method::PUT, &path, body.to_string()).await?.1?;
+            let (_, answer) = nodes.ask(Method::PUT, &path, body.to_string()).await?;
+            answer?;
         }
         Ok(())
     }
@@ -110,7 +117,8 @@ impl Mappings {
             .collect()
     }
 
-    /// The document keeps a value that its type cannot index, such as NaN or an infinite date.
+    /// Returns the mapping of a field. It is lenient, so that a document keeps a value that its
+    /// type cannot index, such as NaN or an infinite date.
     fn field(&self, schema: &Schema) -> Option<Json> {
         let lenient = |name: &str| json!({ "type": name, "ignore_malformed": true });
         let kind = match (
@@ -125,6 +133,7 @@ impl Mappings {
             _ if matches!(schema.name(), Some(DATE | TIME | TIMESTAMP)) => Kind::Instant,
             _ => plain::kind(schema),
         };
+
         Some(match (kind, schema.kind()) {
             (Kind::Json, Type::Array) => self.field(schema.value_schema()?)?,
             (Kind::Json, Type::Struct) => json!({ "properties": self.properties(schema) }),

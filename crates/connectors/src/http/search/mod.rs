@@ -104,6 +104,7 @@ impl SearchSink {
             }
             (Change::Truncate, _) => return Err(unsupported_truncate()),
         };
+
         let schema = schema.filter(|_| !self.ignores_schemas).cloned();
         Ok(Some(Action {
             index,

@@ -29,6 +29,7 @@ impl Nodes {
         let endpoint = &self.endpoints[self.next];
         // A request that times out is dropped, so the turn passes before it is sent.
         self.next = (asked + 1) % self.endpoints.len();
+
         let request = endpoint.request(
             method,
             &format!("{}/{path}", endpoint.url.trim_end_matches('/')),
@@ -43,10 +44,12 @@ impl Nodes {
         } else {
             request.header(CONTENT_TYPE, content_type).body(body)
         };
+
         let (status, answer) = endpoint.exchange(request, DOCUMENTS_BYTES_MAX).await?;
         if status < 500 {
             self.next = asked;
         }
+
         let blame = |error: Error| {
             if error.is_data() && status != 413 {
                 Error::new(error.message()).retry_after(error.wait())

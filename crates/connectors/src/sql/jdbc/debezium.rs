@@ -122,6 +122,7 @@ impl Original for Debezium {
         for (theirs, ours) in NAMES {
             settings.extend(given(config, theirs)?.map(|value| (ours.to_owned(), value)));
         }
+
         let own = Config::new(SqlSink::config(), settings)?;
         let url = JdbcUrl::parse(&own.get::<String>("connection.url")?)?;
         let database = Database::at(&own, &url.native)?;
@@ -135,6 +136,7 @@ impl Original for Debezium {
             zone: Zone::new(config, "use.time.zone")?,
             key_prefix: "primary.key",
         };
+
         let mut sink = SqlSink::with(&own, database, Some(layout))?;
         sink.catalog = url.database;
         sink.debezium = Some(Manner {
@@ -160,6 +162,7 @@ impl Manner {
             if value.is_null() {
                 return Ok(None);
             }
+
             let (field, rest) = part.split_once('}').unwrap_or((part, ""));
             let text = value
                 .field("source")

@@ -126,6 +126,7 @@ impl Typing {
             "none" if !config.get::<bool>("numeric.precision.mapping")? => Numerics::Decimals,
             _ => Numerics::PrecisionOnly,
         };
+
         let granularity = chosen(config, "timestamp.granularity")?;
         let units = if granularity.starts_with("nanos") {
             1000
@@ -138,6 +139,7 @@ impl Typing {
             Some("iso") => Stamps::Iso(units),
             _ => Stamps::Logical,
         };
+
         Ok(Self {
             dialect,
             numerics,
@@ -187,10 +189,10 @@ impl Typing {
 
 impl Style for Fields {
     fn structs(&mut self, Rows { columns, rows }: Rows) -> Result<Vec<Struct>, Error> {
-        let mut schema = self
-            .table
-            .iter()
-            .fold(Schema::structure(), |schema, (name, _)| schema.named(name));
+        let mut schema = Schema::structure();
+        if let Some((name, _)) = &self.table {
+            schema = schema.named(name);
+        }
         let mut fields = Vec::new();
         for (index, (name, type_name)) in columns.iter().enumerate() {
             let field = self.field(
@@ -202,6 +204,7 @@ impl Style for Fields {
             schema = schema.try_field(name, self.typing.schema(field).set_optional(is_optional))?;
             fields.push((name, field, is_optional));
         }
+
         let value =
             |(cell, (name, field, is_optional)): (Option<Vec<u8>>, &(&String, Field, bool))| {
                 let value = cell.map_or(Some(Value::Null), |cell| self.value(name, *field, cell));
@@ -245,6 +248,7 @@ impl Fields {
             .split(',')
             .filter_map(|number| number.parse().ok())
             .collect();
+
         match (
             dialect,
             type_name,
@@ -301,6 +305,7 @@ impl Fields {
             Field::Bits => return Some(Value::Int8((*cell.first()?).try_into().ok()?)),
             _ => str::from_utf8(&cell).ok()?,
         };
+
         // JDBC drivers store a time in SQLite as milliseconds.
         let stored_ms = text
             .parse::<i64>()
@@ -310,6 +315,7 @@ impl Fields {
             kind.micros(&kind.parse(text)?)
                 .filter(|_| !text.ends_with("infinity"))
         };
+
         Some(match field {
             Field::Int8 => Value::Int8(text.parse().ok()?),
             Field::Decimal { scale, .. } => text.parse::<Decimal>().ok()?.with_scale(scale)?.into(),

@@ -38,6 +38,7 @@ pub(super) fn stored(position: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
             id.map_err(|_| Error::data("the incrementing column holds no integer of 64 bits"))?,
         );
     }
+
     if let Some(time) = position.get(TIMESTAMP) {
         let us = match time.as_i64() {
             Some(ms) if dialect == Dialect::Sqlite => ms.checked_mul(1000),
@@ -68,6 +69,7 @@ pub(super) fn position(offset: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
             .map(|value| value.as_i64().ok_or_else(invalid))
             .transpose()
     };
+
     let id = number(INCREMENTING)?;
     let Some(ms) = number(TIMESTAMP)? else {
         return Ok(id
@@ -75,6 +77,7 @@ pub(super) fn position(offset: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
             .into_iter()
             .collect());
     };
+
     let fraction_us = number(NANOS)?.map_or(ms.rem_euclid(1000) * 1000, |ns| ns / 1000);
     let us = ms
         .div_euclid(1000)

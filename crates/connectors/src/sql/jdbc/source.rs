@@ -112,9 +112,11 @@ impl Reader for JdbcSource {
             interval: config.get("poll.interval.ms")?,
             table_interval: config.get("table.poll.interval.ms")?,
         };
-        source
-            .conflict()
-            .map_or(Ok(source), |problem| Err(Error::config(problem)))
+
+        match source.conflict() {
+            Some(problem) => Err(Error::config(problem)),
+            None => Ok(source),
+        }
     }
 
     async fn check(mut self) -> Result<Vec<Problem>, Error> {
@@ -140,6 +142,7 @@ impl Reader for JdbcSource {
                 ms
             }
         });
+
         self.pager.identify().await?;
         let mut feeds = self.feeds(Feeds::new(), &context).await?;
         let mut searched = Instant::now();
@@ -151,17 +154,20 @@ impl Reader for JdbcSource {
                     .poll(feed, &mut outbox, context.warnings())
                     .await?;
             }
+
             if !has_more {
                 tokio::time::sleep(self.interval).await;
             }
             if self.query.is_none() && searched.elapsed() >= self.table_interval {
-                (feeds, searched) = (self.feeds(feeds, &context).await?, Instant::now());
+                feeds = self.feeds(feeds, &context).await?;
+                searched = Instant::now();
             }
         }
     }
 }
 
 impl JdbcSource {
+    /// Returns the first contradiction among the settings.
     fn conflict(&self) -> Option<&'static str> {
         let limit = self.suffix.to_ascii_lowercase();
         let is_limit = limit
@@ -183,7 +189,7 @@ impl JdbcSource {
             {
                 "timestamp.column.name is needed with this mode"
             }
-            // Pages do what a limit is there for.
+            // Pages already do what a limit is for.
             _ if !self.roles.is_empty() && !self.suffix.is_empty() && !is_limit => {
                 "query.suffix can only be a LIMIT, unless mode=bulk"
             }
@@ -222,6 +228,7 @@ impl JdbcSource {
                 .await?;
             return Ok(Feeds::from([(feed.name.clone(), (None, feed))]));
         }
+
         let mut feeds = Feeds::new();
         let dialect = self.pager.database.dialect;
         let tables = self
@@ -235,6 +242,7 @@ impl JdbcSource {
             else {
                 continue;
             };
+
             let feed = match known.remove(&found.qualified[0]) {
                 Some((Some(old), feed)) if old == table => feed,
                 old => {
@@ -253,7 +261,9 @@ impl JdbcSource {
                             context,
                         )
                         .await?;
-                    feed.position = old.map_or(feed.position, |(_, old)| old.position);
+                    if let Some((_, old)) = old {
+                        feed.position = old.position;
+                    }
                     feed
                 }
             };
@@ -292,6 +302,7 @@ impl JdbcSource {
                     columns.join(", ")
                 )));
             }
+
             if self.needs_not_null && !columns.iter().any(|column| table.requires(column)) {
                 return Err(Error::new(format!(
                     "{} of {name} may be null, and such rows are never read; make it NOT NULL, or set validate.non.null=false",
@@ -316,6 +327,7 @@ impl JdbcSource {
         let (partition, offset) = self.stored(partitions, context).await?;
         let typing = self.typing.clone();
         let warnings = context.warnings().clone();
+
         let feed = Feed {
             topic: topic_name(&format!(
                 "{}{}",
@@ -338,6 +350,7 @@ impl JdbcSource {
             floats: Vec::new(),
             probes: Probes::default(),
         };
+
         self.pager.check_offset(&feed, &offset)?;
         self.pager
             .probe(&feed, context.warnings())
@@ -351,6 +364,7 @@ impl JdbcSource {
         partitions: &[Map],
         context: &SourceTaskContext,
     ) -> Result<(Map, Map), Error> {
+        // The last partition of a table is never written, so the one before it is the default.
         let usual = partitions.len().saturating_sub(2);
         for (index, partition) in partitions.iter().enumerate() {
             if let Some(offset) = context.offset(partition).await? {
@@ -361,7 +375,8 @@ impl JdbcSource {
         Ok((partitions[usual].clone(), initial.into_iter().collect()))
     }
 
-    /// A subquery gives a row, and with it the type, even if the table is empty.
+    /// Returns the zone of the timestamps that order the rows. A subquery gives a row, and with it
+    /// the type, even if the table is empty.
     async fn order_zone(
         &mut self,
         from: &str,
@@ -373,6 +388,7 @@ impl JdbcSource {
         else {
             return Ok(Zone::default());
         };
+
         let query = format!(
             "SELECT (SELECT {} FROM {from} LIMIT 1)",
             self.pager.expression(columns)
@@ -404,10 +420,11 @@ impl Role {
             };
             text.trim_matches(['[', ']', ' '])
                 .split([',', '|'])
-                .map(|it| it.trim().to_owned())
-                .filter(|it| !it.is_empty())
+                .map(|column| column.trim().to_owned())
+                .filter(|column| !column.is_empty())
                 .collect()
         };
+
         let pair = |text: &String| match text.rsplit_once(':') {
             Some((tables, names)) => Ok((Pattern::new(tables.trim())?, columns(names))),
             None => Err(Error::config(format!(

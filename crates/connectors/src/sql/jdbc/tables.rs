@@ -78,14 +78,15 @@ impl Filter {
         let types: Vec<_> = config
             .get::<Vec<String>>("table.types")?
             .iter()
-            .map(|it| it.to_ascii_uppercase())
+            .map(|kind| kind.to_ascii_uppercase())
             .collect();
-        if !types.iter().all(|it| TYPES.contains(&it.as_str())) {
+        if !types.iter().all(|kind| TYPES.contains(&kind.as_str())) {
             return Err(Error::config(format!(
                 "table.types may have only {}",
                 TYPES.join(", ")
             )));
         }
+
         Ok(Self {
             types,
             schema: given(config, "schema.pattern")?,
@@ -101,7 +102,7 @@ impl Filter {
         self.whitelist.len() + self.blacklist.len() + self.included.len() + self.excluded.len() > 0
     }
 
-    /// Warns of each listed table that does not exist.
+    /// Returns the chosen tables, and warns of each listed table that does not exist.
     pub(super) async fn find(
         &self,
         database: &mut Database,
@@ -113,19 +114,20 @@ impl Filter {
             let [catalog, schema, name, kind] = [0, 1, 2, 3].map(|index| cell_text(&row, index));
             let parts: Vec<_> = [&catalog, &schema, &name]
                 .into_iter()
-                .filter(|it| !it.is_empty())
+                .filter(|part| !part.is_empty())
                 .cloned()
                 .collect();
             let qualified = (0..(parts.len() - 1).max(1))
                 .map(|start| parts[start..].join("."))
                 .collect();
             let found = Found {
-                table: TableName(Some(schema).filter(|it| !it.is_empty()), name),
+                table: TableName(Some(schema).filter(|schema| !schema.is_empty()), name),
                 qualified,
             };
             if !self.types.contains(&kind) || !self.takes(&found)? {
                 continue;
             }
+
             let one = &found.qualified[0];
             if let Some(other) = by_topic.insert(topic_name(&found.table.1), one.clone()) {
                 return Err(Error::new(format!(
@@ -134,10 +136,11 @@ impl Filter {
             }
             tables.push(found);
         }
+
         let missing: Vec<_> = self
             .whitelist
             .iter()
-            .filter(|name| !tables.iter().any(|it| it.is_named(name)))
+            .filter(|name| !tables.iter().any(|found| found.is_named(name)))
             .cloned()
             .collect();
         match (missing.is_empty(), tables.is_empty()) {
@@ -176,7 +179,9 @@ impl Filter {
                 like(&self.schema)
             ),
             Dialect::MySql => {
-                let is_wide = self.catalog.is_some() || !self.included.is_empty() || self.whitelist.iter().any(|it| it.contains('.'));
+                let is_wide = self.catalog.is_some()
+                    || !self.included.is_empty()
+                    || self.whitelist.iter().any(|name| name.contains('.'));
                 format!(
                     "SELECT '', table_schema, table_name, IF(table_type = 'VIEW', 'VIEW', 'TABLE') FROM information_schema.tables
                      WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
@@ -199,8 +204,11 @@ impl Found {
     }
 
     pub(super) fn matches(&self, patterns: &[Pattern]) -> Result<bool, Error> {
-        self.qualified.iter().try_fold(false, |is_found, name| {
-            Ok(is_found || Pattern::any_matches(patterns, name)?)
-        })
+        for name in &self.qualified {
+            if Pattern::any_matches(patterns, name)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

@@ -66,6 +66,7 @@ impl JdbcUrl {
             "postgresql" | "mysql" | "mariadb" => {}
             driver => return Err(unknown_driver(driver, text)),
         }
+
         let url = Url::parse(text)
             .ok()
             .filter(|url| url.host_str().is_some_and(|host| !host.contains(',')));
@@ -74,14 +75,15 @@ impl JdbcUrl {
                 "connection.url must have the form jdbc:DRIVER://HOST:PORT/DATABASE, with one host",
             )
         })?;
+
         let given: Vec<_> = url
             .query_pairs()
             .map(|(name, value)| (name.to_ascii_lowercase(), value.into_owned()))
             .collect();
         let has = |name: &str, value: &str| {
-            given
-                .iter()
-                .any(|it| it.0 == name && it.1.replace('_', "").eq_ignore_ascii_case(value))
+            given.iter().any(|(given_name, given_value)| {
+                given_name == name && given_value.replace('_', "").eq_ignore_ascii_case(value)
+            })
         };
         let tls = match url.scheme() {
             "postgresql" => postgres_tls(&given),
@@ -89,12 +91,14 @@ impl JdbcUrl {
             "mariadb" if has("usessl", "true") => Some("verify_identity"),
             _ => mysql_tls(&has),
         };
+
         url.set_query(None);
         url.query_pairs_mut()
             .extend_pairs(tls.map(|mode| ("sslmode", mode)));
         for (name, value) in &given {
             translate(&mut url, name, value)?;
         }
+
         let database =
             Some(url.path().trim_start_matches('/').to_owned()).filter(|name| !name.is_empty());
         Ok(Self {
@@ -135,14 +139,16 @@ fn postgres_tls(given: &[(String, String)]) -> Option<&'static str> {
 }
 
 fn mysql_tls(has: &dyn Fn(&str, &str) -> bool) -> Option<&'static str> {
-    match () {
-        () if has("verifyservercertificate", "true") && !has("usessl", "false") => {
-            Some("verify_ca")
-        }
-        () if has("usessl", "true") || has("requiressl", "true") => Some("required"),
-        // Our driver cannot send a password with the server's public key, so it uses TLS if there is any.
-        () if has("usessl", "false") && !has("allowpublickeyretrieval", "true") => Some("disabled"),
-        () => None,
+    if has("verifyservercertificate", "true") && !has("usessl", "false") {
+        Some("verify_ca")
+    } else if has("usessl", "true") || has("requiressl", "true") {
+        Some("required")
+    } else if has("usessl", "false") && !has("allowpublickeyretrieval", "true") {
+        // Our driver cannot send a password with the server's public key. So a URL that relies on
+        // that key does not get here, and uses TLS if there is any.
+        Some("disabled")
+    } else {
+        None
     }
 }
 
