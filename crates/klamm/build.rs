@@ -17,14 +17,17 @@ const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 
 fn main() {
     name_version();
+
     let opt_level = std::env::var("OPT_LEVEL").unwrap_or_default();
     println!("cargo::rustc-env=KLAMM_OPT_LEVEL={opt_level}");
     if opt_level == "0" {
         return;
     }
+
     if link_probe(MERGE_IDENTICAL_FUNCTIONS).is_some() {
         println!("cargo::rustc-link-arg-bins={MERGE_IDENTICAL_FUNCTIONS}");
     }
+
     // Only this machine's loader can be asked, so a binary for another target stays as it is.
     let is_native = std::env::var_os("TARGET") == std::env::var_os("HOST");
     if is_native && link_probe(PACK_RELOCATIONS).is_some_and(|probe| runs(&probe)) {
@@ -43,6 +46,7 @@ fn runs(program: &Path) -> bool {
 fn link_probe(argument: &str) -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("OUT_DIR")?);
     std::fs::write(folder.join("probe.rs"), "fn main() {}").ok()?;
+
     let mut rustc = Command::new(std::env::var_os("RUSTC")?);
     rustc
         .arg(folder.join("probe.rs"))
@@ -52,6 +56,7 @@ fn link_probe(argument: &str) -> Option<PathBuf> {
     let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
     rustc.args(std::env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+
     let is_linked = rustc
         .arg(format!("-Clink-arg={argument}"))
         .output()
@@ -61,12 +66,14 @@ fn link_probe(argument: &str) -> Option<PathBuf> {
     is_linked.then(|| folder.join("probe"))
 }
 
-/// The commit is `KLAMM_COMMIT` if that is set, and otherwise git's.
+/// Tells the binary its version and commit. The commit is `KLAMM_COMMIT` if that is set, and
+/// otherwise git's.
 fn name_version() {
     println!("cargo::rerun-if-env-changed=KLAMM_COMMIT");
     let mut commit = std::env::var("KLAMM_COMMIT")
         .ok()
         .filter(|commit| !commit.is_empty());
+
     // A copy of these sources inside another repository must not take that one's commit.
     if commit.is_none() && git(&["ls-files", "--error-unmatch", "build.rs"]).is_some() {
         commit = git(&["rev-parse", "--short=8", "HEAD"]);
@@ -81,6 +88,7 @@ fn name_version() {
             println!("cargo::rerun-if-changed={path}");
         }
     }
+
     let mut version = env!("CARGO_PKG_VERSION").to_owned();
     if let Some(commit) = commit {
         println!("cargo::rustc-env=KLAMM_BUILT_FROM={commit}");
@@ -94,6 +102,6 @@ fn git(arguments: &[&str]) -> Option<String> {
         .args(arguments)
         .output()
         .ok()
-        .filter(|it| it.status.success())?;
+        .filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }

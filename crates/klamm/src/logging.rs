@@ -1,4 +1,4 @@
-//! The log: to standard error, warnings, events and refusals of the authorizer unless asked for more.
+//! The log, on standard error. By default it has warnings, events and the authorizer's refusals.
 
 use std::io::{self, IsTerminal};
 use std::sync::{Arc, OnceLock};
@@ -12,13 +12,15 @@ type SetFilter = Box<dyn Fn(&str) + Send + Sync>;
 static SET_FILTER: OnceLock<SetFilter> = OnceLock::new();
 static LEVEL: OnceLock<Arc<LogLevel>> = OnceLock::new();
 
-/// `RUST_LOG` decides where it is set, otherwise the number of `--verbose`.
+/// Starts the log. `RUST_LOG` decides its level if it is set, and otherwise the number of
+/// `--verbose`.
 pub(crate) fn start(verbose: u8) {
     let from_environment = EnvFilter::try_from_default_env().ok();
     let level = from_environment
         .as_ref()
         .and_then(EnvFilter::max_level_hint)
         .unwrap_or(level_of(verbose));
+
     let log = tracing_subscriber::fmt()
         .with_env_filter(from_environment.unwrap_or_else(|| with_audit(level)))
         .with_writer(io::stderr)
@@ -29,6 +31,7 @@ pub(crate) fn start(verbose: u8) {
         .with_filter_reloading();
     let filter = log.reload_handle();
     log.init();
+
     SET_FILTER.get_or_init(|| {
         Box::new(move |directives| {
             if let Err(error) = filter.reload(EnvFilter::new(directives)) {
@@ -50,7 +53,7 @@ pub(crate) fn set_filter(directives: &str) {
     }
 }
 
-/// The level of the log, for those who may change it while a node runs.
+/// Returns the level of the log, through which a running node can change it.
 pub(crate) fn level() -> Arc<LogLevel> {
     LEVEL.get().cloned().unwrap_or_default()
 }
@@ -64,7 +67,8 @@ fn level_of(verbose: u8) -> LevelFilter {
     }
 }
 
-/// No level turns the audit log off, since clients can set the level.
+/// Returns the filter for a level. No level turns the audit log off, since clients can set the
+/// level.
 fn with_audit(level: LevelFilter) -> EnvFilter {
     let events = if level == LevelFilter::WARN {
         LevelFilter::INFO

@@ -32,11 +32,12 @@ use crate::terminal::failure::{Failure, note};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    option_env!("KLAMM_BUILT_FROM")
-        .into_iter()
-        .for_each(klamm_broker::set_commit);
+    if let Some(commit) = option_env!("KLAMM_BUILT_FROM") {
+        klamm_broker::set_commit(commit);
+    }
     klamm_node::notices::show_with(note);
     spare_users_the_invariants();
+
     let result = match kafka_tools::invocation(std::env::args_os().collect()) {
         Invocation::Own(arguments) => {
             let cli = Cli::read(translation::translate(arguments));
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
         Invocation::Other(words) => kafka_tools::hand_over(&words),
         Invocation::Refused(failure) => Err(failure),
     };
+
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::progress_line::ProgressLine;
 
-/// After which a command that only asks and answers says that it still waits.
+/// The time after which a command says that it still waits for the cluster.
 pub(crate) const DELAY_NOTED: Duration = Duration::from_secs(2);
 
 /// Client commands run on one thread: they wait more than they compute.
@@ -26,7 +26,7 @@ fn block_on_erased(
     runtime.block_on(command)
 }
 
-/// Tells a person who waits that it is the cluster that takes so long.
+/// Runs a command, and tells the waiting user if the cluster takes long.
 pub(crate) fn noting_delay<'a, T: 'a>(
     command: impl Future<Output = Result<T, Failure>> + 'a,
 ) -> impl Future<Output = Result<T, Failure>> {

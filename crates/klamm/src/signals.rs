@@ -1,4 +1,4 @@
-//! Being asked to stop, or to reload.
+//! The signals that ask the process to stop or to reload.
 
 use std::io::{self, Read};
 
@@ -41,13 +41,14 @@ pub(crate) async fn asked_to_stop_or(happened: Option<oneshot::Receiver<()>>) {
     }
 }
 
-/// Told when nobody can write to standard input any more. What is written to it is thrown away.
+/// Returns a receiver that completes when standard input is closed. Anything written to it is
+/// discarded.
 pub(crate) fn stdin_closed() -> oneshot::Receiver<()> {
     let (told, closed) = oneshot::channel();
     std::thread::spawn(move || {
         let mut thrown_away = [0; 256];
         while matches!(io::stdin().read(&mut thrown_away), Ok(1..)) {}
-        // Nobody may be left to be told.
+        // The receiver may be gone.
         let _ = told.send(());
     });
     closed

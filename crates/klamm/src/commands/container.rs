@@ -86,7 +86,9 @@ impl ContainerCommand {
             Self::Strimzi => run_in_strimzi(),
             Self::Links => {
                 let mut output = Output::stdout();
-                links().iter().try_for_each(|path| output.line(path))?;
+                for path in links() {
+                    output.line(path)?;
+                }
                 output.flush()
             }
         }
@@ -114,12 +116,14 @@ impl Start {
         };
         // Reading may start the process again, and a file of users may be a pipe that is read only once.
         let mut image = ImageStart::read(options, &self.root)?;
+
         match self.step {
             Some(Step::Configure) => return Ok(image.configure()?),
             Some(Step::Ensure) => return Ok(image.ensure()?),
             Some(Step::Launch) => image.take_configured()?,
             None => {}
         }
+
         let loaded = image.prepare(
             format::initial_users(&self.add_scram)?,
             &self.initial_controllers,

@@ -133,13 +133,19 @@ impl Export {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let is_asked = self.registry.is_named() || self.parts.only.contains(&Part::Schemas);
         let admin = self.connection.admin()?;
-        let registry = is_asked.then(|| self.registry.client()).transpose()?;
+        let registry = if is_asked {
+            Some(self.registry.client()?)
+        } else {
+            None
+        };
         let cluster = Cluster {
             admin: &admin,
             registry: registry.as_ref(),
         };
+
         let mut definitions =
             Definitions::read_like(cluster, &self.parts.select(Definitions::empty())).await?;
+
         let has_schemas = definitions
             .topics
             .as_ref()
@@ -149,10 +155,10 @@ impl Export {
                 .unread
                 .push("the schemas are left out; name their registry with --registry".to_owned());
         }
-        definitions
-            .unread
-            .iter()
-            .for_each(|sentence| note(sentence));
+        for sentence in &definitions.unread {
+            note(sentence);
+        }
+
         let mut output = Output::stdout();
         output.bytes(File::protecting(definitions).to_yaml().as_bytes())?;
         output.flush()
@@ -170,21 +176,27 @@ impl Apply {
                 "the file has none of the parts that --only names",
             ));
         }
-        // The default address would belong to another cluster than one that is named, so there is none.
-        let registry = (want.schemas.is_some() && self.registry.is_named())
-            .then(|| self.registry.client())
-            .transpose()?;
+
+        // The registry has no default address here. If a cluster is named, the default would belong
+        // to another one.
+        let registry = if want.schemas.is_some() && self.registry.is_named() {
+            Some(self.registry.client()?)
+        } else {
+            None
+        };
         if want.schemas.is_some() && registry.is_none() {
             return Err(Failure::usage(
                 "the file has schemas; name their registry with --registry, or choose parts with --only",
             ));
         }
+
         let admin = self.connection.admin()?;
         let cluster = Cluster {
             admin: &admin,
             registry: registry.as_ref(),
         };
         let mut plan = Plan::make(cluster, &want, &Options::pruning(self.prune)).await?;
+
         if protects_records {
             let remedy = if self.protect_records {
                 "leave out --protect-records, and add"
@@ -198,10 +210,12 @@ impl Apply {
             });
             plan.obstacles.extend(refusals);
         }
+
         let mut output = Output::stdout();
         if !self.json {
             print_plan(&mut output, &plan)?;
         }
+
         let mut made = 0;
         let outcome = self.carry_out(cluster, &plan, &mut made).await;
         if self.json {
@@ -226,6 +240,7 @@ impl Apply {
         } else {
             read_file(&self.file)
         };
+
         let text = text.context(|| format!("cannot read {}", self.file.display()))?;
         let folder = self.file.parent().unwrap_or(Path::new(""));
         File::parse(&text, &|name| read_file(&folder.join(name)))
@@ -245,6 +260,7 @@ impl Apply {
                 listed(&plan.obstacles)
             )));
         }
+
         if self.check && !plan.changes.is_empty() {
             return Err(Failure::new(format!(
                 "the cluster differs from the file by {changes}"
@@ -253,6 +269,7 @@ impl Apply {
         if !self.execute {
             return Ok(());
         }
+
         if !plan.irreversible.is_empty() {
             self.consent
                 .confirm(|| format!("This cannot be taken back:{}", listed(&plan.irreversible)))?;
@@ -268,12 +285,12 @@ impl Apply {
 }
 
 fn print_plan(output: &mut Output, plan: &Plan) -> Result<(), Failure> {
-    plan.changes
-        .iter()
-        .try_for_each(|change| output.line(printable(&change.to_string())))?;
-    plan.irreversible
-        .iter()
-        .try_for_each(|it| output.line(format!("! {}", printable(it))))?;
+    for change in &plan.changes {
+        output.line(printable(&change.to_string()))?;
+    }
+    for consequence in &plan.irreversible {
+        output.line(format!("! {}", printable(consequence)))?;
+    }
     if !plan.spared.is_empty() {
         output.line(format!(
             "The cluster has more than the file; --prune shows {} to remove it.",

@@ -15,7 +15,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
 
-/// The lines of one mend that a person gets.
+/// The maximum number of lines of one fix in the text output.
 const MEND_LINES_MAX: usize = 8;
 
 const EXAMPLES: &str = "\
@@ -62,12 +62,14 @@ impl Doctor {
         options.lag_ms_max = self.max_lag.unwrap_or(options.lag_ms_max);
         options.transaction_ms_max = self.max_transaction.unwrap_or(options.transaction_ms_max);
         options.sample = Duration::from_millis(self.sample.unwrap_or(0).unsigned_abs());
+
         let mut report =
             noting_delay(async { Ok(doctor::examine(&admin, &options).await?) }).await?;
         report
             .findings
             .retain(|finding| !self.skip.iter().any(|check| check == finding.check));
         show(&report, self.json, "Nothing is wrong in what was checked.")?;
+
         match report
             .findings
             .iter()
@@ -117,9 +119,10 @@ pub(crate) fn print(output: &mut Output, report: &Report) -> Result<(), Failure>
             printable(what)
         ))?;
         output.line(format!("  {}", printable(why)))?;
-        mend.iter()
-            .take(MEND_LINES_MAX)
-            .try_for_each(|line| output.line(format!("    {}", printable(line))))?;
+
+        for line in mend.iter().take(MEND_LINES_MAX) {
+            output.line(format!("    {}", printable(line)))?;
+        }
         if mend.len() > MEND_LINES_MAX {
             output.line(format!(
                 "    # --json has {} more",
@@ -128,13 +131,25 @@ pub(crate) fn print(output: &mut Output, report: &Report) -> Result<(), Failure>
         }
         output.line("")?;
     }
-    report
-        .unchecked
-        .iter()
-        .try_for_each(|subject| output.line(format!("not checked: {}", printable(subject))))
+
+    for subject in &report.unchecked {
+        output.line(format!("not checked: {}", printable(subject)))?;
+    }
+    Ok(())
 }
 
 pub(crate) fn as_json(report: &Report) -> Value {
-    let finding = |it: &Finding| json!({ "severity": it.severity.name(), "check": it.check, "what": it.what, "why": it.why, "mend": it.mend });
-    json!({ "findings": report.findings.iter().map(finding).collect::<Value>(), "unchecked": report.unchecked })
+    let finding = |finding: &Finding| {
+        json!({
+            "severity": finding.severity.name(),
+            "check": finding.check,
+            "what": finding.what,
+            "why": finding.why,
+            "mend": finding.mend,
+        })
+    };
+    json!({
+        "findings": report.findings.iter().map(finding).collect::<Value>(),
+        "unchecked": report.unchecked,
+    })
 }

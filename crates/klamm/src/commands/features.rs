@@ -92,18 +92,30 @@ impl Features {
 impl Describe {
     async fn run(&self) -> Result<(), Failure> {
         let features = features::describe(&self.connection.admin()?).await?;
+
         let mut output = Output::stdout();
         if self.json {
-            let entry = |(name, it): (&String, &Feature)| json!({ "name": name, "level": it.level, "supported": it.supported_max, "held_back_by": it.held_back_by });
+            let entry = |(name, feature): (&String, &Feature)| {
+                json!({
+                    "name": name,
+                    "level": feature.level,
+                    "supported": feature.supported_max,
+                    "held_back_by": feature.held_back_by,
+                })
+            };
             output.json(&features.iter().map(entry).collect::<Value>())?;
         } else {
             let mut table = Table::new(&["FEATURE", "LEVEL", "SUPPORTED", "HELD BACK BY"]);
-            for (name, it) in &features {
-                let brokers: Vec<_> = it.held_back_by.iter().map(ToString::to_string).collect();
+            for (name, feature) in &features {
+                let brokers: Vec<_> = feature
+                    .held_back_by
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect();
                 table.row([
                     name.clone(),
-                    shown(name, it.level),
-                    shown(name, it.supported_max),
+                    shown(name, feature.level),
+                    shown(name, feature.supported_max),
                     brokers.join(","),
                 ]);
             }
@@ -118,6 +130,7 @@ impl Change {
         if self.levels.is_empty() && direction != FeatureUpgrade::Upgrade {
             return Err(Failure::usage("name the features to lower, as NAME=LEVEL"));
         }
+
         let admin = self.connection.admin()?;
         let present = features::describe(&admin).await?;
         let levels = self.wanted(&present)?;
@@ -126,6 +139,8 @@ impl Change {
             output.line("there is no level to change")?;
             return output.flush();
         }
+
+        // The controller checks the change first, without making it.
         features::change(&admin, &levels, direction, true).await?;
         for (name, level) in &levels {
             output.line(format!(
@@ -135,6 +150,7 @@ impl Change {
             ))?;
         }
         output.flush()?;
+
         if self.execute {
             self.consent.confirm(|| {
                 "A change of a feature level may be impossible to take back.".to_owned()
@@ -170,13 +186,15 @@ impl Change {
                 level.ok_or_else(|| Failure::usage(format!("{text} is no level of {name}")))?,
             );
         }
+
         if self.levels.is_empty() {
             // Dynamic voters need other settings on every node, so they are switched on only by name.
-            let raised = present
-                .iter()
-                .filter(|(name, it)| *name != KRAFT_VERSION.name && it.supported_max > it.level);
-            levels.extend(raised.map(|(name, it)| (name.clone(), it.supported_max)));
+            let raised = present.iter().filter(|(name, feature)| {
+                *name != KRAFT_VERSION.name && feature.supported_max > feature.level
+            });
+            levels.extend(raised.map(|(name, feature)| (name.clone(), feature.supported_max)));
         }
+
         levels.retain(|name, level| present[name].level != *level);
         Ok(levels)
     }

@@ -137,9 +137,9 @@ impl Format {
             let directories: Value = formatted.iter().map(as_json).collect();
             output.json(&json!({ "cluster_id": cluster_id, "directories": directories }))?;
         } else {
-            formatted
-                .iter()
-                .try_for_each(|directory| output.line(line_of(cluster_id, directory)))?;
+            for directory in formatted {
+                output.line(line_of(cluster_id, directory))?;
+            }
         }
         output.flush()
     }

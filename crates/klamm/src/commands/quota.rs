@@ -125,6 +125,7 @@ impl Entity {
             .user
             .as_deref()
             .map(|user| user.strip_prefix("User:").unwrap_or(user));
+
         QuotaEntity {
             user: part(user, self.default_user),
             client_id: part(self.client_id.as_deref(), self.default_client_id),
@@ -154,9 +155,11 @@ impl Set {
             .admin()?
             .alter_client_quotas(&entity, &changes)
             .await?;
-        self.quotas
-            .iter()
-            .try_for_each(|(name, value)| output.line(format!("set {name}={value} for {entity}")))
+
+        for (name, value) in &self.quotas {
+            output.line(format!("set {name}={value} for {entity}"))?;
+        }
+        Ok(())
     }
 }
 
@@ -169,17 +172,19 @@ impl List {
                 .parts()
                 .all(|wanted| entity.parts().any(|part| part == wanted))
         });
+
         if self.json {
             let entries = entities.iter().map(
                 |(entity, quotas)| json!({ "entity": entity.parts().collect::<Value>(), "quotas": quotas }),
             );
             return output.json(&entries.collect());
         }
+
         let mut table = Table::new(&["ENTITY", "QUOTA", ">VALUE"]);
         for (entity, quotas) in entities {
-            quotas
-                .into_iter()
-                .for_each(|(name, value)| table.row([entity.to_string(), name, value.to_string()]));
+            for (name, value) in quotas {
+                table.row([entity.to_string(), name, value.to_string()]);
+            }
         }
         output.bytes(table.render().as_bytes())
     }
@@ -194,6 +199,7 @@ impl Delete {
             .await?
             .remove(&entity)
             .unwrap_or_default();
+
         let names = present
             .keys()
             .map(String::as_str)
@@ -204,10 +210,12 @@ impl Delete {
                 "{entity} has no such quota; klamm quota list shows the quotas"
             )));
         }
+
         admin.alter_client_quotas(&entity, &changes).await?;
-        changes
-            .iter()
-            .try_for_each(|(name, _)| output.line(format!("deleted {name} of {entity}")))
+        for (name, _) in &changes {
+            output.line(format!("deleted {name} of {entity}"))?;
+        }
+        Ok(())
     }
 }
 

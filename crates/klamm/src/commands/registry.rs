@@ -56,7 +56,8 @@ impl Registry {
         Ok(serve(server, server_asked_to_stop()).await?)
     }
 
-    /// Flags count over the file, and the file over the environment.
+    /// Returns the registry's settings. Flags override the file, and the file overrides the
+    /// environment.
     fn config(&self) -> Result<Config, Failure> {
         let mut config = Config::default();
         config.set_from_environment(&[("KLAMM_BOOTSTRAP", BOOTSTRAP_SERVERS)])?;
@@ -99,7 +100,11 @@ impl RegistryAddress {
             registry,
             registry_config,
         };
-        address.is_named().then(|| address.client()).transpose()
+        if address.is_named() {
+            address.client().map(Some)
+        } else {
+            Ok(None)
+        }
     }
 
     pub(crate) fn is_named(&self) -> bool {
@@ -130,6 +135,7 @@ impl RegistryAddress {
             .iter()
             .flatten()
             .map(|property| (property.key.clone(), property.value.clone()));
+
         Ok([url(DEFAULT_URL)]
             .into_iter()
             .chain(file)

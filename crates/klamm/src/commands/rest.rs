@@ -51,7 +51,8 @@ impl Rest {
         Ok(serve(self.config()?, server_asked_to_stop()).await?)
     }
 
-    /// Flags count over the file, and the file over the environment.
+    /// Returns the proxy's settings. Flags override the file, and the file overrides the
+    /// environment.
     fn config(&self) -> Result<Config, Failure> {
         let mut config = Config::default();
         config.set_from_environment(&[
@@ -59,6 +60,7 @@ impl Rest {
             ("KLAMM_REGISTRY", "schema.registry.url"),
         ])?;
         config.set_from_file(self.config.as_deref())?;
+
         let flags = [
             ("listeners", &self.listen),
             (BOOTSTRAP_SERVERS, &self.bootstrap_server),

@@ -49,21 +49,26 @@ impl Settings {
         let is_found = self
             .sections()
             .any(|section| self.listed(section).next().is_some());
-        if let Some(text) = self.grep.as_ref().filter(|_| !is_found && !self.json) {
+        if let Some(text) = &self.grep
+            && !is_found
+            && !self.json
+        {
             output.line(format!(
                 "no setting has '{text}' in its name or description"
             ))?;
         }
+
         if !self.names.is_empty() {
-            self.names
-                .iter()
-                .try_for_each(|name| describe(&mut output, name))?;
+            for name in &self.names {
+                describe(&mut output, name)?;
+            }
         } else if self.json {
             let settings = self.sections().flat_map(|section| self.listed(section));
             output.json(&settings.map(as_json).collect())?;
         } else {
-            self.sections()
-                .try_for_each(|section| self.list(&mut output, section))?;
+            for section in self.sections() {
+                self.list(&mut output, section)?;
+            }
         }
         output.flush()
     }
@@ -105,6 +110,7 @@ impl Settings {
                 status_text(setting.status).to_owned(),
             ]);
         }
+
         let width = terminal_size::terminal_size_of(io::stdout());
         let text = match width {
             Some((width, _)) => table.render_within(width.0.into()),
@@ -118,7 +124,7 @@ impl Settings {
     }
 }
 
-/// Everything about one name, which may be a setting of broker and topic at once.
+/// Prints everything about one name, which may be a setting of both brokers and topics.
 fn describe(output: &mut Output, name: &str) -> Result<(), Failure> {
     let scopes = [
         Scope::Broker,
@@ -130,6 +136,7 @@ fn describe(output: &mut Output, name: &str) -> Result<(), Failure> {
         .into_iter()
         .filter_map(|scope| Some((scope, table::find(scope, name)?)))
         .collect();
+
     if found.is_empty() {
         let nearest = scopes
             .into_iter()
@@ -137,9 +144,11 @@ fn describe(output: &mut Output, name: &str) -> Result<(), Failure> {
         let hint = nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
         return Err(Failure::usage(format!("there is no setting {name}{hint}")));
     }
-    found
-        .into_iter()
-        .try_for_each(|(scope, setting)| output.line(full_text(scope, setting)))
+
+    for (scope, setting) in found {
+        output.line(full_text(scope, setting))?;
+    }
+    Ok(())
 }
 
 fn full_text(scope: Scope, setting: &Setting) -> String {
@@ -149,6 +158,7 @@ fn full_text(scope: Scope, setting: &Setting) -> String {
         scope_text(scope),
         setting.doc
     );
+
     let mut line = |name: &str, value: &str| text.push_str(&format!("  {name:<9}{value}\n"));
     line("type", setting.kind.name());
     line("default", default_text(setting));
@@ -157,6 +167,7 @@ fn full_text(scope: Scope, setting: &Setting) -> String {
         line("valid", &valid);
     }
     line("changes", mode_text(setting.mode));
+
     if let Some((name, factor)) = setting.fallback {
         let times = if factor == 1 {
             String::new()

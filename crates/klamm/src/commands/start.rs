@@ -66,7 +66,7 @@ impl Start {
         run_node(loaded, stop, move |server| tell_ready(server, began))
     }
 
-    /// The settings of file and flags, checked; what has no effect is said in the log.
+    /// Loads and checks the settings of the file and the flags. It logs those that have no effect.
     fn load(&self) -> Result<Loaded, Failure> {
         let options = Options {
             file: self.config.clone(),

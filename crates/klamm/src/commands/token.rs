@@ -130,6 +130,7 @@ impl Create {
             .admin()?
             .create_delegation_token(&new)
             .await?;
+
         let id = &token.id;
         let hmac = BASE64_STANDARD.encode(&token.hmac);
         if self.json {
@@ -137,6 +138,7 @@ impl Create {
             document["hmac"] = hmac.into();
             return output.json(&document);
         }
+
         output.line(format!(
             "# token {id} expires at {}",
             format_time(token.expires_ms)
@@ -157,6 +159,7 @@ impl List {
         if self.json {
             return output.json(&tokens.iter().map(as_json).collect());
         }
+
         let mut table = Table::new(&["ID", "OWNER", "EXPIRES", "RENEWABLE UNTIL", "RENEWERS"]);
         for token in &tokens {
             let [expires, latest] = [token.expires_ms, token.max_expires_ms].map(format_time);
@@ -201,7 +204,8 @@ impl Expire {
     }
 }
 
-/// Requests name a token by its password, which should not stand on a command line.
+/// Returns a token's password. Requests name a token by it, but it should not appear on a command
+/// line.
 async fn hmac_of(admin: &Admin, id: &str) -> Result<Vec<u8>, Failure> {
     let token = admin
         .describe_delegation_tokens()
@@ -228,7 +232,7 @@ fn as_json(token: &DelegationToken) -> Value {
     })
 }
 
-/// On the wire a period of 0 means the longest there is.
+/// Parses a period, and refuses 0, which on the wire means the longest possible one.
 fn period_ms(text: &str) -> Result<i64, String> {
     let ms = parse_duration(text).map_err(|error| error.to_string())?;
     Some(ms)

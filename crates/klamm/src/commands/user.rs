@@ -131,6 +131,7 @@ impl Create {
             .is_none()
             .then(|| format!("{:032x}", SystemRandom.next_u128()));
         let password = given.or(generated.clone()).unwrap_or_default();
+
         let admin = self.connection.admin()?;
         let name = &self.name;
         let exists = !mechanisms_of(&admin, name, self.mechanism)
@@ -145,6 +146,7 @@ impl Create {
             self.consent
                 .confirm(|| format!("The present password of user {name} stops working."))?;
         }
+
         for &mechanism in self
             .mechanism
             .as_ref()
@@ -158,6 +160,7 @@ impl Create {
                 .set_user_scram_credential(name, info, &password)
                 .await?;
         }
+
         let done = if exists { "replaced" } else { "created" };
         match generated {
             _ if self.json => {
@@ -179,16 +182,18 @@ impl List {
         let rows = users.iter().flat_map(|(user, infos)| {
             infos
                 .iter()
-                .map(move |it| (user, it.mechanism.mechanism_name(), it.iterations))
+                .map(move |info| (user, info.mechanism.mechanism_name(), info.iterations))
         });
+
         if self.json {
             let as_json = |(user, mechanism, count)| json!({ "user": user, "mechanism": mechanism, "iterations": count });
             return output.json(&rows.map(as_json).collect());
         }
+
         let mut table = Table::new(&["USER", "MECHANISM", ">ITERATIONS"]);
-        rows.for_each(|(user, mechanism, count)| {
-            table.row([user.clone(), mechanism.to_owned(), count.to_string()])
-        });
+        for (user, mechanism, count) in rows {
+            table.row([user.clone(), mechanism.to_owned(), count.to_string()]);
+        }
         output.bytes(table.render().as_bytes())
     }
 }
@@ -203,6 +208,7 @@ impl Delete {
                 "user {name} has no password to delete; klamm user list shows the users"
             )));
         }
+
         self.consent
             .confirm(|| format!("The password of user {name} is deleted."))?;
         for mechanism in mechanisms {
@@ -226,7 +232,7 @@ async fn mechanisms_of(
         .flatten();
     Ok(infos
         .map(|info| info.mechanism)
-        .filter(|it| only.is_none_or(|only| only == *it))
+        .filter(|mechanism| only.is_none_or(|only| only == *mechanism))
         .collect())
 }
 
@@ -237,6 +243,7 @@ pub(crate) fn read_password(path: &Path) -> Result<String, Failure> {
         read_file(path)
     };
     let text = text.context(|| path.display().to_string())?;
+
     match text
         .split(['\r', '\n'])
         .filter(|line| !line.is_empty())
@@ -261,7 +268,7 @@ fn user_name(text: &str) -> Result<String, &'static str> {
 fn mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
     let found = ScramMechanism::ALL
         .iter()
-        .find(|it| it.mechanism_name().eq_ignore_ascii_case(text));
+        .find(|mechanism| mechanism.mechanism_name().eq_ignore_ascii_case(text));
     found
         .copied()
         .ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")

@@ -10,8 +10,9 @@ use klamm_text::{encoding, properties, spelling};
 use crate::connection::property::{Origin, Properties, Property};
 use crate::terminal::failure::{Context, Failure};
 
-/// The file's settings among those that a client knows. Settings of other clients and programs are passed
-/// over, with a warning where no client of Kafka has them; a name that is nearly a known one is an error.
+/// Returns those of the file's settings that are in `known`. Settings of other clients and programs
+/// are skipped, with a warning if no Kafka client has them. A name that is similar to a known one
+/// is an error.
 pub(super) fn read(path: &Path, known: &[&str]) -> Result<Properties, Failure> {
     let shown = path.display().to_string();
     let bytes = std::fs::read(path).context(|| format!("cannot read --command-config {shown}"))?;
@@ -22,6 +23,7 @@ pub(super) fn read(path: &Path, known: &[&str]) -> Result<Properties, Failure> {
             .find(|property| property.key == name)
             .map(|property| property.value.as_str())
     });
+
     let mut found = Properties::new();
     for property in &file {
         let place = || format!("{shown}:{}", property.line);
@@ -36,6 +38,7 @@ pub(super) fn read(path: &Path, known: &[&str]) -> Result<Properties, Failure> {
                 place()
             );
         }
+
         let resolved = providers
             .resolve(&property.value)
             .context(|| format!("{}: {}", place(), property.key))?;
@@ -59,6 +62,7 @@ fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
     if names.contains(&name) || is_without_effect(name) {
         return Ok(());
     }
+
     // Settings of TLS and SASL differ in few letters, and a file may hold those of brokers or of librdkafka.
     if name.starts_with("ssl.") || name.starts_with("sasl.") || name.starts_with("security.inter.")
     {
@@ -67,8 +71,9 @@ fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
         tracing::warn!("{place}: {name} has no effect{}", hint.unwrap_or_default());
         return Ok(());
     }
-    let far = 2.max(name.len() / 5);
-    if let Some(nearest) = spelling::nearest(name, names, far) {
+
+    let distance_max = 2.max(name.len() / 5);
+    if let Some(nearest) = spelling::nearest(name, names, distance_max) {
         return Err(Failure::new(format!(
             "{place}: there is no setting {name}; did you mean {nearest}?"
         )));
@@ -77,7 +82,7 @@ fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether Kafka's own clients or the console have the setting, and these none of it.
+/// Whether Kafka's own clients or the console have the setting, while Klamm's clients ignore it.
 fn is_without_effect(name: &str) -> bool {
     let groups = ["config.providers", "klamm.console.", "transaction"];
     groups.iter().any(|prefix| name.starts_with(prefix))

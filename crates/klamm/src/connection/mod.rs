@@ -35,24 +35,25 @@ pub(crate) struct Connection {
     is_patient: bool,
 }
 
-/// Names brokers where neither the command line nor a file does.
+/// The variable that names brokers if neither the command line nor a file does.
 pub(crate) const BOOTSTRAP_VARIABLE: &str = "KLAMM_BOOTSTRAP";
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 /// The port of a broker that is named without one.
 const DEFAULT_PORT: u16 = 9092;
 
-/// How long all addresses may refuse before a command says so and ends; a broker that was just started needs
-/// less.
+/// How long all addresses may refuse connections before a command fails. A broker that was just
+/// started needs less time.
 const REFUSAL_TIMEOUT_MS: u64 = 1_500;
 
-/// A person waits less long than a server: a quarter of Kafka's defaults, unless file or flags say otherwise.
+/// Shorter timeouts for a user who waits: a quarter of Kafka's defaults. The file and the flags
+/// override them.
 const PATIENCE: [(&str, &str); 2] = [
     ("default.api.timeout.ms", "15000"),
     ("max.block.ms", "15000"),
 ];
 
 impl Connection {
-    /// For an answer that is of no use a second later.
+    /// Returns a connection that gives up after a second, for an answer that is of no use later.
     pub(crate) fn for_a_moment(
         bootstrap_server: Option<String>,
         command_config: Option<String>,
@@ -66,7 +67,8 @@ impl Connection {
         .impatient()
     }
 
-    /// For scripts that start beside their broker.
+    /// Returns a connection that waits as long as Kafka's clients do, for scripts that start beside
+    /// their broker.
     pub(crate) fn patient(
         bootstrap_server: Option<String>,
         command_config: Option<PathBuf>,
@@ -113,7 +115,7 @@ impl Connection {
             .collect())
     }
 
-    /// A client that asks controllers instead of brokers.
+    /// Returns a client that asks controllers instead of brokers.
     pub(crate) fn controllers_admin(&self, controllers: &str) -> Result<Admin, Failure> {
         let asked = ("bootstrap.controllers", controllers.to_owned());
         let mut properties = self.properties(&AdminConfig::names(), &[asked])?;
@@ -145,8 +147,8 @@ impl Connection {
         Ok(config)
     }
 
-    /// In the order in which they are applied, so that the last one of a name counts: our defaults, the
-    /// file's, those of the options, and `--property`.
+    /// Returns the settings in the order in which they are applied: Klamm's defaults, the file, the
+    /// options, and `--property`. The last one of a name wins.
     fn properties(
         &self,
         known: &[&str],
@@ -162,6 +164,7 @@ impl Connection {
             properties.extend(client_file::read(path, known)?);
         }
         self.add_servers(&mut properties);
+
         let option = |(name, value): &(&str, String)| Property::new(name, value, Origin::Option);
         properties.extend(options.iter().map(option));
         let property =
@@ -170,7 +173,8 @@ impl Connection {
         Ok(properties)
     }
 
-    /// The flag counts over the file, the file over the environment, and that over the default.
+    /// Adds the bootstrap servers. The flag overrides the file, the file the environment, and the
+    /// environment the default.
     fn add_servers(&self, properties: &mut Properties) {
         let names_servers = |property: &Property| property.name.starts_with("bootstrap.");
         let servers = match (&self.bootstrap_server, env::var(BOOTSTRAP_VARIABLE)) {
@@ -195,10 +199,11 @@ impl Connection {
         Ok(Admin::new(config))
     }
 
-    /// A user who says how long to wait for answers waits as long for a broker that is yet to come.
+    /// Returns how long all addresses may refuse connections. There is no such limit if the user
+    /// has set `default.api.timeout.ms`, which then also covers a broker that has yet to start.
     fn refusal_timeout_ms(&self, properties: &Properties) -> Option<u64> {
         let is_own = |property: &Property| {
-            property.name == PATIENCE[0].0 && property.origin != Origin::Default
+            property.name == "default.api.timeout.ms" && property.origin != Origin::Default
         };
         (!self.is_patient && !properties.iter().any(is_own)).then_some(REFUSAL_TIMEOUT_MS)
     }
@@ -215,7 +220,7 @@ fn pairs(properties: &Properties) -> impl Iterator<Item = (&str, &str)> {
         .map(|property| (property.name.as_str(), property.value.as_str()))
 }
 
-/// The same servers, those without a port with Kafka's usual one.
+/// Adds Kafka's usual port to the servers that have none.
 pub(crate) fn with_ports(servers: &str) -> String {
     let has_port = |server: &str| {
         server

@@ -1,4 +1,4 @@
-//! A client setting and where it was made, so that an error can name the place that has to change.
+//! A client setting with its origin, so that an error can name the place that has to change.
 
 use std::fmt::{self, Display};
 
@@ -26,7 +26,7 @@ impl Property {
     }
 }
 
-/// Where a setting was made.
+/// Where a setting was set.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Origin {
     Default,
@@ -51,7 +51,7 @@ const OPTIONS: [(&str, &str); 6] = [
 ];
 
 impl Display for Property {
-    /// As the user wrote it, or nearly so.
+    /// Writes the setting nearly as the user wrote it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             name,
@@ -63,6 +63,7 @@ impl Display for Property {
             .iter()
             .any(|word| name.contains(word));
         let value = if is_secret { "[hidden]" } else { value };
+
         match origin {
             Origin::Default => write!(f, "{name}={value}"),
             Origin::Environment(variable) => write!(f, "{variable}={value}"),
@@ -76,7 +77,7 @@ impl Display for Property {
     }
 }
 
-/// What is wrong with a setting, with the place where it was made.
+/// Returns the failure for a wrong setting, with the place where it was set.
 pub(super) fn wrong_setting(error: ConfigError, properties: &[Property]) -> Failure {
     let name = match &error {
         ConfigError::Unknown { name, .. } => name.as_str(),
@@ -84,6 +85,7 @@ pub(super) fn wrong_setting(error: ConfigError, properties: &[Property]) -> Fail
         | ConfigError::Missing { name }
         | ConfigError::Conflict { name, .. } => name,
     };
+
     let made = properties
         .iter()
         .rev()

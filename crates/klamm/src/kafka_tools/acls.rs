@@ -62,11 +62,13 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     if action == "remove" {
         flags.only_with(&OF_RIGHTS, &["allow-principal", "deny-principal"])?;
     }
+
     let Selection { resources, pattern } = parse(flags, &[&OF_RESOURCES, &[PATTERN]], None)?;
     let pattern = pattern
         .given()
         .or((!resources.named().is_empty()).then_some(PatternFilter::Only(PatternType::Literal)));
     let selected = filters(&resources.named(), pattern.unwrap_or_default());
+
     let admin = flags.connection()?.admin()?;
     match action {
         "list" => list(flags, &find(&admin, &selected).await?),
@@ -87,18 +89,18 @@ fn list(flags: &Flags, acls: &[Acl]) -> Result<(), Failure> {
     if principals.is_empty() {
         return print(by_resource("Current ACLs", "", acls.iter()));
     }
-    principals.into_iter().try_for_each(|principal| {
+
+    for principal in principals {
         print([format!("ACLs for principal `{principal}`")])?;
-        print(by_resource(
-            "Current ACLs",
-            "",
-            acls.iter()
-                .filter(|acl| acl.principal.to_string() == principal),
-        ))
-    })
+        let own = acls
+            .iter()
+            .filter(|acl| acl.principal.to_string() == principal);
+        print(by_resource("Current ACLs", "", own))?;
+    }
+    Ok(())
 }
 
-/// Without a principal, all ACLs of the resources go.
+/// Removes ACLs. Without a principal, it removes all ACLs of the resources.
 async fn remove(admin: &Admin, flags: &Flags, mut selected: Vec<AclFilter>) -> Result<(), Failure> {
     if flags.has("allow-principal") || flags.has("deny-principal") {
         let pattern = |acl: &Acl| match acl.resource_type {
@@ -113,6 +115,7 @@ async fn remove(admin: &Admin, flags: &Flags, mut selected: Vec<AclFilter>) -> R
             })
             .collect();
     }
+
     if !flags.has("force") {
         print(by_resource(
             "Removing ACLs",
@@ -130,6 +133,7 @@ async fn remove(admin: &Admin, flags: &Flags, mut selected: Vec<AclFilter>) -> R
             ));
         }
     }
+
     all_done(admin.delete_acls(&selected).await?).map(drop)
 }
 
@@ -142,13 +146,14 @@ fn entries(flags: &Flags, more: &[&str]) -> Result<Vec<Acl>, Failure> {
     let mut acls = parse::<Entries>(flags, &[&OF_RESOURCES, &OF_RIGHTS, more], all)?
         .rules
         .acls()?;
+
     if flags.has("idempotent") && flags.has("producer") {
         let cluster = (AclResourceType::Cluster, PatternType::Literal, CLUSTER_NAME);
-        let on_cluster = |it: &Acl| {
+        let on_cluster = |acl: &Acl| {
             Acl::new(
-                it.permission,
-                it.principal.clone(),
-                &it.host,
+                acl.permission,
+                acl.principal.clone(),
+                &acl.host,
                 AclOperation::IdempotentWrite,
                 cluster,
             )
@@ -177,6 +182,7 @@ fn parse<T: Parser>(flags: &Flags, names: &[&[&str]], more: Option<&str>) -> Res
         .into_iter()
         .chain(words)
         .chain(more.map(str::to_owned));
+
     T::try_parse_from(words).map_err(|error| {
         let text = error.to_string();
         Failure::new(
@@ -205,6 +211,7 @@ fn by_resource<'a>(title: &str, padding: &str, acls: impl Iterator<Item = &'a Ac
         );
         resources.entry(resource).or_default().push(entry);
     }
+
     let block = |(resource, entries): (String, Vec<String>)| {
         format!(
             "{title} for resource `{resource}`:{padding}\n{padding}{}\n",
@@ -218,7 +225,9 @@ fn by_resource<'a>(title: &str, padding: &str, acls: impl Iterator<Item = &'a Ac
 fn constant(name: &str) -> String {
     let mut text = String::new();
     for (before, letter) in " ".chars().chain(name.chars()).zip(name.chars()) {
-        text.extend((before.is_lowercase() && letter.is_uppercase()).then_some('_'));
+        if before.is_lowercase() && letter.is_uppercase() {
+            text.push('_');
+        }
         text.push(letter.to_ascii_uppercase());
     }
     text

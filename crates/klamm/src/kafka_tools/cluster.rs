@@ -17,22 +17,20 @@ pub(super) async fn api_versions(flags: &Flags) -> Result<(), Failure> {
     let admin = flags.connection()?.impatient().admin()?;
     // Any metadata gives the client the addresses under which it finds brokers by their ids.
     admin.describe_topics([""; 0]).await?;
+
     let request = ApiVersionsRequest {
         client_software_name: "klamm".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    for ClusterNode {
-        broker:
-            Broker {
-                id,
-                host,
-                port,
-                rack,
-            },
-        ..
-    } in admin.describe_cluster(false).await?.brokers
-    {
+
+    for node in admin.describe_cluster(false).await?.brokers {
+        let Broker {
+            id,
+            host,
+            port,
+            rack,
+        } = node.broker;
         let node = format!(
             "{host}:{port} (id: {id} rack: {} isFenced: false)",
             rack.as_deref().unwrap_or("null")
@@ -49,7 +47,7 @@ pub(super) async fn api_versions(flags: &Flags) -> Result<(), Failure> {
 
 fn api_lines(offered: &[ApiVersion]) -> Vec<String> {
     let line = |api: &ApiKey| {
-        let versions = match offered.iter().find(|it| it.api_key == api.as_i16()) {
+        let versions = match offered.iter().find(|offer| offer.api_key == api.as_i16()) {
             Some(&ApiVersion {
                 min_version: min,
                 max_version: max,
@@ -101,45 +99,27 @@ fn endpoints(nodes: &[ClusterNode]) -> Result<(), Failure> {
         .map(String::len)
         .max()
         .unwrap_or(10);
+
     let line = |[id, host, port, rack, state, kind]: [&str; 6]| {
         format!(
             "{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state:<10} {kind:<15}"
         )
     };
-    let rows = nodes.iter().map(
-        |ClusterNode {
-             broker:
-                 Broker {
-                     id,
-                     host,
-                     port,
-                     rack,
-                 },
-             is_fenced,
-         }| {
-            let state = if *is_fenced { "fenced" } else { "unfenced" };
-            line([
-                &id.to_string(),
-                host,
-                &port.to_string(),
-                rack.as_deref().unwrap_or("null"),
-                state,
-                "broker",
-            ])
-        },
-    );
-    print(
-        [line([
-            "ID",
-            "HOST",
-            "PORT",
-            "RACK",
-            "STATE",
-            "ENDPOINT_TYPE",
-        ])]
-        .into_iter()
-        .chain(rows),
-    )
+    let header = line(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"]);
+    let rows = nodes.iter().map(|node: &ClusterNode| {
+        let broker = &node.broker;
+        let state = if node.is_fenced { "fenced" } else { "unfenced" };
+        line([
+            &broker.id.to_string(),
+            &broker.host,
+            &broker.port.to_string(),
+            broker.rack.as_deref().unwrap_or("null"),
+            state,
+            "broker",
+        ])
+    });
+
+    print([header].into_iter().chain(rows))
 }
 
 pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
@@ -149,6 +129,7 @@ pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
         ));
     }
     let action = flags.action(&["status", "replication"])?;
+
     let admin = flags.connection()?.admin()?;
     let quorum = admin.describe_quorum().await?;
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
@@ -174,17 +155,23 @@ fn status(cluster_id: &str, quorum: &Quorum, leader: &QuorumReplica) -> [String;
         ..0 => -1,
         caught_up_ms => leader.last_caught_up_ms - caught_up_ms,
     };
+
     let list = |replicas: &[QuorumReplica]| {
-        let node = |it: &QuorumReplica| {
-            let directory = (it.directory_id != Uuid::ZERO)
-                .then(|| format!(", \"directoryId\": \"{}\"", it.directory_id));
-            format!("{{\"id\": {}{}}}", it.id, directory.unwrap_or_default())
+        let node = |replica: &QuorumReplica| {
+            let directory = (replica.directory_id != Uuid::ZERO)
+                .then(|| format!(", \"directoryId\": \"{}\"", replica.directory_id));
+            format!(
+                "{{\"id\": {}{}}}",
+                replica.id,
+                directory.unwrap_or_default()
+            )
         };
         format!(
             "[{}]",
             replicas.iter().map(node).collect::<Vec<_>>().join(", ")
         )
     };
+
     let facts = [
         ("ClusterId:", cluster_id.to_owned()),
         ("LeaderId:", leader.id.to_string()),
@@ -215,23 +202,26 @@ fn replication(quorum: &Quorum, leader: &QuorumReplica) -> Vec<String> {
         .voters
         .iter()
         .filter(|voter| voter.id != leader.id)
-        .map(|it| (it, "Follower"));
-    let all = [(leader, "Leader")]
-        .into_iter()
-        .chain(followers)
-        .chain(quorum.observers.iter().map(|it| (it, "Observer")));
+        .map(|voter| (voter, "Follower"));
+    let all = [(leader, "Leader")].into_iter().chain(followers).chain(
+        quorum
+            .observers
+            .iter()
+            .map(|observer| (observer, "Observer")),
+    );
+
     let mut rows = vec![head.map(str::to_owned)];
-    rows.extend(all.map(|(it, status)| {
+    rows.extend(all.map(|(replica, status)| {
         let numbers = [
-            it.log_end_offset,
-            leader.log_end_offset - it.log_end_offset,
-            it.last_fetch_ms,
-            it.last_caught_up_ms,
+            replica.log_end_offset,
+            leader.log_end_offset - replica.log_end_offset,
+            replica.last_fetch_ms,
+            replica.last_caught_up_ms,
         ];
         let [end, lag, fetched, caught_up] = numbers.map(|number| number.to_string());
         [
-            it.id.to_string(),
-            it.directory_id.to_string(),
+            replica.id.to_string(),
+            replica.directory_id.to_string(),
             end,
             lag,
             fetched,
@@ -239,6 +229,7 @@ fn replication(quorum: &Quorum, leader: &QuorumReplica) -> Vec<String> {
             status.to_owned(),
         ]
     }));
+
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
     let line = |row: &[String; 7]| {
         (0..7)

@@ -43,6 +43,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let action = flags.action(&["describe", "alter"])?;
     let entities = entities(flags)?;
     let admin = flags.connection()?.admin()?;
+
     let with_settings = entities[0].resource.map(|kind| (kind, &entities[0]));
     if action == "describe" {
         return match with_settings {
@@ -50,12 +51,14 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
             None => describe_quotas(&admin, &entities).await,
         };
     }
+
     let changes = changes(flags)?;
     if changes.is_empty() || entities.iter().any(|entity| entity.name.is_none()) {
         return Err(Failure::new(
             "--alter needs --entity-name or --entity-default, and --add-config or --delete-config",
         ));
     }
+
     match with_settings {
         Some((kind, entity)) => {
             let change = |(name, value): Change| AlterConfig {
@@ -77,6 +80,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         }
         None => alter_quotas(&admin, &entities, &changes).await?,
     }
+
     print([match (entities[0].kind, entities[0].named()) {
         (kind, Some(name)) => format!("Completed updating config for {kind} {name}."),
         (kind, None) => format!("Completed updating default config for {kind}s in the cluster."),
@@ -92,13 +96,15 @@ impl Entity {
     }
 }
 
-/// Types and names pair up in their order, wherever they stand on the line.
+/// Returns the entities that the options name. Types and names pair up in their order, wherever
+/// they are on the line.
 fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
     let kind_of = |word: &str| {
         KINDS
             .into_iter()
             .find(|(kind, _)| word.strip_suffix('s').unwrap_or(word) == *kind)
     };
+
     let mut kinds = Vec::new();
     let mut names = Vec::new();
     let is_long = ["entity-type", "entity-name", "entity-default"]
@@ -131,6 +137,7 @@ fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
         }
         kinds.extend(short);
     }
+
     let is_pair = matches!(
         kinds[..],
         [("user", _), ("client", _)] | [("client", _), ("user", _)]
@@ -140,6 +147,7 @@ fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
             "give one --entity-type with at most one name; only users and clients go together",
         ));
     }
+
     let mut names = names.into_iter();
     Ok(kinds
         .into_iter()
@@ -161,12 +169,14 @@ fn changes(flags: &Flags) -> Result<Vec<Change>, Failure> {
                 .map(|property| (property.key, Some(property.value))),
         );
     }
+
     for setting in flags.values(&["add-config"]).into_iter().flat_map(settings) {
         let (name, value) = setting
             .split_once('=')
             .ok_or_else(|| Failure::new("--add-config takes name=value,name=[a,b]"))?;
         changes.push((name.trim().to_owned(), Some(value.trim().to_owned())));
     }
+
     let deleted = flags
         .values(&["delete-config"])
         .into_iter()
@@ -187,19 +197,19 @@ async fn describe(
             .list_topics(true)
             .await?
             .iter()
-            .map(|it| it.name.to_string())
+            .map(|topic| topic.name.to_string())
             .collect(),
         (ResourceType::Group, None) => admin
             .list_groups(&[], &[])
             .await?
             .into_iter()
-            .map(|it| it.id)
+            .map(|group| group.id)
             .collect(),
         (ResourceType::Broker, None) => {
             let brokers = admin.describe_cluster(false).await?.brokers;
             brokers
                 .iter()
-                .map(|it| it.broker.id.to_string())
+                .map(|node| node.broker.id.to_string())
                 .chain([String::new()])
                 .collect()
         }
@@ -210,6 +220,7 @@ async fn describe(
             )));
         }
     };
+
     let resources: Vec<_> = names
         .into_iter()
         .map(|name| ConfigResource { kind, name })
@@ -230,7 +241,9 @@ async fn describe(
             topic.name
         )]);
     }
+
     let mut described = all_done(outcomes)?;
+    // The default of all brokers has the empty name, and is printed last.
     described.sort_by_key(|(resource, _)| resource.name.is_empty());
     for (ConfigResource { name, .. }, mut entries) in described {
         let own = match kind {
@@ -243,6 +256,7 @@ async fn describe(
         };
         entries.retain(|entry| with_all || entry.source == own);
         entries.sort_by(|one, other| one.name.cmp(&other.name));
+
         let head = match name.as_str() {
             "" => format!("Default configs for {}s in the cluster are:", entity.kind),
             _ => format!(
@@ -261,7 +275,14 @@ fn line(entry: &ConfigEntry) -> String {
     let synonyms: Vec<_> = entry
         .synonyms
         .iter()
-        .map(|it| format!("{}:{}={}", source_name(it.source), it.name, text(&it.value)))
+        .map(|synonym| {
+            format!(
+                "{}:{}={}",
+                source_name(synonym.source),
+                synonym.name,
+                text(&synonym.value)
+            )
+        })
         .collect();
     format!(
         "  {}={} sensitive={} synonyms={{{}}}",
@@ -286,7 +307,7 @@ fn source_name(source: ConfigSource) -> &'static str {
     }
 }
 
-/// All changes are checked before the first is made.
+/// Changes quotas and SCRAM credentials. All changes are checked before the first is made.
 async fn alter_quotas(
     admin: &Admin,
     entities: &[Entity],
@@ -297,7 +318,7 @@ async fn alter_quotas(
     for (name, value) in changes {
         match ScramMechanism::ALL
             .iter()
-            .find(|it| it.mechanism_name() == name)
+            .find(|mechanism| mechanism.mechanism_name() == name)
         {
             Some(&mechanism) => {
                 credentials.push((mechanism, value.as_deref().map(credential).transpose()?))
@@ -312,6 +333,7 @@ async fn alter_quotas(
             )),
         }
     }
+
     let user = entities[0]
         .named()
         .filter(|_| entities.len() == 1 && entities[0].kind == "user");
@@ -335,6 +357,7 @@ async fn alter_quotas(
             None => admin.delete_user_scram_credential(user, mechanism).await?,
         }
     }
+
     if !quotas.is_empty() {
         let part = |kind| {
             entities
@@ -376,13 +399,13 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
             ("client", "client-id", found.client_id),
             ("ip", "ip", found.ip),
         ];
-        let is_meant =
-            parts.iter().all(
-                |(kind, _, name)| match entities.iter().find(|it| it.kind == *kind) {
-                    Some(asked) => name.is_some() && (asked.name.is_none() || asked.name == *name),
-                    None => name.is_none(),
-                },
-            );
+        let is_meant = parts.iter().all(|(kind, _, name)| {
+            match entities.iter().find(|entity| entity.kind == *kind) {
+                Some(asked) => name.is_some() && (asked.name.is_none() || asked.name == *name),
+                None => name.is_none(),
+            }
+        });
+
         let owners = parts
             .iter()
             .filter_map(|(_, word, name)| match name.as_ref()? {
@@ -393,14 +416,15 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
             .iter()
             .map(|(name, value)| format!("{name}={}", java_number(*value)))
             .collect();
-        lines.extend(is_meant.then(|| {
-            format!(
+        if is_meant {
+            lines.push(format!(
                 "Quota configs for {} are {}",
                 owners.collect::<Vec<_>>().join(", "),
                 values.join(", ")
-            )
-        }));
+            ));
+        }
     }
+
     if let [
         entity @ Entity {
             kind: "user",
@@ -415,11 +439,11 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
         {
             let texts: Vec<_> = credentials
                 .iter()
-                .map(|it| {
+                .map(|credential| {
                     format!(
                         "{}=iterations={}",
-                        it.mechanism.mechanism_name(),
-                        it.iterations
+                        credential.mechanism.mechanism_name(),
+                        credential.iterations
                     )
                 })
                 .collect();
@@ -432,7 +456,7 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
     print(lines)
 }
 
-/// Java writes a double from ten million on with an exponent.
+/// Formats a double as Java does, with an exponent from ten million on.
 fn java_number(number: f64) -> String {
     match format!("{number:E}").split_once('E') {
         Some((digits, exponent)) if number >= 1e7 => {

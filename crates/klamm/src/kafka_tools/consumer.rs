@@ -31,6 +31,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         counted.set(counted.get() + 1);
         formatter.write(record, out)
     }));
+
     let max_count = flags
         .number::<i64>("max-messages")?
         .and_then(|count| u64::try_from(count).ok());
@@ -38,6 +39,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         .number::<i64>("timeout-ms")?
         .and_then(|ms| u64::try_from(ms).ok())
         .map(Duration::from_millis);
+
     let printer = Printer::new(style, None, Output::stdout(), max_count);
     let consumer = begin(flags)?;
     let is_member = !flags.has("partition");
@@ -50,7 +52,8 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     }
     .read()
     .await;
-    // A closed standard error leaves nobody to tell.
+
+    // A failure is ignored, because it cannot be reported anywhere.
     let _ = writeln!(
         io::stderr(),
         "Processed a total of {} messages",
@@ -69,17 +72,18 @@ fn begin(flags: &Flags) -> Result<Consumer, Failure> {
             "--offset needs --partition, which goes with --topic and without --group",
         ));
     }
-    let mut settings = Vec::from_iter(
-        flags
-            .has("from-beginning")
-            .then(|| ("auto.offset.reset", "earliest".to_owned())),
-    );
+
+    let mut settings = Vec::new();
+    if flags.has("from-beginning") {
+        settings.push(("auto.offset.reset", "earliest".to_owned()));
+    }
     for (option, name) in [
         ("group", "group.id"),
         ("isolation-level", "isolation.level"),
     ] {
         settings.extend(flags.value(option)?.map(|value| (name, value.to_owned())));
     }
+
     let connection = flags.connection_with(&["consumer.config"], &["consumer-property"])?;
     let mut config = connection.consumer_config(&settings)?;
     if config.group_id.is_none() && partition.is_none() {
@@ -87,6 +91,7 @@ fn begin(flags: &Flags) -> Result<Consumer, Failure> {
         config.group_id = Some(format!("console-consumer-{}", random_uuid()));
         config.enable_auto_commit = false;
     }
+
     let consumer = Consumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
     let name = flags.required(source)?;
     let begun = match partition {
@@ -115,15 +120,28 @@ fn start(flags: &Flags) -> Result<StartAt, Failure> {
     )
 }
 
+/// A part of a record that the formatter can print.
+#[derive(Clone, Copy)]
+enum Field {
+    Timestamp,
+    Partition,
+    Offset,
+    Headers,
+    Key,
+    Value,
+}
+
 struct Formatter {
-    /// Whether timestamp, partition, offset, headers, key and value are printed.
-    prints: [bool; 6],
+    /// The fields that are printed, in their order.
+    fields: Vec<Field>,
     separator: String,
     line_separator: String,
     headers_separator: String,
     null: String,
-    /// The size of the integers that keys and values are, if they are integers.
-    sizes: [Option<usize>; 2],
+    /// The size of a key in bytes, if keys are integers.
+    key_size: Option<usize>,
+    /// The size of a value in bytes, if values are integers.
+    value_size: Option<usize>,
 }
 
 impl Formatter {
@@ -133,15 +151,22 @@ impl Formatter {
             "formatter-config",
             &["property", "formatter-property"],
         )?;
-        let parts = [
-            "timestamp",
-            "partition",
-            "offset",
-            "headers",
-            "key",
-            "value",
+
+        let names = [
+            ("timestamp", Field::Timestamp),
+            ("partition", Field::Partition),
+            ("offset", Field::Offset),
+            ("headers", Field::Headers),
+            ("key", Field::Key),
+            ("value", Field::Value),
         ];
-        let prints = parts.map(|part| given.is_on(&format!("print.{part}"), part == "value"));
+        let mut fields = Vec::new();
+        for (name, field) in names {
+            if given.is_on(&format!("print.{name}"), name == "value") {
+                fields.push(field);
+            }
+        }
+
         let mut size = |part: &str| {
             let property = given.take(&format!("{part}.deserializer"));
             integer_size(
@@ -150,7 +175,9 @@ impl Formatter {
                     .or(property.as_deref()),
             )
         };
-        let sizes = [size("key")?, size("value")?];
+        let key_size = size("key")?;
+        let value_size = size("value")?;
+
         let texts = [
             ("key.separator", "\t"),
             ("line.separator", "\n"),
@@ -160,33 +187,38 @@ impl Formatter {
         let [separator, line_separator, headers_separator, null] =
             texts.map(|(name, default)| given.take(name).unwrap_or_else(|| default.to_owned()));
         given.warn_of_rest();
+
         Ok(Self {
-            prints,
+            fields,
             separator,
             line_separator,
             headers_separator,
             null,
-            sizes,
+            key_size,
+            value_size,
         })
     }
 
     fn write(&self, record: &Consumed<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let mut parts = Vec::new();
-        for part in (0..self.prints.len()).filter(|part| self.prints[*part]) {
-            parts.push(match part {
-                0 if record.timestamp_source == TimestampSource::Create => {
+        for field in &self.fields {
+            parts.push(match field {
+                Field::Timestamp if record.timestamp_source == TimestampSource::Create => {
                     format!("CreateTime:{}", record.timestamp_ms).into_bytes()
                 }
-                0 => format!("LogAppendTime:{}", record.timestamp_ms).into_bytes(),
-                1 => format!("Partition:{}", record.partition).into_bytes(),
-                2 => format!("Offset:{}", record.offset).into_bytes(),
-                3 => self.headers(record),
-                4 => self.data(record.key, self.sizes[0])?,
-                _ => self.data(record.value, self.sizes[1])?,
+                Field::Timestamp => format!("LogAppendTime:{}", record.timestamp_ms).into_bytes(),
+                Field::Partition => format!("Partition:{}", record.partition).into_bytes(),
+                Field::Offset => format!("Offset:{}", record.offset).into_bytes(),
+                Field::Headers => self.headers(record),
+                Field::Key => self.data(record.key, self.key_size)?,
+                Field::Value => self.data(record.value, self.value_size)?,
             });
         }
+
         out.extend(parts.join(self.separator.as_bytes()));
-        out.extend(self.line_separator.bytes().filter(|_| !parts.is_empty()));
+        if !parts.is_empty() {
+            out.extend(self.line_separator.bytes());
+        }
         Ok(())
     }
 
@@ -209,6 +241,8 @@ impl Formatter {
             (None, _) => Ok(self.null.clone().into_bytes()),
             (Some(bytes), None) => Ok(bytes.to_vec()),
             (Some(bytes), Some(size)) if bytes.len() == size => {
+                // The bytes are a big-endian integer in two's complement, so the sign is extended
+                // first.
                 let sign = if bytes[0] < 0x80 { 0 } else { -1 };
                 Ok(bytes
                     .iter()

@@ -21,6 +21,7 @@ impl Flags {
             given: Vec::new(),
             words: Vec::new(),
         };
+
         let mut arguments = arguments.iter().peekable();
         while let Some(argument) = arguments.next() {
             let Some(text) = argument.strip_prefix("--").or(argument.strip_prefix('-')) else {
@@ -32,6 +33,7 @@ impl Flags {
                 .map_or((text, None), |(name, value)| (name, Some(value)));
             let option = find(options, name)?;
             let name = bare(option);
+
             let value = match (joined, option.chars().last()) {
                 (Some(value), Some('=' | '?')) => Some(value),
                 (Some(_), _) => return Err(Failure::new(format!("--{name} takes no value"))),
@@ -46,6 +48,7 @@ impl Flags {
                     .map(String::as_str),
                 (None, _) => None,
             };
+
             flags
                 .given
                 .push((name, value.unwrap_or_default().to_owned()));
@@ -54,7 +57,12 @@ impl Flags {
     }
 
     pub(super) fn usage(options: &'static str) -> impl Iterator<Item = String> {
-        let line = |it: &str| format!("  --{}", it.replace('=', " VALUE").replace('?', " [VALUE]"));
+        let line = |option: &str| {
+            format!(
+                "  --{}",
+                option.replace('=', " VALUE").replace('?', " [VALUE]")
+            )
+        };
         all(options).map(line)
     }
 
@@ -131,7 +139,8 @@ impl Flags {
         }
     }
 
-    /// Refuses each of `options` unless one of `needed` is given. Passing over it would do more than was asked.
+    /// Refuses each of `options` unless one of `needed` is given. Ignoring it would do more than
+    /// was asked.
     pub(super) fn only_with(&self, options: &[&str], needed: &[&str]) -> Result<(), Failure> {
         match options.iter().find(|option| self.has(option)) {
             Some(option) if !needed.iter().any(|name| self.has(name)) => Err(Failure::new(
@@ -161,11 +170,12 @@ impl Flags {
         if servers.is_empty() && file.is_none() {
             return Err(Failure::new("--bootstrap-server is needed"));
         }
-        // Java's clients take a listener's name before an address, and pass over it.
+
+        // Java's clients accept a listener's name before an address, and ignore it.
         let addresses = servers
             .iter()
             .flat_map(|list| list.split(','))
-            .filter_map(|it| it.rsplit("://").next());
+            .filter_map(|address| address.rsplit("://").next());
         let servers = Some(addresses.collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty());
         let properties = self.pairs(&[&["command-property"], properties].concat())?;
         Ok(Connection::patient(

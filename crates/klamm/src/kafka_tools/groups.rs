@@ -58,6 +58,7 @@ const STATES: [&str; 7] = [
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let action = flags.action(&["list", "describe"])?;
     flags.only_with(&["members"], &["describe"])?;
+
     let connection = match flags.number::<u32>("timeout")? {
         Some(ms) => flags
             .clone()
@@ -69,6 +70,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     if action == "list" {
         return list(&admin, flags.value("state")?).await;
     }
+
     let views = ["offsets", "members", "state"];
     let view = if views.iter().any(|view| flags.has(view)) {
         flags.action(&views)?
@@ -81,6 +83,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     {
         return Err(Failure::new("--state takes a value only with --list"));
     }
+
     let mut groups: BTreeSet<String> = flags
         .values(&["group"])
         .into_iter()
@@ -95,6 +98,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     } else if groups.is_empty() {
         return Err(Failure::new("--describe needs --group or --all-groups"));
     }
+
     for id in &groups {
         let group = admin.describe_group(id).await?;
         if group.members.is_empty() {
@@ -129,6 +133,7 @@ async fn list(admin: &Admin, states: Option<&str>) -> Result<(), Failure> {
             ))
         })
     };
+
     let named = states
         .unwrap_or_default()
         .split(',')
@@ -159,6 +164,7 @@ async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>,
                 .map(|partition| (partition, Some(member))),
         );
     }
+
     let partitions: Vec<_> = owners
         .keys()
         .map(|partition| (*partition).clone())
@@ -170,12 +176,13 @@ async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>,
         IsolationLevel::ReadUncommitted,
     )
     .await?;
+
     let rows = owners.into_iter().map(|(partition, member)| {
-        let offset = committed.get(partition).map(|it| it.offset);
+        let offset = committed.get(partition).map(|commit| commit.offset);
         let end = ends.get(partition).copied();
         let lag = end.zip(offset).map(|(end, offset)| end - offset);
-        let names = member.map_or([MISSING; 3], |it| {
-            [&*it.id, &*it.client_host, &*it.client_id]
+        let names = member.map_or([MISSING; 3], |member| {
+            [&*member.id, &*member.client_host, &*member.client_id]
         });
         let mut row = vec![
             group.id.clone(),
@@ -183,7 +190,8 @@ async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>,
             partition.partition.to_string(),
         ];
         row.extend(
-            [offset, end, lag].map(|number| number.map_or(MISSING.to_owned(), |it| it.to_string())),
+            [offset, end, lag]
+                .map(|number| number.map_or(MISSING.to_owned(), |number| number.to_string())),
         );
         row.extend(names.map(str::to_owned));
         row
@@ -200,9 +208,12 @@ fn members(group: &GroupDescription) -> Vec<String> {
         .into_iter()
         .filter(|(name, _)| has_static || *name != INSTANCE_ID)
         .collect();
+
     let rows = group.members.iter().map(|member| {
         let mut row = vec![group.id.clone(), member.id.clone()];
-        row.extend(has_static.then(|| member.instance_id.clone().unwrap_or_default()));
+        if has_static {
+            row.push(member.instance_id.clone().unwrap_or_default());
+        }
         row.extend([
             member.client_host.clone(),
             member.client_id.clone(),
@@ -222,6 +233,7 @@ async fn state(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>, F
     let address = broker.map_or(MISSING.to_owned(), |broker| {
         format!("{}:{}", broker.host, broker.port)
     });
+
     let row = vec![
         group.id.clone(),
         format!("{address}  ({})", group.coordinator),
@@ -240,6 +252,7 @@ async fn state(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>, F
 fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<String>>) -> Vec<String> {
     let heading = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
     let rows: Vec<Vec<String>> = [heading].into_iter().chain(rows).collect();
+
     let last = columns.len() - 1;
     let width = |column: usize| {
         rows.iter()
@@ -247,6 +260,7 @@ fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<String>>) -> Vec
             .fold(columns[column].1, usize::max)
     };
     let widths: Vec<_> = (0..last).map(width).collect();
+
     let line = |row: &Vec<String>| {
         row.iter()
             .zip(&widths)

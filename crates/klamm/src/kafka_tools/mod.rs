@@ -37,57 +37,57 @@ static TOOLS: [Tool; 11] = [
     Tool {
         name: "kafka-acls",
         options: acls::OPTIONS,
-        run: |it| block_on(acls::run(it)),
+        run: |flags| block_on(acls::run(flags)),
     },
     Tool {
         name: "kafka-broker-api-versions",
         options: "",
-        run: |it| block_on(cluster::api_versions(it)),
+        run: |flags| block_on(cluster::api_versions(flags)),
     },
     Tool {
         name: "kafka-cluster",
         options: cluster::OPTIONS,
-        run: |it| block_on(cluster::run(it)),
+        run: |flags| block_on(cluster::run(flags)),
     },
     Tool {
         name: "kafka-configs",
         options: configs::OPTIONS,
-        run: |it| block_on(configs::run(it)),
+        run: |flags| block_on(configs::run(flags)),
     },
     Tool {
         name: "kafka-console-consumer",
         options: consumer::OPTIONS,
-        run: |it| block_on(consumer::run(it)),
+        run: |flags| block_on(consumer::run(flags)),
     },
     Tool {
         name: "kafka-console-producer",
         options: producer::OPTIONS,
-        run: |it| block_on(producer::run(it)),
+        run: |flags| block_on(producer::run(flags)),
     },
     Tool {
         name: GROUPS,
         options: groups::OPTIONS,
-        run: |it| block_on(groups::run(it)),
+        run: |flags| block_on(groups::run(flags)),
     },
     Tool {
         name: "kafka-get-offsets",
         options: offsets::OPTIONS,
-        run: |it| block_on(offsets::run(it)),
+        run: |flags| block_on(offsets::run(flags)),
     },
     Tool {
         name: "kafka-metadata-quorum",
         options: "status replication",
-        run: |it| block_on(cluster::quorum(it)),
+        run: |flags| block_on(cluster::quorum(flags)),
     },
     Tool {
         name: "kafka-topics",
         options: topics::OPTIONS,
-        run: |it| block_on(topics::run(it)),
+        run: |flags| block_on(topics::run(flags)),
     },
     Tool {
         name: "cub",
         options: cub::OPTIONS,
-        run: |it| block_on(cub::run(it)),
+        run: |flags| block_on(cub::run(flags)),
     },
 ];
 
@@ -124,7 +124,7 @@ pub(crate) fn links() -> Vec<String> {
         .filter(|name| name.starts_with("kafka-"));
     let paths = names
         .chain([SERVER_START, STORAGE])
-        .flat_map(|name| SCRIPT_FOLDERS.map(|it| format!("{it}/{name}")));
+        .flat_map(|name| SCRIPT_FOLDERS.map(|folder| format!("{folder}/{name}")));
     paths
         .flat_map(|path| [format!("{path}.sh"), path])
         .chain(OTHER_LINKS.map(str::to_owned))
@@ -150,6 +150,7 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
         .file_name()?
         .to_str()?
         .trim_end_matches(".sh");
+
     let own = |start: &[&str], rest: &[&str]| {
         Invocation::Own(
             ["klamm"]
@@ -163,6 +164,7 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
     let owned = || rest.iter().map(|word| (*word).to_owned()).collect();
     let changes_group =
         |word: &&str| ["--delete", "--delete-offsets", "--reset-offsets"].contains(word);
+
     Some(match (name, rest) {
         ("entrypoint", [_, ..]) => Invocation::Other(owned()),
         ("run" | "entrypoint", _) => own(&["container", "start"], rest),
@@ -205,6 +207,7 @@ impl Tool {
         if flags.has("version") {
             return print([format!("klamm {}", env!("KLAMM_VERSION"))]);
         }
+
         if flags.has("help") || arguments.is_empty() {
             let head = format!(
                 "This is Klamm as {}. It takes these options of Kafka's tool:",
@@ -217,6 +220,7 @@ impl Tool {
                 Ok(())
             };
         }
+
         (self.run)(&flags).map_err(|failure| match failure {
             Failure::Usage(reason) => Failure::Failed(reason),
             failure => failure,
@@ -226,7 +230,9 @@ impl Tool {
 
 fn print<S: AsRef<str>>(lines: impl IntoIterator<Item = S>) -> Result<(), Failure> {
     let mut output = Output::stdout();
-    lines.into_iter().try_for_each(|line| output.line(line))?;
+    for line in lines {
+        output.line(line)?;
+    }
     output.flush()
 }
 

@@ -25,6 +25,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         .map(partition_list)
         .transpose()
         .context(|| "--partitions".to_owned())?;
+
     let admin = flags.connection()?.admin()?;
     let mut partitions = Vec::new();
     for topic in matching(
@@ -47,10 +48,11 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
             "no partition matches --topic and --partitions",
         ));
     }
+
     let offsets = look_up(&admin, &partitions, spec, IsolationLevel::ReadUncommitted).await?;
     print(
-        offsets
-            .iter()
-            .map(|(it, offset)| format!("{}:{}:{offset}", it.topic, it.partition)),
+        offsets.iter().map(|(partition, offset)| {
+            format!("{}:{}:{offset}", partition.topic, partition.partition)
+        }),
     )
 }

@@ -31,6 +31,7 @@ pub(super) struct TextProperties(BTreeMap<String, String>);
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let topic = flags.required("topic")?;
     let format = format(flags)?;
+
     let mut settings = Vec::new();
     for (option, name) in SETTINGS {
         settings.extend(flags.value(option)?.map(|value| (name, value.to_owned())));
@@ -39,6 +40,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         .value("compression-codec")?
         .map(|codec| if codec.is_empty() { "gzip" } else { codec });
     settings.extend(codec.map(|codec| ("compression.type", codec.to_owned())));
+
     let connection = flags.connection_with(&["producer.config"], &["producer-property"])?;
     let config = connection.producer_config(&settings)?;
     let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
@@ -59,6 +61,7 @@ fn format(flags: &Flags) -> Result<TextFormat, Failure> {
         null_marker: given.take("null.marker").map(String::into_bytes),
         header_signs: Some(signs),
     };
+
     if given.is_on("ignore.error", false) {
         return Err(Failure::new(
             "ignore.error is not supported: a line without its separators ends the input",
@@ -102,10 +105,11 @@ impl TextProperties {
         }
     }
 
-    /// Kafka's tools pass over unknown properties, so scripts that have one must still run.
+    /// Warns of the properties that were not read. Kafka's tools ignore unknown ones, so scripts
+    /// that have one must still run.
     pub(super) fn warn_of_rest(self) {
-        self.0
-            .keys()
-            .for_each(|name| tracing::warn!("the property {name} has no effect"));
+        for name in self.0.keys() {
+            tracing::warn!("the property {name} has no effect");
+        }
     }
 }

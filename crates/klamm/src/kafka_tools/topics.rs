@@ -43,11 +43,13 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     if ["create", "alter", "delete"].contains(&action) {
         flags.required("topic")?;
     }
+
     let admin = flags.connection()?.admin()?;
     let result = match action {
         "create" => create(&admin, flags).await,
         _ => on_existing(&admin, flags, action).await,
     };
+
     // Kafka's tool reports on standard output, and scripts search that for "already exists".
     if let Err(Failure::Failed(reason)) = &result {
         print([format!("Error while executing topic command : {reason}")])?;
@@ -65,9 +67,10 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
         configs: flags
             .pairs(&["config"])?
             .into_iter()
-            .map(|(name, it)| (name, it.trim().to_owned()))
+            .map(|(name, value)| (name, value.trim().to_owned()))
             .collect(),
     };
+
     print(name.contains(['.', '_']).then_some(COLLISION))?;
     for (_, outcome) in admin.create_topics(&[topic], false).await? {
         match outcome {
@@ -94,12 +97,14 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
     )
     .await?;
     topics.retain(|topic| id.is_none_or(|id| topic.id.to_string() == id));
+
     let is_expected = action != "list" && !flags.has("if-exists") && topics.is_empty();
     if let Some(name) = id.or(pattern).filter(|_| is_expected) {
         return Err(Failure::new(format!(
             "Topic '{name}' does not exist as expected"
         )));
     }
+
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     match action {
         "list" => print([names.join("\n")]),
@@ -185,6 +190,7 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
     let configs: BTreeMap<_, _> = all_done(admin.describe_configs(&resources, false).await?)?
         .into_iter()
         .collect();
+
     let mut partitions: BTreeMap<Arc<str>, Vec<_>> = BTreeMap::new();
     for partition in admin
         .describe_partitions(topics.iter().map(|topic| &topic.name))
@@ -195,11 +201,13 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
             .or_default()
             .push(partition);
     }
+
     // A user who may describe topics and not the cluster still gets the rest, as from Kafka's tool.
     let moves = admin
         .list_partition_reassignments(None)
         .await
         .unwrap_or_default();
+
     let filters: Vec<_> = FILTERS
         .into_iter()
         .filter(|filter| flags.has(filter))
@@ -209,24 +217,30 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
     for (topic, resource) in topics.iter().zip(&resources) {
         let entries = configs.get(resource).map_or(&[][..], Vec::as_slice);
         let mut partitions = partitions.remove(&topic.name).unwrap_or_default();
-        partitions.sort_by_key(|it| it.partition.partition);
-        let factor = |it: &PartitionDescription| {
+        partitions.sort_by_key(|partition| partition.partition.partition);
+        let factor = |partition: &PartitionDescription| {
             moves
-                .get(&it.partition)
-                .map_or(it.replicas.len(), |moving| {
-                    it.replicas.len().saturating_sub(moving.adding.len())
+                .get(&partition.partition)
+                .map_or(partition.replicas.len(), |moving| {
+                    partition.replicas.len().saturating_sub(moving.adding.len())
                 })
         };
+
         if filters.is_empty() && (!only_heads || entries.iter().any(ConfigEntry::is_set)) {
             lines.push(head(topic, partitions.first().map_or(0, factor), entries));
         }
+
         let min_isr = entries
             .iter()
             .find(|entry| entry.name == "min.insync.replicas");
         let min_isr = min_isr
             .and_then(|entry| entry.value.as_ref()?.parse().ok())
             .unwrap_or(1);
-        for partition in partitions.iter().filter(|_| !only_heads) {
+
+        if only_heads {
+            continue;
+        }
+        for partition in &partitions {
             let in_sync = partition.isr.len();
             let holds = |filter: &&str| match *filter {
                 "under-replicated-partitions" => in_sync < factor(partition),
@@ -245,7 +259,13 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
 fn head(topic: &Topic, factor: usize, entries: &[ConfigEntry]) -> String {
     let set = entries.iter().filter(|entry| entry.is_set());
     let set: Vec<_> = set
-        .map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap_or("null")))
+        .map(|entry| {
+            format!(
+                "{}={}",
+                entry.name,
+                entry.value.as_deref().unwrap_or("null")
+            )
+        })
         .collect();
     let Topic { name, id, .. } = topic;
     let count = topic.partitions.len();
@@ -255,26 +275,27 @@ fn head(topic: &Topic, factor: usize, entries: &[ConfigEntry]) -> String {
     )
 }
 
-fn line(it: &PartitionDescription, moving: Option<&Reassignment>) -> String {
-    let leader = it
+fn line(partition: &PartitionDescription, moving: Option<&Reassignment>) -> String {
+    let leader = partition
         .leader
         .map_or_else(|| "none".to_owned(), |id| id.to_string());
-    let moving = moving.map_or_else(String::new, |it| {
+    let moving = moving.map_or_else(String::new, |reassignment| {
         format!(
             "\tAdding Replicas: {}\tRemoving Replicas: {}",
-            joined(&it.adding),
-            joined(&it.removing)
+            joined(&reassignment.adding),
+            joined(&reassignment.removing)
         )
     });
     let [replicas, isr, elr, last] = [
-        &it.replicas,
-        &it.isr,
-        &it.eligible_leaders,
-        &it.last_known_eligible,
+        &partition.replicas,
+        &partition.isr,
+        &partition.eligible_leaders,
+        &partition.last_known_eligible,
     ]
     .map(|ids| joined(ids));
-    let topic = &it.partition.topic;
-    let index = it.partition.partition;
+
+    let topic = &partition.partition.topic;
+    let index = partition.partition.partition;
     format!(
         "\tTopic: {topic}\tPartition: {index}\tLeader: {leader}\tReplicas: {replicas}\tIsr: {isr}{moving}\t\
          Elr: {elr}\tLastKnownElr: {last}"

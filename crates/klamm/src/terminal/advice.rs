@@ -77,7 +77,7 @@ impl From<RequestError> for Failure {
     }
 }
 
-/// The broker's words, and what to do where that is known.
+/// Returns the broker's reason for a refusal, with advice if there is any.
 pub(crate) fn explain(refusal: &Refusal) -> String {
     match (advice(refusal.code), refusal.code) {
         (Some(advice), _) => advice.to_owned(),
@@ -105,7 +105,7 @@ pub(crate) fn explain(refusal: &Refusal) -> String {
     }
 }
 
-/// The same where there is a code and nothing else.
+/// Like [`explain`], for a code without a message.
 pub(crate) fn explain_code(code: ErrorCode) -> String {
     explain(&Refusal {
         code,
@@ -143,7 +143,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
     }
 }
 
-/// What succeeded, and the failure that says what did not: all of it on one line.
+/// Returns the items that succeeded, and a failure that names all refused ones on one line.
 pub(crate) fn sort_out<K, T>(
     outcomes: Outcomes<K, T>,
     name: impl Fn(&K) -> String,
@@ -156,6 +156,7 @@ pub(crate) fn sort_out<K, T>(
             Err(refusal) => refused.push(format!("{}: {}", name(&item), explain(&refusal))),
         }
     }
+
     let result = if refused.is_empty() {
         Ok(())
     } else {

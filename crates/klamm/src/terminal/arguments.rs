@@ -2,7 +2,7 @@
 
 use klamm_client::Principal;
 
-/// `User:alice`, or just `alice`.
+/// Parses `User:alice`, or just `alice`.
 pub(crate) fn principal(text: &str) -> Result<Principal, String> {
     let principal = text.parse().unwrap_or_else(|_| Principal::user(text));
     let is_misspelt =
@@ -14,7 +14,7 @@ pub(crate) fn principal(text: &str) -> Result<Principal, String> {
     }
 }
 
-/// `key=value`; the value may be empty and may hold more `=`.
+/// Parses `key=value`. The value may be empty, and may hold more `=`.
 pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
@@ -48,7 +48,8 @@ impl TopicPartitions {
     }
 }
 
-/// Numbers and ranges of partitions separated by commas, as `0,2-4`; in order, each once.
+/// Parses numbers and ranges of partitions separated by commas, as `0,2-4`. Returns them in order,
+/// each once.
 pub(crate) fn partition_list(text: &str) -> Result<Vec<i32>, String> {
     let ranges: Vec<_> = text
         .split(',')
@@ -60,7 +61,7 @@ pub(crate) fn partition_list(text: &str) -> Result<Vec<i32>, String> {
     Ok(partitions)
 }
 
-/// More partitions than any topic has; keeps a slip of the finger from filling the memory.
+/// More partitions than any topic has. It keeps a mistyped range from filling the memory.
 const RANGE_MAX: i32 = 100_000;
 
 fn partition_range(text: &str) -> Result<std::ops::RangeInclusive<i32>, String> {

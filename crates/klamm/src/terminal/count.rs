@@ -1,6 +1,6 @@
 //! Numbers of things in sentences.
 
-/// `1 record`, `2 records`; `what` is the singular.
+/// Returns `1 record` or `2 records`. `what` is the singular.
 pub(crate) fn counted(count: impl Into<u64>, what: &str) -> String {
     match count.into() {
         1 => format!("1 {what}"),

@@ -1,6 +1,6 @@
 //! Backslash escapes in arguments that name bytes: `\n \r \t \0 \\ \xHH`.
 
-/// The bytes an argument stands for, or what is wrong with it.
+/// Returns the bytes an argument stands for, or what is wrong with it.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -10,6 +10,7 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
             bytes.push(byte);
             continue;
         }
+
         let (escaped, length) = escape(rest).ok_or_else(|| {
             format!(
                 "unknown escape in '{text}': known are \\n \\r \\t \\0 \\\\ and \\xHH with two hex digits"
@@ -31,7 +32,7 @@ pub(crate) fn separator(text: &str) -> Result<Vec<u8>, String> {
     }
 }
 
-/// The byte after a backslash stands for, and how many bytes it took.
+/// Returns the byte that the escape after a backslash stands for, and the escape's length.
 fn escape(rest: &[u8]) -> Option<(u8, usize)> {
     match rest.first()? {
         b'n' => Some((b'\n', 1)),

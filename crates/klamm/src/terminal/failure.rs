@@ -1,5 +1,4 @@
-//! Why a command did not do what it was asked to: one line for the person who ran it, and an exit code for
-//! the script that did.
+//! The failure of a command: one line for the user, and an exit code for a script.
 
 use std::fmt::{self, Display};
 use std::io::{self, Write};
@@ -13,7 +12,7 @@ pub(crate) enum Failure {
     Usage(String),
     /// Everything else: exit code 1.
     Failed(String),
-    /// Whoever read our standard output has seen enough and closed it; there is nothing to complain about.
+    /// The reader of standard output has closed it. This is no error, so the exit code is 0.
     OutputClosed,
 }
 
@@ -68,7 +67,8 @@ impl Display for Failure {
     }
 }
 
-/// A line on standard error that is no failure; a closed one leaves nobody to tell.
+/// Prints a line on standard error. A failure to write it is ignored, because it cannot be reported
+/// anywhere.
 pub(crate) fn note(text: &str) {
     // Standard error has no buffer, and a container's log mixes other output between the pieces of a line.
     let _ = io::stderr().write_all(format!("klamm: {}\n", printable_lines(text)).as_bytes());

@@ -73,13 +73,13 @@ impl Output {
         self.writer.write_all(bytes).map_err(Failure::from_output)
     }
 
-    /// A line, or several; control characters in them are shown, not sent.
+    /// Writes one or more lines. Control characters in them are escaped.
     pub(crate) fn line(&mut self, line: impl AsRef<str>) -> Result<(), Failure> {
         self.bytes(printable_lines(line.as_ref()).as_bytes())?;
         self.bytes(b"\n")
     }
 
-    /// A JSON document, indented, as the `--json` options print it.
+    /// Writes an indented JSON document, as the `--json` options print it.
     pub(crate) fn json(&mut self, value: &Value) -> Result<(), Failure> {
         self.bytes(printable_json(&format!("{value:#}\n")).as_bytes())
     }
@@ -89,7 +89,8 @@ impl Output {
     }
 }
 
-/// Waits until nobody reads standard output any more; for ever where that cannot be known, as of a file.
+/// Waits until the reader of standard output has closed it. It never returns if that cannot be
+/// known, as for a file.
 pub(crate) async fn stdout_closed() {
     let pipe = io::stdout()
         .as_fd()

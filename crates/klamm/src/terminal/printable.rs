@@ -1,20 +1,20 @@
-//! Text of users and other programs on a terminal: control characters are shown, not sent, since they would
+//! Escapes the control characters in text from users and other programs. On a terminal they would
 //! colour the screen, rename the window, or make two lines of one name.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// One line: every control character as an escape, `\n` and `\x1b`.
+/// Returns the text as one line, with every control character as an escape such as `\n` or `\x1b`.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     escape(text, |_| false)
 }
 
-/// Several lines: ends of lines and tabs stay.
+/// Like [`printable`], but keeps line feeds and tabs.
 pub(crate) fn printable_lines(text: &str) -> Cow<'_, str> {
     escape(text, |c| matches!(c, '\n' | '\t'))
 }
 
-/// Appends bytes as [`printable_lines`]; what is no UTF-8 is escaped too.
+/// Appends bytes as [`printable_lines`] does. Bytes that are not UTF-8 are escaped too.
 pub(crate) fn push_printable(out: &mut Vec<u8>, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
         out.extend_from_slice(printable_lines(chunk.valid()).as_bytes());
@@ -22,11 +22,12 @@ pub(crate) fn push_printable(out: &mut Vec<u8>, bytes: &[u8]) {
     }
 }
 
-/// A JSON document without the control characters that JSON allows in texts.
+/// Escapes the control characters that JSON allows in strings.
 pub(crate) fn printable_json(json: &str) -> Cow<'_, str> {
     if !has_late_control(json) {
         return Cow::Borrowed(json);
     }
+
     let mut out = String::with_capacity(json.len());
     for c in json.chars() {
         if is_late_control(c) {
@@ -59,6 +60,7 @@ fn escape(text: &str, stays: fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(is_escaped) {
         return Cow::Borrowed(text);
     }
+
     let mut out = String::with_capacity(text.len() + 8);
     for c in text.chars() {
         match c {

@@ -1,4 +1,4 @@
-//! One line on standard error that says how far long work is, for a person who watches: only where standard
+//! A line on standard error that shows the progress of long work. It is shown only if standard
 //! error is a terminal, and nothing that the work prints or reads goes through the same terminal.
 
 use std::io::{self, IsTerminal, Write};
@@ -24,7 +24,7 @@ impl ProgressLine {
         }
     }
 
-    /// Whether there is anybody to show it to.
+    /// Whether the line is shown at all.
     pub(crate) fn is_shown(&self) -> bool {
         self.is_shown
     }

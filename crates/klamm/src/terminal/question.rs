@@ -25,7 +25,7 @@ impl Consent {
     /// Whether a question would be put. A command may skip requests that only the question needs.
     pub(crate) fn asks(self) -> bool {
         let is_answered =
-            std::env::var_os(YES_VARIABLE).is_some_and(|it| !it.is_empty() && it != "0");
+            std::env::var_os(YES_VARIABLE).is_some_and(|value| !value.is_empty() && value != "0");
         !self.yes && !is_answered && has_person()
     }
 
@@ -40,6 +40,7 @@ pub(crate) fn confirm(yes: bool, consequence: impl FnOnce() -> String) -> Result
     if !(Consent { yes }).asks() {
         return Ok(());
     }
+
     let mut answer = String::new();
     // A progress line may stand where the question begins.
     write!(
@@ -53,6 +54,7 @@ pub(crate) fn confirm(yes: bool, consequence: impl FnOnce() -> String) -> Result
             "cannot ask: {error}; --yes goes on without a question"
         ))
     })?;
+
     if is_yes(&answer) {
         Ok(())
     } else {
@@ -69,8 +71,10 @@ pub(crate) fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
 }
 
 fn has_person() -> bool {
-    let foreground =
-        || rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|it| it == rustix::process::getpgrp());
+    let foreground = || {
+        rustix::termios::tcgetpgrp(io::stdin())
+            .is_ok_and(|group| group == rustix::process::getpgrp())
+    };
     io::stdin().is_terminal()
         && io::stdout().is_terminal()
         && io::stderr().is_terminal()

@@ -43,7 +43,8 @@ impl Table {
             .collect()
     }
 
-    /// The same with lines cut at so many characters, for tables whose first columns say most.
+    /// Renders the table with its lines cut at `width` characters, for tables whose first columns
+    /// matter most.
     pub(crate) fn render_within(&self, width: usize) -> String {
         let cut = |line: &str| match line.char_indices().nth(width) {
             Some(_) => line

@@ -55,16 +55,19 @@ impl Check {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let authorizer = self.authorizer().await?;
         let groups = self.groups();
+        // Without `--host`, `authorizer` has checked that no ACL of the principal names a host.
         let host = self.host.unwrap_or(IpAddr::from([0; 4]));
+
         let mut table = Table::new(&["RESOURCE", "NAME", "OPERATION", "DECISION", "RULE"]);
         let mut documents = Vec::new();
         let mut is_all_allowed = true;
         for (kind, name) in self.resources.named() {
-            for operation in if self.operation.is_empty() {
+            let operations = if self.operation.is_empty() {
                 kind.operations()
             } else {
                 &self.operation
-            } {
+            };
+            for operation in operations {
                 let decision = authorizer.decide_with_groups(
                     &self.principal,
                     &groups,
@@ -73,6 +76,7 @@ impl Check {
                     kind,
                     name,
                 );
+
                 let kind = kind.name();
                 let operation = operation.name();
                 let rule = decision.rule.to_string();
@@ -89,11 +93,13 @@ impl Check {
                 is_all_allowed &= decision.allowed;
             }
         }
+
         if self.json {
             output.json(&documents.into())?
         } else {
             output.bytes(table.render().as_bytes())?
         }
+
         if is_all_allowed || self.operation.is_empty() {
             Ok(())
         } else {
@@ -111,6 +117,7 @@ impl Check {
     async fn authorizer(&self) -> Result<Authorizer, Failure> {
         let filters = filters(&self.resources.required()?, PatternFilter::Match);
         let acls = find(&self.connection.admin()?, &filters).await?;
+
         let groups = self.groups();
         let mut own = acls.iter().filter(|acl| {
             acl.principal == self.principal
@@ -125,6 +132,7 @@ impl Check {
                 acl.host
             )));
         }
+
         Ok(Authorizer::new("", self.allow_if_no_acl)
             .unwrap_or_default()
             .with_entries(acls))

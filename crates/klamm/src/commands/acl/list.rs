@@ -82,8 +82,11 @@ pub(super) fn print<'a>(
         };
         return output.json(&acls.map(object).collect());
     }
+
     let mut table = Table::new(&COLUMNS);
-    acls.for_each(|acl| table.row(cells(acl)));
+    for acl in acls {
+        table.row(cells(acl));
+    }
     output.bytes(table.render().as_bytes())
 }
 

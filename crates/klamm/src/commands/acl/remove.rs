@@ -44,11 +44,13 @@ impl Remove {
                 "no ACL is like that; klamm acl list shows the ACLs",
             ));
         }
+
         if !self.execute {
             print(output, acls.iter(), self.json)?;
             note("nothing was changed; --execute removes these ACLs");
             return Ok(());
         }
+
         let outcomes = admin
             .delete_acls(&acls.iter().map(AclFilter::from).collect::<Vec<_>>())
             .await?;

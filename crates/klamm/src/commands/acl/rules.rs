@@ -74,6 +74,7 @@ impl Resources {
             (ResourceType::DelegationToken, &self.delegation_token),
             (ResourceType::User, &self.user_principal),
         ];
+
         let named = lists
             .into_iter()
             .flat_map(|(kind, names)| names.iter().map(move |name| (kind, &**name)));
@@ -162,18 +163,19 @@ impl Rules {
                 "an ACL needs --allow or --deny, and --operation, --producer or --consumer",
             ));
         }
+
         let mut acls = Vec::new();
         for (kind, name) in self.resources.required()? {
             let operations = self.operations(kind);
             check_meaning((kind, name), pattern, &operations)?;
             for (permission, principal, host) in self.subjects() {
                 let host = host.unwrap_or(WILDCARD);
-                let acl = |it: &Operation| {
+                let acl = |operation: &Operation| {
                     Acl::new(
                         permission,
                         principal.clone(),
                         host,
-                        *it,
+                        *operation,
                         (kind, pattern, name),
                     )
                 };
@@ -198,7 +200,8 @@ impl Rules {
         Ok(filters(&resources, self.pattern.given().unwrap_or(pattern)))
     }
 
-    /// Whether an ACL of those resources is meant. An option that is not given takes every value.
+    /// Whether the options select this ACL of one of the resources. An option that is not given
+    /// selects every value.
     pub(super) fn selects(&self, acl: &Acl) -> bool {
         let subjects = self.subjects();
         let is_subject = subjects.iter().any(|&(permission, principal, host)| {
@@ -216,6 +219,7 @@ impl Rules {
             (Permission::Allow, &self.allow, &self.allow_host),
             (Permission::Deny, &self.deny, &self.deny_host),
         ];
+
         let mut subjects = Vec::new();
         for (permission, principals, hosts) in sides {
             for host in hosts
@@ -262,7 +266,10 @@ fn check_meaning(
             "no topic matches {name}: write the prefix without *, and add --prefixed"
         )));
     }
-    let applies = |it: &Operation| *it == Operation::All || kind.operations().contains(it);
+
+    let applies = |operation: &Operation| {
+        *operation == Operation::All || kind.operations().contains(operation)
+    };
     if operations.is_empty() || !operations.iter().all(applies) {
         return Err(Failure::usage(format!(
             "the operations on a {} are {}",

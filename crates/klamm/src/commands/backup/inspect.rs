@@ -101,12 +101,16 @@ impl Inspect {
             Self::Accept(command) => (command.run().await?, None),
             Self::Retire(command) => (command.run().await?, None),
         };
+
         let mut output = Output::stdout();
-        lines
-            .iter()
-            .try_for_each(|line| output.line(line.trim_end()))?;
+        for line in &lines {
+            output.line(line.trim_end())?;
+        }
         output.flush()?;
-        failure.map_or(Ok(()), |text| Err(Failure::new(text)))
+        match failure {
+            Some(text) => Err(Failure::new(text)),
+            None => Ok(()),
+        }
     }
 }
 
@@ -121,6 +125,7 @@ impl Verify {
             !self.quick,
         )
         .await?;
+
         let is_complete = self.point.is_none() && !self.quick;
         self.store
             .note_damage(
@@ -129,27 +134,34 @@ impl Verify {
                 is_complete,
             )
             .await;
+
         let manifests = counted(verdict.manifests, "manifest");
         let objects = counted(verdict.objects, "object");
         let mut lines = vec![format!(
             "checked {manifests} and {objects} with {}",
             shown_bytes(verdict.bytes)
         )];
-        lines.extend(verdict.newest.map(|it| {
-            format!(
+        if let Some(newest) = verdict.newest {
+            lines.push(format!(
                 "restore point {} is of {}",
-                it.number,
-                format_time(it.taken_ms)
-            )
-        }));
+                newest.number,
+                format_time(newest.taken_ms)
+            ));
+        }
         lines.extend(
             verdict
                 .damaged
                 .iter()
                 .map(|(object, fault)| format!("{object} {fault}")),
         );
-        let failure = (!verdict.damaged.is_empty()).then_some("the backup is damaged");
-        let failure = failure.or((!verdict.lacks.is_empty()).then_some("the backup is incomplete"));
+
+        let failure = if !verdict.damaged.is_empty() {
+            Some("the backup is damaged")
+        } else if !verdict.lacks.is_empty() {
+            Some("the backup is incomplete")
+        } else {
+            None
+        };
         Ok(([lines, verdict.lacks].concat(), failure))
     }
 }
@@ -158,27 +170,28 @@ impl List {
     async fn run(&self) -> Result<Vec<String>, Failure> {
         let mut table = Table::new(&["POINT", "TIME", "TOPICS", "GROUPS", "SIZE", "STATE"]);
         let mut lines = Vec::new();
-        for it in klamm_backup::points(self.store.open_existing(&self.from)?, self.last).await? {
-            let state = match (it.is_point, it.lacks.is_empty()) {
+        for point in klamm_backup::points(self.store.open_existing(&self.from)?, self.last).await? {
+            let state = match (point.is_point, point.lacks.is_empty()) {
                 (false, _) => "unfinished",
                 (true, false) => "partial",
                 (true, true) => "whole",
             };
-            let topics = it.topics.to_string();
-            let groups = it.groups.to_string();
+            let topics = point.topics.to_string();
+            let groups = point.groups.to_string();
             table.row([
-                it.number.to_string(),
-                format_time(it.taken_ms),
+                point.number.to_string(),
+                format_time(point.taken_ms),
                 topics,
                 groups,
-                shown_bytes(it.bytes),
+                shown_bytes(point.bytes),
                 state.to_owned(),
             ]);
             lines.extend(
-                it.lacks
+                point
+                    .lacks
                     .iter()
-                    .chain(&it.notices)
-                    .map(|text| format!("point {}: {text}", it.number)),
+                    .chain(&point.notices)
+                    .map(|text| format!("point {}: {text}", point.number)),
             );
         }
         Ok([vec![table.render()], lines].concat())
@@ -205,6 +218,7 @@ impl Retire {
         let folder =
             Place::folder_of(&self.place).and_then(|folder| Place::open_folder(folder).ok());
         let place = folder.map_or_else(|| self.place.clone(), |folder| folder.to_string());
+
         if backups::retire(&admin, &place)
             .await
             .map_err(|error| Failure::new(error.to_string()))?
@@ -227,37 +241,41 @@ async fn status(connection: &Connection) -> Result<Report, Failure> {
     if listed.is_empty() {
         return Ok((Vec::new(), Some("no backup has reported to this cluster")));
     }
+
     let mut table = Table::new(&["PLACE", "STATE", "POINT", "TIME", "SIZE"]);
     let mut lines = Vec::new();
     let mut failure = None;
-    for it in listed {
-        let state = it.state(now_ms());
-        failure = failure
-            .or(matches!(state, State::Failing | State::Overdue)
-                .then_some("a backup needs attention"));
-        let point = it
+    for backup in listed {
+        let state = backup.state(now_ms());
+        if matches!(state, State::Failing | State::Overdue) {
+            failure = Some("a backup needs attention");
+        }
+
+        let point = backup
             .point
             .map_or_else(|| "-".to_owned(), |number| number.to_string());
-        let time = it.point_ms.map_or_else(|| "-".to_owned(), format_time);
+        let time = backup.point_ms.map_or_else(|| "-".to_owned(), format_time);
         lines.extend(
-            it.problems
+            backup
+                .problems
                 .iter()
-                .chain(&it.notices)
-                .map(|text| format!("{}: {text}", it.place)),
+                .chain(&backup.notices)
+                .map(|text| format!("{}: {text}", backup.place)),
         );
         if state == State::Overdue {
             lines.push(format!(
                 "{0}: no whole restore point has come in time. Start the backup again; give single runs their \
                  schedule with --interval; or, if it has ended for good, run: klamm backup retire {1}",
-                it.place, shell_word(&it.place)
+                backup.place, shell_word(&backup.place)
             ));
         }
+
         table.row([
-            it.place,
+            backup.place,
             state.name().to_owned(),
             point,
             time,
-            shown_bytes(it.bytes),
+            shown_bytes(backup.bytes),
         ]);
     }
     Ok(([vec![table.render()], lines].concat(), failure))

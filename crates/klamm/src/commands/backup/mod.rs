@@ -121,6 +121,7 @@ impl Backup {
         if let Some(command) = &self.command {
             return command.run().await;
         }
+
         let duration =
             |text: &str| parse_duration(text).map_err(|error| Failure::usage(error.to_string()));
         let mut options = BackupOptions::default();
@@ -134,14 +135,18 @@ impl Backup {
         options.interval_ms = self.interval.as_deref().map(duration).transpose()?;
         options.allows_torn_transactions = self.allow_torn_transactions;
         options.throttle = self.throttle.map(i64::unsigned_abs);
-        (options.is_anew, options.reports) = (self.anew, !self.no_status);
+        options.is_anew = self.anew;
+        options.reports = !self.no_status;
+
         let to = self.to.as_deref().unwrap_or_default();
         let admin = self.connection.admin()?;
         if let Some(folder) = Place::folder_of(to) {
-            // It will hold the users' keys. A missing parent is more likely a volume that is not mounted.
+            // The folder is private because it will hold the users' keys. Its parent is not
+            // created: a missing one is more likely a volume that is not mounted.
             let _ = std::fs::DirBuilder::new().mode(0o700).create(folder);
         }
         let mut backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
+
         let losses = backup.narrowing()?.join("\n");
         if !losses.is_empty() {
             if self.consent.asks() {
@@ -150,9 +155,12 @@ impl Backup {
                 note(&losses)
             }
         }
+
         if self.once {
             let round = backup.once(&progress()).await?;
-            sentences(&round).iter().for_each(|sentence| note(sentence));
+            for sentence in sentences(&round) {
+                note(&sentence);
+            }
             let mut output = Output::stdout();
             output.line(summary(&round))?;
             output.flush()?;
@@ -164,18 +172,20 @@ impl Backup {
                 (true, true) => Ok(()),
             };
         }
-        let mut said = None;
+
+        let mut last_sentences = None;
         let mut done = |round: &Round| {
             let sentences = sentences(round);
-            if said.as_ref() == Some(&sentences) {
+            if last_sentences.as_ref() == Some(&sentences) {
                 return tracing::info!(target: "klamm::backup", "{}", summary(round));
             }
-            sentences
-                .iter()
-                .chain([&summary(round)])
-                .for_each(|sentence| note(sentence));
-            said = Some(sentences);
+            for sentence in &sentences {
+                note(sentence);
+            }
+            note(&summary(round));
+            last_sentences = Some(sentences);
         };
+
         tokio::select! {
             _ = signals::server_asked_to_stop() => Ok(()),
             Err(error) = backup.run(&mut done) => Err(error.into()),
@@ -209,11 +219,13 @@ impl StoreOptions {
         const PREFIX: &str = "klamm.remote.";
         let whole = |name: &str| format!("{PREFIX}{}", name.strip_prefix(PREFIX).unwrap_or(name));
         let mut values: Vec<(String, String)> = Vec::new();
+
         if let Some(path) = &self.store_config {
             let name = || path.display().to_string();
             let file =
                 klamm_text::properties::parse(&std::fs::read(path).context(name)?).context(name)?;
-            // A passed-over `endpoint` would send the backup to the provider's own address.
+            // Names without the prefix count too. Skipping an `endpoint` would send the backup to
+            // the provider's own address.
             let is_own = |key: &str| {
                 key.starts_with(PREFIX)
                     || matches!(
@@ -221,8 +233,10 @@ impl StoreOptions {
                         klamm_config::Name::Known(_)
                     )
             };
-            let own = file.into_iter().filter(|it| is_own(&it.key));
-            values.extend(own.map(|it| (whole(&it.key), it.value.trim().to_owned())));
+            let own = file.into_iter().filter(|property| is_own(&property.key));
+            values.extend(
+                own.map(|property| (whole(&property.key), property.value.trim().to_owned())),
+            );
             if values.is_empty() {
                 return Err(Failure::usage(format!(
                     "{} has no {PREFIX}* setting",
@@ -230,11 +244,13 @@ impl StoreOptions {
                 )));
             }
         }
+
         values.extend(
             self.store
                 .iter()
                 .map(|(name, value)| (whole(name), value.clone())),
         );
+
         let config =
             klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
         let place = Place::open(url, &config, &[]).map_err(|error| Failure::new(error.reason()))?;

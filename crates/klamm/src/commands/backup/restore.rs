@@ -98,6 +98,7 @@ impl Restore {
         let restore =
             klamm_backup::Restore::prepare(self.connection.admin()?, place, &options).await?;
         let plan = restore.plan();
+
         let mut output = Output::stdout();
         show(plan, options.moment, &mut output)?;
         if !plan.obstacles.is_empty() {
@@ -106,23 +107,25 @@ impl Restore {
                 plan.obstacles.join("\n")
             )));
         }
+
         if !self.execute {
             output.line("This is the plan. Add --execute to carry it out.")?;
             return output.flush();
         }
+
         let advice = "unfinished topics stay read-only; the same command continues";
         let outcome = restore
             .execute(&progress())
             .await
             .map_err(|error| Failure::new(format!("{error}\n{advice}")))?;
-        outcome
-            .aborted
-            .iter()
-            .try_for_each(|it| output.line(format!("aborted the open transaction in {it}")))?;
+
+        for partition in &outcome.aborted {
+            output.line(format!("aborted the open transaction in {partition}"))?;
+        }
         let topics = counted(
             plan.topics
                 .iter()
-                .filter(|it| it.step != Step::Done)
+                .filter(|topic| topic.step != Step::Done)
                 .count() as u64,
             "topic",
         );
@@ -138,9 +141,9 @@ impl Restore {
         let mut names = Vec::new();
         for topic in &self.topic {
             let renamed = topic.split_once('=').filter(|_| !topic.starts_with('^'));
-            options
-                .renames
-                .extend(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
+            if let Some((old, new)) = renamed {
+                options.renames.insert(old.to_owned(), new.to_owned());
+            }
             let name = renamed.map_or(topic.as_str(), |(old, _)| old).to_owned();
             if names.contains(&name) {
                 return Err(Failure::usage(format!(
@@ -150,6 +153,7 @@ impl Restore {
             names.push(name);
         }
         options.selection = selection(&names, &self.exclude)?;
+
         let time = self
             .at
             .as_deref()
@@ -160,17 +164,18 @@ impl Restore {
             .map(Moment::Time)
             .or(self.point.map(Moment::Point))
             .unwrap_or_default();
+
         options.settings = self.set.iter().cloned().collect();
         options.replication_factor = self.replication_factor;
-        (options.is_partial, options.skips_groups) = (self.partial, self.no_groups);
+        options.is_partial = self.partial;
+        options.skips_groups = self.no_groups;
         options.is_only_topics = self.only_topics;
-        (options.revives_rights, options.skips_schemas) = (self.old_rights, self.no_schemas);
+        options.revives_rights = self.old_rights;
+        options.skips_schemas = self.no_schemas;
         options.allows_torn_transactions = self.allow_torn_transactions;
-        options.registry = self
-            .registry
-            .is_named()
-            .then(|| self.registry.client())
-            .transpose()?;
+        if self.registry.is_named() {
+            options.registry = Some(self.registry.client()?);
+        }
         Ok(options)
     }
 }
@@ -185,24 +190,26 @@ pub(super) fn show(plan: &Plan, moment: Moment, output: &mut Output) -> Result<(
             format_time(ms)
         ))?;
     }
+
     let mut table = Table::new(&["TOPIC", "FROM", "PARTITIONS", "SIZE", "STEP"]);
-    for it in &plan.topics {
+    for topic in &plan.topics {
         // One obstacle stops the whole restore, so no topic may look as if it were going to be created.
-        let is_blocked = it.step != Step::Done && !plan.obstacles.is_empty();
+        let is_blocked = topic.step != Step::Done && !plan.obstacles.is_empty();
         let step = if is_blocked {
             "blocked".to_owned()
         } else {
-            format!("{:?}", it.step).to_lowercase()
+            format!("{:?}", topic.step).to_lowercase()
         };
         table.row([
-            it.name.clone(),
-            it.source.clone(),
-            it.partitions.to_string(),
-            shown_bytes(it.bytes),
+            topic.name.clone(),
+            topic.source.clone(),
+            topic.partitions.to_string(),
+            shown_bytes(topic.bytes),
             step,
         ]);
     }
     output.line(table.render().trim_end())?;
+
     let lists = [
         ("+ offsets of group ", &plan.groups),
         ("+ user ", &plan.users),
@@ -210,9 +217,9 @@ pub(super) fn show(plan: &Plan, moment: Moment, output: &mut Output) -> Result<(
         ("warning: ", &plan.warnings),
     ];
     for (label, items) in lists {
-        items
-            .iter()
-            .try_for_each(|item| output.line(format!("{label}{item}")))?;
+        for item in items {
+            output.line(format!("{label}{item}"))?;
+        }
     }
     output.flush()
 }

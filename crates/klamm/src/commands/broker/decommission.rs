@@ -69,7 +69,9 @@ impl Decommission {
         }
 
         let remainder = Remainder::of(&admin, id).await?;
-        remainder.warnings.iter().for_each(|warning| note(warning));
+        for warning in &remainder.warnings {
+            note(warning);
+        }
         if !self.execute {
             return self.show_plan(decommissioning, remainder).await;
         }
@@ -125,7 +127,7 @@ impl Decommission {
         let mut display = Display::new(self.id);
         let mut unprinted = None;
         let mut show = |progress: Progress<'_>| {
-            // Nobody would learn when to stop the broker.
+            // Without output, the user would never learn when to stop the broker.
             if let Err(failure) = display.show(progress) {
                 unprinted.get_or_insert(failure);
                 is_stopped.store(true, Ordering::Relaxed);
@@ -159,7 +161,7 @@ impl Decommission {
 struct Display {
     id: i32,
     line: ProgressLine,
-    /// The reasons why replicas wait, as last shown. `None` before the first look of a round.
+    /// The reasons why replicas wait, as last shown. `None` before the first progress of a round.
     waits: Option<Vec<String>>,
     /// Whether the broker may be stopped, as last said.
     verdict: String,

@@ -47,6 +47,7 @@ impl LogDirs {
         } else {
             self.ids.clone()
         };
+
         let mut directories = Vec::new();
         for id in ids {
             directories.extend(
@@ -57,6 +58,7 @@ impl LogDirs {
                     .map(|directory| (id, directory)),
             );
         }
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&directories.iter().map(as_json).collect::<Value>())?

@@ -13,7 +13,8 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
 const LOOK: Duration = Duration::from_millis(250);
-/// The controller looks every second, so leaders that have not moved by then will not.
+/// The controller checks every second, so leaders that have not moved within this time will not
+/// move.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 const EXAMPLES: &str = "\
@@ -67,6 +68,7 @@ impl Maintenance {
                 "would move {moving} away from broker {id}, and leave {staying}.\nNothing was changed; add --execute to do it."
             )
         };
+
         let mut output = Output::stdout();
         output.line(line)?;
         output.flush()
@@ -76,6 +78,7 @@ impl Maintenance {
         let id = self.id;
         let began = Instant::now();
         maintenance::begin(admin, id).await?;
+
         loop {
             let led = maintenance::leaderships(admin, id).await?;
             let (left, reason) = match (&led.moving[..], &led.staying[..]) {
@@ -93,6 +96,7 @@ impl Maintenance {
                     continue;
                 }
             };
+
             let count = counted(left.len() as u64, "partition");
             let first = &left[0];
             return Err(Failure::new(format!(

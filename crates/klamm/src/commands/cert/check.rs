@@ -76,6 +76,7 @@ impl Check {
         );
         let rules = rules.context(|| "ssl.principal.mapping.rules".to_owned())?;
         let chains = self.chains(&settings)?;
+
         let mut output = Output::stdout();
         let mut refused = 0;
         for (name, chain) in &chains {
@@ -88,6 +89,7 @@ impl Check {
             output.line(printable(&format!("{name}: {verdict}")))?;
         }
         output.flush()?;
+
         match refused {
             0 => Ok(()),
             _ => Err(Failure::new(format!(
@@ -123,6 +125,7 @@ impl Check {
             })?;
             return Ok(vec![("the key store", chain)]);
         }
+
         let password = self
             .password_file
             .as_deref()
@@ -140,6 +143,7 @@ impl Check {
             Some(path) => read_settings(path, self.listener.as_deref())?,
             None => SecuritySettings::default(),
         };
+
         if let Some(trust) = &self.trust {
             settings.set("ssl.truststore.location", trust);
             settings.set("ssl.truststore.certificates", "");
@@ -160,6 +164,7 @@ fn read_settings(path: &Path, listener: Option<&str>) -> Result<SecuritySettings
         .map(|property| (property.key, property.value))
         .collect();
     let providers = Providers::new(|name| file.get(name).map(String::as_str));
+
     let is_known = |name: &str| {
         let mut declared = ["listeners", "advertised.listeners"]
             .into_iter()
@@ -180,8 +185,10 @@ fn read_settings(path: &Path, listener: Option<&str>) -> Result<SecuritySettings
             shown()
         )));
     }
+
     let own = listener.map(|name| format!("listener.name.{}.", name.to_lowercase()));
     let mut settings = SecuritySettings::default();
+    // The listener's own settings are read last, so that they override the general ones.
     for prefix in [Some(String::new()), own].into_iter().flatten() {
         for (name, value) in file
             .iter()

@@ -60,10 +60,12 @@ impl Dev {
             path,
             report: Vec::new(),
         };
+
         let authority = folder.authority()?;
         let trust = folder.store_settings("truststore", "ca.pem");
         let of_clients = format!("security.protocol=SSL\n{trust}");
         folder.add("client.properties", OWNER_ONLY, &of_clients)?;
+
         let hosts = [&LOCAL_HOSTS.map(String::from)[..], &self.host].concat();
         let clients = self
             .client
@@ -82,9 +84,11 @@ impl Dev {
                     folder.path.join(&file).display()
                 ));
             }
+
             let settings = settings.clone() + &folder.store_settings("keystore", &file);
             folder.add(&format!("{name}.properties"), OWNER_ONLY, &settings)?;
         }
+
         let mut output = Output::stdout();
         output.line(folder.report.join("\n"))?;
         output.flush()
@@ -148,7 +152,7 @@ fn write_whole(path: &Path, mode: u32, text: &str) -> io::Result<()> {
     fs::rename(partial, path)
 }
 
-/// Properties files are read as ISO 8859-1, with backslash escapes.
+/// Escapes a value for a properties file, which is read as ISO 8859-1 with backslash escapes.
 fn escape(text: &str) -> String {
     let escaped = text.encode_utf16().map(|unit| match u8::try_from(unit) {
         Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),

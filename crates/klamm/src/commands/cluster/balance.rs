@@ -19,7 +19,7 @@ use crate::terminal::table::Table;
 
 /// The width of the bar of the broker with the most replicas.
 const BAR_WIDTH: u64 = 16;
-/// Between two lines of progress where nobody watches.
+/// The time between two lines of progress when there is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 const EXAMPLES: &str = "\
@@ -83,6 +83,7 @@ impl Balance {
                 (!plan.steps.is_empty()).then_some("Nothing was changed; add --execute to do it."),
             );
         }
+
         let is_stopped = AtomicBool::new(false);
         // A second signal is for a cluster that does not answer.
         let signals = async {
@@ -112,10 +113,12 @@ impl Balance {
                 }
             },
         );
+
         execution.prepare().await?;
         let plan = self.show_plan(admin).await?;
         let left_out = execution.run(&plan).await?;
         drop(execution);
+
         match left_out {
             0 => self.say(
                 (!plan.steps.is_empty())
@@ -133,15 +136,18 @@ impl Balance {
         let mut options = Options::default();
         options.excluded_topics = self.exclude.clone();
         options.excluded_brokers = self.exclude_broker.iter().copied().collect();
-        (options.disk_percent_max, options.traffic_sample) = (self.disk_max_percent, self.watch);
+        options.disk_percent_max = self.disk_max_percent;
+        options.traffic_sample = self.watch;
+
         let plan = Plan::make(admin, &options).await?;
         if let Some(id) = self
             .exclude_broker
             .iter()
-            .find(|id| plan.brokers.iter().all(|it| it.id != **id))
+            .find(|id| plan.brokers.iter().all(|broker| broker.id != **id))
         {
             return Err(klamm_operations::Error::NoSuchBroker(*id).into());
         }
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&as_json(&plan))?
@@ -153,21 +159,28 @@ impl Balance {
 
     fn say(&self, line: Option<&str>) -> Result<(), Failure> {
         let mut output = Output::stdout();
-        line.filter(|_| !self.json)
-            .map_or(Ok(()), |line| output.line(line))?;
+        if let Some(line) = line
+            && !self.json
+        {
+            output.line(line)?;
+        }
         output.flush()
     }
 
     fn as_text(&self, plan: &Plan) -> String {
         let mut parts = vec![brokers(plan).render()];
-        parts.extend(
-            plan.brokers
-                .iter()
-                .any(|it| it.directories.len() > 1)
-                .then(|| directories(plan).render()),
-        );
-        parts.extend((self.steps && !plan.steps.is_empty()).then(|| steps(plan).render()));
+        if plan
+            .brokers
+            .iter()
+            .any(|broker| broker.directories.len() > 1)
+        {
+            parts.push(directories(plan).render());
+        }
+        if self.steps && !plan.steps.is_empty() {
+            parts.push(steps(plan).render());
+        }
         parts.push(skews(plan).render());
+
         let notes: String = plan
             .notes
             .iter()
@@ -225,29 +238,35 @@ fn brokers(plan: &Plan) -> Table {
         ">TRAFFIC",
         ">DISK",
     ];
+
     let most = plan
         .brokers
         .iter()
-        .map(|it| it.before.replicas.max(it.after.replicas))
+        .map(|broker| broker.before.replicas.max(broker.after.replicas))
         .max()
         .unwrap_or(0);
     let bar = |load: &Load| "█".repeat((load.replicas * BAR_WIDTH).div_ceil(most.max(1)) as usize);
+
     let mut table = Table::new(&header);
-    for it in &plan.brokers {
-        let disks = || it.directories.iter();
+    for broker in &plan.brokers {
+        let disks = || broker.directories.iter();
         table.row([
-            it.id.to_string(),
-            it.rack.clone().unwrap_or_else(|| "-".to_owned()),
-            it.state.to_string(),
-            bar(&it.before),
-            bar(&it.after),
-            cell(Measure::Replicas, &it.before, &it.after),
-            cell(Measure::Leaders, &it.before, &it.after),
-            cell(Measure::Bytes, &it.before, &it.after),
-            cell(Measure::Traffic, &it.before, &it.after),
+            broker.id.to_string(),
+            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            broker.state.to_string(),
+            bar(&broker.before),
+            bar(&broker.after),
+            cell(Measure::Replicas, &broker.before, &broker.after),
+            cell(Measure::Leaders, &broker.before, &broker.after),
+            cell(Measure::Bytes, &broker.before, &broker.after),
+            cell(Measure::Traffic, &broker.before, &broker.after),
             percent(
-                disks().filter_map(|it| it.percent_before).max(),
-                disks().filter_map(|it| it.percent_after).max(),
+                disks()
+                    .filter_map(|directory| directory.percent_before)
+                    .max(),
+                disks()
+                    .filter_map(|directory| directory.percent_after)
+                    .max(),
             ),
         ]);
     }
@@ -264,13 +283,13 @@ fn directories(plan: &Plan) -> Table {
         ">DISK",
     ]);
     for broker in &plan.brokers {
-        for it in &broker.directories {
+        for directory in &broker.directories {
             let [replicas, bytes, traffic] = [Measure::Replicas, Measure::Bytes, Measure::Traffic]
-                .map(|of| cell(of, &it.before, &it.after));
-            let disk = percent(it.percent_before, it.percent_after);
+                .map(|of| cell(of, &directory.before, &directory.after));
+            let disk = percent(directory.percent_before, directory.percent_after);
             table.row([
                 broker.id.to_string(),
-                it.path.clone(),
+                directory.path.clone(),
                 replicas,
                 bytes,
                 traffic,
@@ -288,19 +307,20 @@ fn steps(plan: &Plan) -> Table {
             .collect::<Vec<_>>()
             .join(",")
     };
+
     let mut table = Table::new(&["PARTITION", "REPLICAS", ">SIZE", "REASON", "DIRECTORIES"]);
-    for it in &plan.steps {
-        let paths: Vec<_> = it
+    for step in &plan.steps {
+        let paths: Vec<_> = step
             .directories
             .iter()
             .map(|(id, path)| format!("{id}:{path}"))
             .collect();
-        let replicas = changed(ids(&it.before), ids(&it.after));
+        let replicas = changed(ids(&step.before), ids(&step.after));
         table.row([
-            it.partition.to_string(),
+            step.partition.to_string(),
             replicas,
-            shown_bytes(it.bytes),
-            it.reason.to_string(),
+            shown_bytes(step.bytes),
+            step.reason.to_string(),
             paths.join(" "),
         ]);
     }
@@ -326,45 +346,48 @@ fn skews(plan: &Plan) -> Table {
 }
 
 fn as_json(plan: &Plan) -> Value {
-    let load = |it: &Load| {
+    let load = |load: &Load| {
         json!({
-            "replicas": it.replicas,
-            "bytes": it.bytes,
-            "traffic": it.traffic,
-            "leaders": it.leaders,
-            "leader_traffic": it.leader_traffic,
+            "replicas": load.replicas,
+            "bytes": load.bytes,
+            "traffic": load.traffic,
+            "leaders": load.leaders,
+            "leader_traffic": load.leader_traffic,
         })
     };
-    let brokers = plan.brokers.iter().map(|it| {
-        let directories = it.directories.iter().map(|it| {
+
+    let brokers = plan.brokers.iter().map(|broker| {
+        let directories = broker.directories.iter().map(|directory| {
             json!({
-                "path": it.path,
-                "before": load(&it.before),
-                "after": load(&it.after),
-                "percent_before": it.percent_before,
-                "percent_after": it.percent_after,
+                "path": directory.path,
+                "before": load(&directory.before),
+                "after": load(&directory.after),
+                "percent_before": directory.percent_before,
+                "percent_after": directory.percent_after,
             })
         });
         json!({
-            "id": it.id,
-            "rack": it.rack,
-            "state": it.state.to_string(),
-            "before": load(&it.before),
-            "after": load(&it.after),
+            "id": broker.id,
+            "rack": broker.rack,
+            "state": broker.state.to_string(),
+            "before": load(&broker.before),
+            "after": load(&broker.after),
             "directories": directories.collect::<Value>(),
         })
     });
-    let step = |it: &Step| {
+
+    let step = |step: &Step| {
         json!({
-            "topic": *it.partition.topic,
-            "partition": it.partition.partition,
-            "before": it.before,
-            "after": it.after,
-            "directories": it.directories,
-            "bytes": it.bytes,
-            "reason": it.reason.to_string(),
+            "topic": *step.partition.topic,
+            "partition": step.partition.partition,
+            "before": step.before,
+            "after": step.after,
+            "directories": step.directories,
+            "bytes": step.bytes,
+            "reason": step.reason.to_string(),
         })
     };
+
     json!({
         "brokers": brokers.collect::<Value>(),
         "steps": plan.steps.iter().map(step).collect::<Value>(),

@@ -41,14 +41,16 @@ impl Balancer {
                 "no broker reports a balancer; that needs Klamm 0.2.0 or later, and DESCRIBE_CONFIGS on the cluster",
             ));
         }
+
         if self.json {
             output.json(&json!(status))?
         } else {
-            lines(&status)
-                .iter()
-                .try_for_each(|line| output.line(printable(line)))?
+            for line in lines(&status) {
+                output.line(printable(&line))?;
+            }
         }
         output.flush()?;
+
         let has_work = status.is_enabled || !status.draining.is_empty();
         match status.broker {
             None if has_work => Err(Failure::new(
@@ -74,6 +76,7 @@ fn lines(status: &Status) -> Vec<String> {
                 .join(", ")
         }
     };
+
     let work = &status.work;
     let doing = if work.plan.is_empty() {
         "nothing".to_owned()
@@ -85,6 +88,7 @@ fn lines(status: &Status) -> Vec<String> {
             shown_bytes(work.bytes_left)
         )
     };
+
     let mut lines = vec![
         format!(
             "Evens out:    {}",

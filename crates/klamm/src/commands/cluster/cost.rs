@@ -53,8 +53,10 @@ pub(crate) struct Cost {
 impl Cost {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let mut prices = Prices::default();
-        (prices.gigabyte, prices.million_puts, prices.million_gets) =
-            (self.gb_price, self.put_price, self.get_price);
+        prices.gigabyte = self.gb_price;
+        prices.million_puts = self.put_price;
+        prices.million_gets = self.get_price;
+
         let admin = self.connection.admin()?;
         // A cluster without racks is refused before the wait.
         let mut bill = cost::measure(&admin, Duration::ZERO)
@@ -70,6 +72,7 @@ impl Cost {
                 .bill(prices)
                 .map_err(Failure::new)?;
         }
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&json!(bill))?
@@ -77,6 +80,7 @@ impl Cost {
             output.line(shown(&bill))?
         }
         output.flush()?;
+
         if bill.gaps.is_empty() {
             Ok(())
         } else {
@@ -97,10 +101,11 @@ fn shown(bill: &Bill) -> String {
         ">THROUGH STORE",
         ">A MONTH",
     ]);
-    bill.topics
-        .iter()
-        .for_each(|topic| table.row(row(&topic.topic, topic)));
+    for topic in &bill.topics {
+        table.row(row(&topic.topic, topic));
+    }
     table.row(row("(all)", &bill.total));
+
     let Requests {
         put,
         get,
@@ -113,6 +118,7 @@ fn shown(bill: &Bill) -> String {
         table.render(),
         bill.requests_per_month,
     );
+
     if bill.total.is_estimate() {
         text += &format!(
             "\n~ is an estimate: clients and followers of unknown racks count as spread evenly over {} racks. Set \
@@ -120,6 +126,7 @@ fn shown(bill: &Bill) -> String {
             bill.racks
         );
     }
+
     if !bill.advice.is_empty() {
         let mut table = Table::new(&["TOPIC", ">SAVES A MONTH", "CHANGE"]);
         for advice in &bill.advice {

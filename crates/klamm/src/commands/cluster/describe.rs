@@ -45,6 +45,7 @@ impl Describe {
         } else {
             BTreeMap::new()
         };
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&as_json(&picture, &features, &software))?;
@@ -74,7 +75,8 @@ fn headline(picture: &Picture, features: &Features) -> String {
     )
 }
 
-/// Scripts count the columns from both ends, so that of the versions is there only on request.
+/// Returns the table of nodes. Scripts count the columns from both ends, so the column of versions
+/// is added only on request.
 fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Table {
     let header = [
         ">NODE",
@@ -88,14 +90,15 @@ fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Ta
         "VERSION",
     ];
     let mut table = Table::new(&header[..header.len() - usize::from(software.is_none())]);
+
     for node in picture.nodes() {
         let held = picture
             .partitions()
-            .filter(|(_, p)| p.replicas.contains(&node.id))
+            .filter(|(_, partition)| partition.replicas.contains(&node.id))
             .count();
         let led = picture
             .partitions()
-            .filter(|(_, p)| p.leader == Some(node.id))
+            .filter(|(_, partition)| partition.leader == Some(node.id))
             .count();
         let count = |number: usize| {
             if node.is_broker {
@@ -104,6 +107,7 @@ fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Ta
                 "-".to_owned()
             }
         };
+
         let cells = [
             node.id.to_string(),
             roles(&node).join(","),
@@ -186,6 +190,7 @@ fn as_json(picture: &Picture, features: &Features, software: &BTreeMap<i32, Soft
             "version": software.get(&node.id).and_then(Software::version),
         })
     };
+
     json!({
         "cluster_id": picture.cluster.cluster_id,
         "controller": (picture.quorum.leader >= 0).then_some(picture.quorum.leader),

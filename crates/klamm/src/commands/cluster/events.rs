@@ -64,7 +64,7 @@ impl Events {
         let answers = self.ask().await?;
         let missing = answers
             .iter()
-            .filter_map(|(id, it)| Some(format!("node {id} {}", it.why_unknown()?)));
+            .filter_map(|(id, answer)| Some(format!("node {id} {}", answer.why_unknown()?)));
         let missing: Vec<String> = missing.collect();
         if missing.len() == answers.len() {
             return Err(Failure::new(format!(
@@ -72,15 +72,16 @@ impl Events {
                 missing.join("; ")
             )));
         }
+
         let mut events = nodes::in_order(&answers);
         events.retain(|event| self.is_wanted(event));
         let mut output = Output::stdout();
         if self.json {
             output.json(&json!({ "events": events, "missing": missing }))?;
         } else {
-            missing
-                .iter()
-                .for_each(|why| note(&format!("events are missing: {why}")));
+            for why in &missing {
+                note(&format!("events are missing: {why}"));
+            }
             output.line(if events.is_empty() {
                 "no events".to_owned()
             } else {
@@ -90,7 +91,8 @@ impl Events {
         output.flush()
     }
 
-    /// A node that is only a controller is asked at its own listener.
+    /// Asks all nodes for their events. A node that is only a controller is asked at its own
+    /// listener.
     async fn ask(&self) -> Result<Answers<Vec<Event>>, Failure> {
         let admin = self.connection.admin()?;
         let mut answers = nodes::events(&admin).await?;
@@ -103,6 +105,7 @@ impl Events {
                 Vec::new()
             }
         };
+
         for node in controllers
             .into_iter()
             .filter(|node| !node.is_broker && node.is_voter)

@@ -41,6 +41,7 @@ impl Health {
         let findings = health::check(&admin, self.brokers.unwrap_or(0)).await?;
         let problems = findings.problems();
         note_unchecked_disks(&findings);
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&as_json(&findings, problems.is_empty()))?;
@@ -50,6 +51,7 @@ impl Health {
             print(&mut output, &findings)?;
         }
         output.flush()?;
+
         if problems.is_empty() {
             Ok(())
         } else {
@@ -62,6 +64,7 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
     for (broker, Disk { path, state, .. }) in &findings.stopped_disks {
         output.line(format!("{state} disk: {path} of broker {broker}"))?;
     }
+
     let brokers = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>();
     let partitions =
         |list: &[TopicPartition]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
@@ -77,10 +80,13 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
         ),
         ("under-replicated", partitions(&findings.under_replicated)),
     ];
-    let found = lists.into_iter().filter(|(_, items)| !items.is_empty());
-    found
-        .map(|(name, items)| format!("{name}: {}", items.join(" ")))
-        .try_for_each(|line| output.line(line))
+
+    for (name, items) in lists {
+        if !items.is_empty() {
+            output.line(format!("{name}: {}", items.join(" ")))?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn note_unchecked_disks(findings: &Findings) {
@@ -93,13 +99,14 @@ pub(super) fn note_unchecked_disks(findings: &Findings) {
 
 fn as_json(findings: &Findings, is_healthy: bool) -> Value {
     let list = |partitions: &[TopicPartition]| -> Value {
-        let item = |p: &TopicPartition| json!({ "topic": *p.topic, "partition": p.partition });
+        let item = |partition: &TopicPartition| json!({ "topic": *partition.topic, "partition": partition.partition });
         partitions.iter().map(item).collect()
     };
     let disks = findings
         .stopped_disks
         .iter()
         .map(|(broker, disk)| json!({ "broker": broker, "path": disk.path, "state": disk.state }));
+
     json!({
         "healthy": is_healthy,
         "fenced": findings.fenced,

@@ -20,7 +20,7 @@ const BROKER_LOGGER: i8 = 8;
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Software {
-    /// Releases that do not tell their version have none.
+    /// The version is `None` for releases that do not report it.
     Klamm(Option<String>),
     Kafka,
 }
@@ -46,8 +46,10 @@ impl Software {
 impl fmt::Display for Software {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
-        self.version()
-            .map_or(Ok(()), |version| write!(f, " {version}"))
+        if let Some(version) = self.version() {
+            write!(f, " {version}")?;
+        }
+        Ok(())
     }
 }
 
@@ -63,18 +65,14 @@ pub(super) async fn of_nodes(
             (true, _) => Some(admin.clone()),
             (false, address) => address
                 .as_ref()
-                .and_then(|it| connection.controllers_admin(it).ok()),
+                .and_then(|address| connection.controllers_admin(address).ok()),
         };
-        asked.extend(admin.map(|admin| {
-            (
-                node.id,
-                tokio::spawn(tokio::time::timeout(
-                    ANSWER_TIME_MAX,
-                    ask(admin, node.id, node.is_broker),
-                )),
-            )
-        }));
+        if let Some(admin) = admin {
+            let answer = tokio::time::timeout(ANSWER_TIME_MAX, ask(admin, node.id, node.is_broker));
+            asked.push((node.id, tokio::spawn(answer)));
+        }
     }
+
     let mut found = BTreeMap::new();
     for (id, answer) in asked {
         if let Ok(Ok(Some(software))) = answer.await {
@@ -84,7 +82,7 @@ pub(super) async fn of_nodes(
     found
 }
 
-/// The client of a controller knows only that node, and not by its id.
+/// Asks one node. A controller's client knows only that node, and cannot address it by its id.
 async fn ask(admin: Admin, id: i32, is_broker: bool) -> Option<Software> {
     let resource = |resource_type, configuration_keys| DescribeConfigsResource {
         resource_type,
@@ -99,6 +97,7 @@ async fn ask(admin: Admin, id: i32, is_broker: bool) -> Option<Software> {
         resources,
         ..DescribeConfigsRequest::default()
     };
+
     let results = admin
         .connection(is_broker.then_some(id))
         .await
@@ -107,14 +106,16 @@ async fn ask(admin: Admin, id: i32, is_broker: bool) -> Option<Software> {
         .await
         .ok()?
         .results;
+
     let of = |kind| results.iter().find(|result| result.resource_type == kind);
-    let settings = of(BROKER).filter(|it| !it.error_code.is_error())?;
+    let settings = of(BROKER).filter(|result| !result.error_code.is_error())?;
     let loggers = of(BROKER_LOGGER)?;
     let version = settings
         .configs
         .iter()
-        .find(|it| it.name == VERSION_SETTING)
-        .and_then(|it| it.value.as_deref());
+        .find(|config| config.name == VERSION_SETTING)
+        .and_then(|config| config.value.as_deref());
+
     // Klamm has one logger or none, and Kafka has one for each class.
     let is_klamm = version.is_some()
         || loggers.configs.len() == 1

@@ -38,10 +38,13 @@ impl Completions {
             SupportedShell::Zsh => Shell::Zsh,
             SupportedShell::Fish => Shell::Fish,
         };
-        // In memory first: the generator panics where its writer fails, and a closed pipe is no bug.
+
+        // The script is generated in memory, because the generator panics if its writer fails. A
+        // closed pipe must not cause that.
         let mut script = Vec::new();
         clap_complete::generate(shell, &mut commands, "klamm", &mut script);
         let script = self.with_names(&String::from_utf8_lossy(&script));
+
         let mut output = Output::stdout();
         output.bytes(script.as_bytes())?;
         output.flush()

@@ -17,7 +17,7 @@ pub(crate) struct CompleteNames {
     words: Vec<String>,
 }
 
-/// What may stand at a place.
+/// The kind of names that may come next on a command line.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Names {
     Topics,
@@ -27,7 +27,8 @@ enum Names {
 }
 
 impl CompleteNames {
-    /// Somebody waits for a key that was pressed: what cannot be had quickly is left out, without a word.
+    /// Prints the names. The user waits after pressing a key, so names that cannot be fetched
+    /// quickly are silently left out.
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let words: Vec<&str> = self.words.iter().map(String::as_str).collect();
         let Some(wanted) = names_after(&words) else {
@@ -39,8 +40,11 @@ impl CompleteNames {
                 .collect(),
             _ => names(&connection(&words).admin()?, wanted).await?,
         };
+
         let mut output = Output::stdout();
-        names.iter().try_for_each(|name| output.line(name))?;
+        for name in &names {
+            output.line(name)?;
+        }
         output.flush()
     }
 }
@@ -70,7 +74,7 @@ async fn names(admin: &Admin, wanted: Names) -> Result<Vec<String>, Failure> {
     })
 }
 
-/// The cluster that the command line means.
+/// Returns a connection to the cluster that the command line names.
 fn connection(words: &[&str]) -> Connection {
     let value = |names: [&str; 2]| {
         let at = words.iter().position(|word| names.contains(word))?;
@@ -82,14 +86,15 @@ fn connection(words: &[&str]) -> Connection {
     )
 }
 
-/// What stands behind these words.
+/// Returns the kind of names that follow these words.
 fn names_after(words: &[&str]) -> Option<Names> {
     let command = words.first()?;
     let action = words.get(1).copied().unwrap_or_default();
     if let Some(names) = value_of(command, action, words.last()?) {
         return Some(names);
     }
-    // Behind any other option comes its value, or nothing is known of it.
+
+    // Any other option is followed by its own value, or is unknown.
     let is_option = words.last().is_some_and(|word| word.starts_with('-'));
     match (*command, action) {
         _ if is_option => None,
@@ -110,7 +115,7 @@ fn names_after(words: &[&str]) -> Option<Names> {
     }
 }
 
-/// The names that are the value of an option.
+/// Returns the kind of names that an option takes as its value.
 fn value_of(command: &str, action: &str, option: &str) -> Option<Names> {
     match (command, option) {
         ("config" | "group" | "partition", "--topic" | "-t") => Some(Names::Topics),
@@ -124,7 +129,7 @@ fn value_of(command: &str, action: &str, option: &str) -> Option<Names> {
     }
 }
 
-/// Whose settings `klamm config` is about.
+/// Returns the kind of resource whose settings `klamm config` is about.
 fn scope_of(words: &[&str]) -> Scope {
     let has = |names: [&str; 2]| words.iter().any(|word| names.contains(word));
     match (has(["--topic", "-t"]), has(["--group", "-g"])) {

@@ -9,8 +9,8 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::question::{Consent, listed};
 
-/// Makes the changes and reports them, and which of them have no effect; with `dry_run` only asks whether
-/// they would be accepted.
+/// Makes the changes, prints them, and warns of those without effect. With `dry_run` it only asks
+/// whether they would be accepted.
 pub(crate) async fn alter(
     admin: &Admin,
     resource: ConfigResource,
@@ -21,21 +21,24 @@ pub(crate) async fn alter(
     if !dry_run {
         confirm_retention(consent, admin, &resource, &changes).await?;
     }
+
     let lines: Vec<String> = changes.iter().map(describe_change).collect();
     let name = name_of(&resource);
     let kind = resource.kind;
     let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
     let outcomes = admin.alter_configs(&[(resource, changes)], dry_run).await?;
-    sort_out(outcomes, name_of).1?;
+    let (_, refused) = sort_out(outcomes, name_of);
+    refused?;
+
     let mut output = Output::stdout();
     let note = if dry_run {
         " (would be accepted; nothing was changed)"
     } else {
         ""
     };
-    lines
-        .iter()
-        .try_for_each(|line| output.line(format!("{name}: {line}{note}")))?;
+    for line in &lines {
+        output.line(format!("{name}: {line}{note}"))?;
+    }
     output.flush()?;
     warn_of_no_effect(kind, names.iter().map(String::as_str));
     Ok(())
@@ -55,6 +58,7 @@ pub(crate) async fn confirm_retention(
     if deleting.is_empty() {
         return Ok(());
     }
+
     consent.confirm(|| {
         format!(
             "These settings of {} delete records that are kept now:{}",

@@ -21,12 +21,14 @@ pub(crate) async fn check_deleted(
     if unknown.is_empty() {
         return Ok(());
     }
+
     // A newer broker may have settings that are not in the table, and any broker keeps unknown ones.
     let described = admin
         .describe_configs(std::slice::from_ref(resource), false)
         .await?;
     let (described, refused) = sort_out(described, name_of);
     refused?;
+
     let entries: Vec<String> = described
         .into_iter()
         .flat_map(|(_, entries)| entries)
@@ -43,8 +45,12 @@ fn no_such_setting(resource: &ConfigResource, name: &str, entries: &[String]) ->
         .into_iter()
         .flat_map(table::all)
         .map(|setting| setting.name);
-    let far = 2.max(name.len() / 5);
-    let nearest = spelling::nearest(name, entries.iter().map(String::as_str).chain(table), far);
+    let distance_max = 2.max(name.len() / 5);
+    let nearest = spelling::nearest(
+        name,
+        entries.iter().map(String::as_str).chain(table),
+        distance_max,
+    );
     let hint = nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
     Failure::new(format!(
         "{}: there is no setting {name}{hint}",

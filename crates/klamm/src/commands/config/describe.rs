@@ -56,6 +56,7 @@ impl Describe {
             .await?;
         let (described, refused) = sort_out(outcomes, name_of);
         refused?;
+
         let mut output = Output::stdout();
         for (resource, mut entries) in described {
             self.check_names(&resource, &entries)?;
@@ -83,12 +84,13 @@ impl Describe {
             .names
             .iter()
             .find(|name| entries.iter().all(|entry| entry.name != **name));
-        unknown.map_or(Ok(()), |name| {
-            Err(Failure::new(format!(
+        if let Some(name) = unknown {
+            return Err(Failure::new(format!(
                 "{} has no setting {name}; --all shows those it has",
                 name_of(resource)
-            )))
-        })
+            )));
+        }
+        Ok(())
     }
 
     fn print(
@@ -106,6 +108,7 @@ impl Describe {
                 name_of(resource)
             ));
         }
+
         let mut table = Table::new(&["NAME", "VALUE", "FROM"]);
         for entry in entries {
             table.row([

@@ -28,7 +28,8 @@ impl List {
         let answers = admin
             .describe_configs(&resources(&admin).await?, false)
             .await?;
-        // What may not be seen, or went away in between, has nothing to list.
+
+        // A resource is skipped if it may not be described, or was deleted in the meantime.
         let seen = answers
             .into_iter()
             .filter_map(|(resource, entries)| Some((resource, entries.ok()?)));
@@ -40,6 +41,7 @@ impl List {
             })
             .filter(|(resource, entry)| is_own(resource, entry))
             .collect();
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&changed.iter().map(as_json).collect())?;
@@ -50,11 +52,12 @@ impl List {
     }
 }
 
-/// Everything that can have settings of its own.
+/// Returns all resources that can have settings of their own.
 async fn resources(admin: &Admin) -> Result<Vec<ConfigResource>, Failure> {
     let topics = admin.list_topics(true).await?;
     let brokers = admin.describe_cluster(false).await?.brokers;
     let groups = admin.list_groups(&[], &[]).await?;
+
     let cluster = [ConfigResource::broker(None)];
     Ok(cluster
         .into_iter()

@@ -1,5 +1,5 @@
-//! Whose settings: a topic's, a broker's, a group's, or those of all brokers; and how changes to them are
-//! said.
+//! The resource whose settings a command is about: a topic, a broker, a group or all brokers. Also
+//! the texts that describe their changes.
 
 use clap::Args;
 use klamm_client::{
@@ -51,7 +51,7 @@ impl Resource {
     }
 }
 
-/// How people call it.
+/// Returns the resource's name in messages.
 pub(crate) fn name_of(resource: &ConfigResource) -> String {
     match (resource.kind, resource.name.as_str()) {
         (ResourceType::Topic, name) => format!("topic {name}"),
@@ -63,7 +63,7 @@ pub(crate) fn name_of(resource: &ConfigResource) -> String {
     }
 }
 
-/// Whether the value was set for this very thing while the cluster ran.
+/// Whether the value was set at run time for this very resource.
 pub(crate) fn is_own(resource: &ConfigResource, entry: &ConfigEntry) -> bool {
     let own = match (resource.kind, resource.name.as_str()) {
         (ResourceType::Topic, _) => ConfigSource::DynamicTopic,
@@ -76,7 +76,7 @@ pub(crate) fn is_own(resource: &ConfigResource, entry: &ConfigEntry) -> bool {
     entry.source == own
 }
 
-/// Where a value comes from, in a word or two.
+/// Returns the source of a value, in a word or two.
 pub(crate) fn source_text(source: ConfigSource) -> &'static str {
     match source {
         ConfigSource::DynamicTopic => "topic",
@@ -91,7 +91,7 @@ pub(crate) fn source_text(source: ConfigSource) -> &'static str {
     }
 }
 
-/// The value, or why there is none to see.
+/// Returns the value, or a marker that says why it is not shown.
 pub(crate) fn shown_value(entry: &ConfigEntry) -> &str {
     match &entry.value {
         Some(value) => value,
@@ -100,7 +100,7 @@ pub(crate) fn shown_value(entry: &ConfigEntry) -> &str {
     }
 }
 
-/// The value may have a unit, as `7d`.
+/// Returns a change that sets a value. The value may have a unit, as `7d`.
 pub(crate) fn set(kind: ResourceType, name: &str, value: &str) -> AlterConfig {
     let value = scope_of(kind).map_or_else(
         || value.to_owned(),
@@ -119,7 +119,7 @@ pub(crate) fn delete(name: &str) -> AlterConfig {
     }
 }
 
-/// Says which of these settings Klamm's brokers accept without acting on them.
+/// Warns of those settings that Klamm's brokers accept without acting on them.
 pub(crate) fn warn_of_no_effect<'a>(kind: ResourceType, names: impl IntoIterator<Item = &'a str>) {
     for name in names {
         if let Some(note) = no_effect(kind, name) {
@@ -135,7 +135,7 @@ fn no_effect(kind: ResourceType, name: &str) -> Option<Note> {
     table::find(scope_of(kind)?, name).and_then(Note::of)
 }
 
-/// Where the table has the settings of such a resource; loggers have none there.
+/// Returns the scope of a resource's settings in the table. Loggers have none.
 pub(crate) fn scope_of(kind: ResourceType) -> Option<Scope> {
     match kind {
         ResourceType::Topic => Some(Scope::Topic),
@@ -146,7 +146,7 @@ pub(crate) fn scope_of(kind: ResourceType) -> Option<Scope> {
     }
 }
 
-/// A change that was made, for its report.
+/// Returns the text that reports a change.
 pub(crate) fn describe_change(alter: &AlterConfig) -> String {
     let named = klamm_config::classify(&alter.name);
     let is_secret =

@@ -33,7 +33,7 @@ impl Api {
         self.call("GET", path, "", None).await
     }
 
-    /// Sends a request, and again while a rebalance is in its way.
+    /// Sends a request, and retries it while a rebalance is in its way.
     pub(crate) async fn call(
         &self,
         method: &str,
@@ -41,13 +41,15 @@ impl Api {
         query: &str,
         body: Option<&Value>,
     ) -> Result<Value, Failure> {
-        path.iter().try_for_each(|segment| check_name(segment))?;
-        let client = self
-            .token
-            .iter()
-            .fold(RestClient::new(&self.url)?, |client, token| {
-                client.with_token(token)
-            });
+        for segment in path {
+            check_name(segment)?;
+        }
+
+        let mut client = RestClient::new(&self.url)?;
+        if let Some(token) = &self.token {
+            client = client.with_token(token);
+        }
+
         for _ in 1..ATTEMPTS_MAX {
             match client.call(method, path, query, body).await {
                 Err(error) if error.is_retriable() => tokio::time::sleep(ATTEMPT_PAUSE).await,

@@ -28,15 +28,17 @@ struct Described {
 }
 
 impl Described {
-    /// Returns the connectors, or fails with every error of their settings. With `checks`, the worker also looks
-    /// at the other side of each.
+    /// Returns the connectors, or fails with every error of their settings. With `checks`, the
+    /// worker also checks the database or store of each.
     async fn validated(&self, checks: bool) -> Result<Vec<NewConnector>, Failure> {
         let mut connectors = self
             .files
             .iter()
             .map(|path| NewConnector::read(path))
             .collect::<Result<Vec<_>, _>>()?;
+        // Without a file, `--set` alone describes one connector.
         connectors.resize_with(self.files.len().max(1), NewConnector::default);
+
         let mut problems = Vec::new();
         for NewConnector { name, settings, .. } in &mut connectors {
             settings.extend(self.set.iter().cloned());
@@ -50,6 +52,7 @@ impl Described {
             needed("connector.class")?;
             problems.extend(validate(&self.api, name, settings, checks).await?);
         }
+
         if problems.is_empty() {
             Ok(connectors)
         } else {
@@ -94,13 +97,12 @@ pub(crate) async fn validate(
             note(&format!("warning: connector {name}: {}", cell(warning)));
         }
     }
+
     for problem in items(&infos["problems"]) {
         let mut text = format!("connector {name}: {}", cell(&problem["message"]));
-        text.extend(
-            items(&problem["remedies"])
-                .iter()
-                .map(|it| format!("\n    {}", cell(it))),
-        );
+        for remedy in items(&problem["remedies"]) {
+            text += &format!("\n    {}", cell(remedy));
+        }
         if problem["severity"] == "warning" {
             note(&format!("warning: {text}"));
         } else {
@@ -161,6 +163,7 @@ impl Create {
                 output.line(format!("changed connector {name}"))?;
                 continue;
             }
+
             let mut body = json!({ "name": name, "config": settings });
             if let Some(state) = self
                 .stopped
@@ -190,11 +193,10 @@ pub(super) struct Validate {
 
 impl Validate {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        self.described
-            .validated(!self.offline)
-            .await?
-            .iter()
-            .try_for_each(|it| output.line(format!("connector {} is valid", it.name)))
+        for connector in self.described.validated(!self.offline).await? {
+            output.line(format!("connector {} is valid", connector.name))?;
+        }
+        Ok(())
     }
 }
 
@@ -268,6 +270,7 @@ impl Restart {
                 )
                 .await;
         }
+
         let query = format!("includeTasks=true&onlyFailed={}", self.only_failed);
         self.named
             .each("POST", &["restart"], &query, "restarting", output)

@@ -58,10 +58,12 @@ impl Offsets {
             }
             None => (if self.reset { "DELETE" } else { "GET" }, None),
         };
+
         if method != "GET" {
             self.consent
                 .confirm(|| format!("Connector {} loses its present offsets.", self.connector))?;
         }
+
         let answer = self
             .api
             .call(
@@ -77,10 +79,11 @@ impl Offsets {
         if self.json {
             return output.json(&answer);
         }
+
         let mut table = Table::new(&["PARTITION", "OFFSET"]);
-        items(&answer["offsets"])
-            .iter()
-            .for_each(|it| table.row([cell(&it["partition"]), cell(&it["offset"])]));
+        for offset in items(&answer["offsets"]) {
+            table.row([cell(&offset["partition"]), cell(&offset["offset"])]);
+        }
         output.bytes(table.render().as_bytes())
     }
 }

@@ -31,6 +31,7 @@ impl List {
             .map(cell)
             .collect();
         names.sort();
+
         let all = self
             .api
             .call("GET", &["connectors"], "expand=status", None)
@@ -44,6 +45,7 @@ impl List {
         if self.json {
             return output.json(&statuses.collect());
         }
+
         let mut table = Table::new(&["CONNECTOR", "TYPE", "STATE", ">TASKS RUNNING", "PROBLEM"]);
         for status in statuses {
             let tasks = items(&status["tasks"]);
@@ -55,6 +57,7 @@ impl List {
                     .count(),
                 tasks.len()
             );
+
             let worst = jobs(&status)
                 .find(|job| job["state"] == "FAILED")
                 .unwrap_or(&status["connector"]);
@@ -104,11 +107,13 @@ impl Describe {
             .get(&["connectors", name, "topics"])
             .await
             .unwrap_or_default()[name]["topics"];
+
         if self.json {
             return output.json(
                 &json!({ "name": name, "config": config, "status": status, "topics": topics }),
             );
         }
+
         let secrets = self.secrets(&config).await;
         let mut table = Table::new(&["PART", "STATE", "WORKER", "PROBLEM"]);
         for job in jobs(&status) {
@@ -124,6 +129,7 @@ impl Describe {
             ]);
         }
         output.line(table.render())?;
+
         if !items(topics).is_empty() {
             output.line(format!(
                 "topics: {}\n",
@@ -134,11 +140,11 @@ impl Describe {
                     .join(", ")
             ))?;
         }
+
         let mut table = Table::new(&["SETTING", "VALUE"]);
-        secrets
-            .shown()
-            .iter()
-            .for_each(|(name, value)| table.row([name.clone(), value.clone()]));
+        for (name, value) in secrets.shown().iter() {
+            table.row([name.clone(), value.clone()]);
+        }
         output.bytes(table.render().as_bytes())
     }
 
@@ -152,6 +158,7 @@ impl Describe {
             ])
             .await
             .unwrap_or_default();
+
         let settings = config
             .as_object()
             .into_iter()
@@ -160,7 +167,7 @@ impl Describe {
         Secrets::of(&settings.collect(), |name| {
             items(&defined)
                 .iter()
-                .any(|it| it["name"] == name && it["type"] == "PASSWORD")
+                .any(|definition| definition["name"] == name && definition["type"] == "PASSWORD")
         })
     }
 }
@@ -205,29 +212,33 @@ impl Plugins {
                     .await?
             }
         };
+
         if self.json {
             return output.json(&listed);
         }
+
         if self.plugin.is_none() {
             let mut table = Table::new(&["CLASS", "TYPE", "VERSION"]);
-            items(&listed)
-                .iter()
-                .for_each(|it| table.row(["class", "type", "version"].map(|name| cell(&it[name]))));
+            for plugin in items(&listed) {
+                table.row(["class", "type", "version"].map(|name| cell(&plugin[name])));
+            }
             return output.bytes(table.render().as_bytes());
         }
-        items(&listed).iter().try_for_each(|it| {
+
+        for setting in items(&listed) {
             let [name, kind, default, doc] =
-                ["name", "type", "default_value", "documentation"].map(|name| cell(&it[name]));
+                ["name", "type", "default_value", "documentation"].map(|name| cell(&setting[name]));
             let need = match default.as_str() {
-                _ if it["required"] == true => "required".to_owned(),
+                _ if setting["required"] == true => "required".to_owned(),
                 "" => "optional".to_owned(),
                 default => format!("default {default}"),
             };
             output.line(format!(
                 "{name} ({}, {need})\n    {doc}",
                 kind.to_lowercase()
-            ))
-        })
+            ))?;
+        }
+        Ok(())
     }
 }
 

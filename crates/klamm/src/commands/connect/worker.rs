@@ -69,14 +69,16 @@ type Standalone = (Settings, Vec<NewConnector>);
 
 impl Run {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let is_workers = |it: &Settings| {
-            it.contains_key("bootstrap.servers") && !it.contains_key("connector.class")
+        let is_workers = |settings: &Settings| {
+            settings.contains_key("bootstrap.servers") && !settings.contains_key("connector.class")
         };
-        let leading = self.files[0]
-            .is_file()
-            .then(|| read_properties(&self.files[0]).ok())
-            .flatten()
-            .filter(is_workers);
+        // As for connect-standalone.sh, the first file may have the worker's settings.
+        let leading = if self.files[0].is_file() {
+            read_properties(&self.files[0]).ok().filter(is_workers)
+        } else {
+            None
+        };
+
         let connectors = self
             .files
             .iter()
@@ -97,6 +99,7 @@ impl WorkerOptions {
         let began = Instant::now();
         let shows_progress = standalone.is_some();
         klamm_node::process::raise_open_files_limit();
+
         let mut stop = pin!(signals::server_asked_to_stop());
         let worker = tokio::select! {
             started = noting_delay(self.start(standalone)) => started?,
@@ -108,6 +111,7 @@ impl WorkerOptions {
             worker.url(),
             began.elapsed().as_millis()
         ));
+
         let mut line = ProgressLine::new(shows_progress);
         while tokio::time::timeout(PROGRESS_INTERVAL, &mut stop)
             .await
@@ -115,6 +119,7 @@ impl WorkerOptions {
         {
             line.show(|| progress(&worker));
         }
+
         line.clear();
         if shows_progress {
             note(&progress(&worker));
@@ -142,7 +147,8 @@ impl WorkerOptions {
         }
     }
 
-    /// `--set` counts over the other flags, those over the files, and those over the environment.
+    /// Returns the worker's settings. `--set` overrides the other flags, those override the files,
+    /// and the files override the environment.
     fn settings(&self, leading: Settings) -> Result<Settings, Failure> {
         let servers = |list: &str| ("bootstrap.servers".to_owned(), with_ports(list));
         let read =
@@ -151,6 +157,7 @@ impl WorkerOptions {
             .ok()
             .filter(|list| !list.is_empty());
         let mut settings = Settings::from_iter(variable.as_deref().map(servers));
+
         for (name, value) in read(&self.command_config)?
             .into_iter()
             .filter(|(name, _)| name != "group.id")
@@ -163,13 +170,12 @@ impl WorkerOptions {
             }
             settings.insert(name, value);
         }
+
         settings.extend(leading.into_iter().chain(read(&self.config)?));
         settings.extend(self.bootstrap_server.as_deref().map(servers));
-        settings.extend(
-            self.listen
-                .iter()
-                .map(|address| ("listeners".to_owned(), format!("http://{address}"))),
-        );
+        if let Some(address) = &self.listen {
+            settings.insert("listeners".to_owned(), format!("http://{address}"));
+        }
         settings.extend(self.set.iter().cloned());
         Ok(settings)
     }
@@ -183,6 +189,7 @@ impl WorkerOptions {
             .with_all(klamm_converters::plugins());
         #[cfg(feature = "iceberg")]
         let plugins = plugins.with(klamm_iceberg::plugin());
+
         Ok(if self.allow_exec || is_set == Some(true) {
             plugins.with_all(klamm_connectors::exec_plugins())
         } else {
@@ -210,12 +217,13 @@ pub(super) fn with_build_advice(failure: &Failure) -> Failure {
 }
 
 fn progress(worker: &Worker) -> String {
-    let text = |Progress {
-                    connector,
-                    records,
-                    skipped,
-                    is_failed,
-                }| {
+    let text = |progress: Progress| {
+        let Progress {
+            connector,
+            records,
+            skipped,
+            is_failed,
+        } = progress;
         let skipped = if skipped > 0 {
             format!(", {skipped} skipped")
         } else {
@@ -227,6 +235,7 @@ fn progress(worker: &Worker) -> String {
             if is_failed { ", FAILED" } else { "" }
         )
     };
+
     worker
         .progress()
         .into_iter()

@@ -48,6 +48,7 @@ impl Settings {
             .client;
         let access = access(&client.security)?;
         let mut cluster = Cluster::new(name, client, access);
+
         let is_read_only = self
             .get(READ_ONLY)
             .map(|text| text.to_lowercase().parse::<bool>());
@@ -55,6 +56,7 @@ impl Settings {
             .transpose()
             .context(|| place(READ_ONLY))?
             .unwrap_or_default();
+
         let registry = self
             .get(REGISTRY)
             .map(|url| klamm_registry::Client::new(&url));
@@ -63,21 +65,24 @@ impl Settings {
         Ok(cluster)
     }
 
-    /// Refuses any name with `klamm.` in it but `further` and those of OpenID Connect.
+    /// Reads a file. Refuses any name with `klamm.` in it, except `further` and those of OpenID
+    /// Connect.
     fn read(path: &Path, further: &[&str]) -> Result<Self, Failure> {
         let reading = || format!("cannot read {}", path.display());
         let file = properties::parse(&std::fs::read(path).context(reading)?).context(reading)?;
         let providers = Providers::new(|name| {
             file.iter()
-                .rfind(|it| it.key == name)
-                .map(|it| it.value.as_str())
+                .rfind(|property| property.key == name)
+                .map(|property| property.value.as_str())
         });
+
         let openid = OpenId::NAMES.map(|name| format!("klamm.console.oidc.{name}"));
         let known: Vec<_> = openid
             .iter()
             .map(String::as_str)
             .chain(further.iter().copied())
             .collect();
+
         let mut values = BTreeMap::new();
         for property in &file {
             let name = &property.key;
@@ -94,6 +99,7 @@ impl Settings {
                     place()
                 )));
             }
+
             let resolved = providers
                 .resolve(&property.value)
                 .context(|| format!("{}: {name}", place()))?;
@@ -106,6 +112,7 @@ impl Settings {
                     .to_owned(),
             );
         }
+
         values.retain(|_, value| !value.is_empty());
         Ok(Self {
             path: path.to_owned(),

@@ -117,6 +117,7 @@ impl Console {
         let client = self.connection.consumer_config(&[])?.client;
         let openid = self.oidc.as_deref().map(files::openid).transpose()?;
         let access = self.access(&client.security, &[openid.as_ref()])?;
+
         let mut config = Config::new(&self.listen, client, access);
         config.tls = self.tls.as_deref().map(read_tls).transpose()?;
         config.hosts = self.host.clone();
@@ -127,12 +128,14 @@ impl Console {
             .map(read_masks)
             .transpose()?
             .unwrap_or_default();
+
         let registry = self.registry.clone().filter(|url| !url.is_empty());
         config.registry = RegistryAddress::named(registry, self.registry_config.clone())?;
         config.connect_url = self.connect.clone().filter(|url| !url.is_empty());
         config.passes_password_to_registry = self.pass_password;
         config.passes_password_to_connect = self.pass_password;
         config.public_url = self.public_url.clone();
+
         if !self.cluster.is_empty() && (config.registry.is_some() || config.connect_url.is_some()) {
             let remedy =
                 "put klamm.console.registry.url and klamm.console.connect.url into its file";
@@ -147,6 +150,7 @@ impl Console {
                 self.access(security, &[Some(&file), openid.as_ref()])
             })?);
         }
+
         let server = Server::bind(config).map_err(|error| Failure::new(error.to_string()))?;
         tokio::select! {
             biased;
@@ -155,7 +159,8 @@ impl Console {
         }
     }
 
-    /// A setting of OpenID Connect comes from the first file that has it.
+    /// Returns how visitors get access. A setting of OpenID Connect comes from the first file that
+    /// has it.
     fn access(
         &self,
         security: &SecuritySettings,
@@ -170,7 +175,8 @@ impl Console {
     }
 }
 
-/// Credentials in the client's settings are never lent to visitors without `--no-login`.
+/// Returns the access that the client's settings allow. Their credentials are never lent to
+/// visitors without `--no-login`.
 fn access(security: &SecuritySettings) -> Result<Access, Failure> {
     let has_certificate = security
         .get("ssl.keystore.location")
@@ -179,6 +185,7 @@ fn access(security: &SecuritySettings) -> Result<Access, Failure> {
     let named = security
         .get("sasl.mechanism")
         .or(security.get("sasl.mechanisms"));
+
     let mechanisms = match security.get("security.protocol").unwrap_or_default() {
         "SASL_SSL" | "SASL_PLAINTEXT" => {
             named.map_or(PASSWORD_MECHANISMS.to_vec(), password_mechanisms)
@@ -186,6 +193,7 @@ fn access(security: &SecuritySettings) -> Result<Access, Failure> {
         "SSL" if has_certificate => Vec::new(),
         _ => return Ok(Access::Shared),
     };
+
     if mechanisms.is_empty() {
         let remedy =
             "use --oidc, or add --no-login to let every visitor act with these credentials";

@@ -9,7 +9,7 @@ use crate::commands::consume::position::Position;
 use crate::terminal::advice::sort_out;
 use crate::terminal::failure::Failure;
 
-/// The partitions of the topics: those with these numbers, or all where there are none.
+/// Returns the partitions of the topics: those with these numbers, or all if `numbers` is `None`.
 pub(crate) async fn partitions(
     admin: &Admin,
     topics: &[String],
@@ -19,6 +19,7 @@ pub(crate) async fn partitions(
         format!("topic {name}")
     });
     missing?;
+
     let mut partitions = Vec::new();
     for (name, topic) in topics {
         let existing: Vec<i32> = topic
@@ -42,7 +43,7 @@ pub(crate) async fn partitions(
     Ok(partitions)
 }
 
-/// Where to begin in each partition.
+/// Returns where to begin in each partition.
 pub(crate) async fn starts(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -82,7 +83,7 @@ async fn starts_before_end(
     Ok(ends.into_iter().map(start).collect())
 }
 
-/// Where each partition ends now.
+/// Returns the current end offset of each partition.
 pub(crate) async fn ends(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -98,8 +99,8 @@ async fn list(
     isolation_level: IsolationLevel,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let mut offsets = look_up(admin, partitions, spec, isolation_level).await?;
-    partitions
-        .iter()
-        .for_each(|partition| _ = offsets.entry(partition.clone()).or_insert(0));
+    for partition in partitions {
+        offsets.entry(partition.clone()).or_insert(0);
+    }
     Ok(offsets)
 }

@@ -47,6 +47,7 @@ impl Format {
             }
             rest = &after[token.len_utf8()..];
         }
+
         push_text(&mut pieces, &unescape(rest)?);
         Ok(Self {
             pieces,
@@ -55,7 +56,7 @@ impl Format {
         })
     }
 
-    /// The format that prints what was asked for, each part ended by its separator.
+    /// Returns the format that prints the requested parts, each followed by its separator.
     pub(crate) fn of_parts(
         headers_separator: Option<&[u8]>,
         key_separator: Option<&[u8]>,
@@ -74,6 +75,7 @@ impl Format {
         }
         pieces.push(Piece::Value);
         push_text(&mut pieces, delimiter);
+
         Self {
             pieces,
             null_marker: null_marker.to_vec(),
@@ -81,7 +83,7 @@ impl Format {
         }
     }
 
-    /// The same for a terminal, which obeys control characters.
+    /// Returns the same format for a terminal, which would obey the control characters in records.
     pub(crate) fn printable(self) -> Self {
         Self {
             is_printable: true,
@@ -152,7 +154,7 @@ fn token_piece(token: char) -> Result<Piece, String> {
     }
 }
 
-/// Text next to text becomes one piece.
+/// Appends text, and joins it with a text piece before it.
 fn push_text(pieces: &mut Vec<Piece>, text: &[u8]) {
     match pieces.last_mut() {
         Some(Piece::Text(before)) => before.extend_from_slice(text),
@@ -165,7 +167,7 @@ fn push_number(out: &mut Vec<u8>, number: i64) {
     out.extend_from_slice(number.to_string().as_bytes());
 }
 
-/// −1 where there is nothing.
+/// Returns the length, or −1 for null.
 fn length(bytes: Option<&[u8]>) -> i64 {
     bytes.map_or(-1, |bytes| bytes.len() as i64)
 }

@@ -21,6 +21,7 @@ pub(crate) fn write(record: &Consumed<'_>, out: &mut Vec<u8>) {
         record.partition, record.offset, record.timestamp_ms
     );
     out.extend_from_slice(position.as_bytes());
+
     write_headers(record, out);
     out.push(b',');
     write_bytes(out, "key", record.key);
@@ -29,11 +30,12 @@ pub(crate) fn write(record: &Consumed<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(b"}\n");
 }
 
-/// Nothing at all for a record without headers.
+/// Writes the field `headers`, unless the record has none.
 fn write_headers(record: &Consumed<'_>, out: &mut Vec<u8>) {
     if record.headers.is_empty() {
         return;
     }
+
     out.extend_from_slice(b",\"headers\":[");
     for (index, (name, value)) in record.headers.iter().enumerate() {
         out.extend_from_slice(if index == 0 {
@@ -49,7 +51,7 @@ fn write_headers(record: &Consumed<'_>, out: &mut Vec<u8>) {
     out.push(b']');
 }
 
-/// `"name":"text"`, `"name_base64":"…"` or `"name":null`.
+/// Writes `"name":"text"`, `"name_base64":"…"` or `"name":null`.
 fn write_bytes(out: &mut Vec<u8>, name: &str, bytes: Option<&[u8]>) {
     match bytes.map(|bytes| (bytes, str::from_utf8(bytes))) {
         None => out.extend_from_slice(format!("\"{name}\":null").as_bytes()),

@@ -182,11 +182,13 @@ impl Consume {
         if let Some(group) = &self.range.share {
             return self.run_shared(group, style).await;
         }
+
         let config = self
             .connection
             .consumer_config(&self.range.settings(time::now_ms())?)?;
         let isolation_level = config.isolation_level;
         let consumer = Consumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
+
         let admin = consumer.admin();
         let topics = noting_delay(topics_matching(&admin, &self.topics)).await?;
         let partitions = assignment::partitions(&admin, &topics, self.range.partitions.as_deref());
@@ -195,6 +197,7 @@ impl Consume {
             .range
             .progress(&admin, &partitions, isolation_level)
             .await?;
+
         let begun = if let Some(group) = &self.range.group {
             noting_delay(find_coordinator(&admin, group)).await?;
             consumer.subscribe(&topics)
@@ -204,6 +207,7 @@ impl Consume {
                 .assign(assignment::starts(&admin, &partitions, position, isolation_level).await?)
         };
         begun.map_err(|error| Failure::new(error.to_string()))?;
+
         let is_member = self.range.group.is_some();
         let printer = Printer::new(
             style,
@@ -229,12 +233,14 @@ impl Consume {
         let admin = self.connection.admin()?;
         let topics = topics_matching(&admin, &self.topics).await?;
         noting_delay(find_coordinator(&admin, group)).await?;
+
         let config = self
             .connection
             .consumer_config(&[("group.id", group.to_owned())])?;
         let consumer =
             ShareConsumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         consumer.subscribe(&topics);
+
         let printer = Printer::new(
             style,
             self.schema.decoding()?,
@@ -260,7 +266,7 @@ impl RangeArgs {
             .map(|ms| Duration::from_millis(ms.unsigned_abs()))
     }
 
-    /// The client settings that these options stand for.
+    /// Returns the client settings that these options stand for.
     fn settings(&self, now_ms: i64) -> Result<Vec<(&'static str, String)>, Failure> {
         let mut settings = vec![
             ("allow.auto.create.topics", "false".to_owned()),
@@ -272,11 +278,9 @@ impl RangeArgs {
         if let Some(group) = &self.group {
             settings.push(("group.id", group.clone()));
             settings.push(("auto.offset.reset", offset_reset(self.position(), now_ms)?));
-            settings.extend(
-                self.group_protocol
-                    .clone()
-                    .map(|protocol| ("group.protocol", protocol)),
-            );
+            if let Some(protocol) = &self.group_protocol {
+                settings.push(("group.protocol", protocol.clone()));
+            }
         } else if matches!(self.position(), Position::Beginning) {
             // If the log start overtakes the consumer, the default would skip all remaining records.
             settings.push(("auto.offset.reset", "earliest".to_owned()));
@@ -316,13 +320,15 @@ impl OutputArgs {
     }
 }
 
-/// A member waits for its coordinator for as long as it takes, without a word: this gives up, and says why.
+/// Fails with the reason if a group has no coordinator. A member would wait for one silently,
+/// without a limit.
 async fn find_coordinator(admin: &Admin, group: &str) -> Result<(), Failure> {
     admin.find_group_coordinator(group).await?;
     Ok(())
 }
 
-/// Where a member of a group begins that finds no committed offset, as the client setting has it.
+/// Returns `auto.offset.reset` for a member of a group, which applies where the group has no
+/// committed offset.
 fn offset_reset(position: Position, now_ms: i64) -> Result<String, Failure> {
     match position {
         Position::Beginning => Ok("earliest".to_owned()),

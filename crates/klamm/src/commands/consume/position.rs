@@ -15,18 +15,20 @@ pub(crate) enum Position {
 }
 
 impl Position {
-    /// `now_ms` is what ages count from.
+    /// Parses `--from`. Ages count back from `now_ms`.
     pub(crate) fn parse(text: &str, now_ms: i64) -> Result<Self, String> {
         if let Some(time) = text.strip_prefix('@') {
             return parse_time(time, now_ms)
                 .map(Self::Time)
                 .map_err(|error| error.to_string());
         }
+
         match text {
             "beginning" | "earliest" => return Ok(Self::Beginning),
             "end" | "latest" => return Ok(Self::End),
             _ => {}
         }
+
         if let Some(offset) = parse_offset(text) {
             return Ok(offset);
         }
@@ -38,9 +40,10 @@ impl Position {
 
 fn parse_offset(text: &str) -> Option<Position> {
     let number: i64 = text.parse().ok()?;
-    match (number, text.starts_with('-')) {
-        (_, true) => number.checked_neg().map(Position::BeforeEnd),
-        (_, false) => Some(Position::Offset(number)),
+    if text.starts_with('-') {
+        number.checked_neg().map(Position::BeforeEnd)
+    } else {
+        Some(Position::Offset(number))
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) enum Style {
 /// Appends a record's text, or says why it has none.
 type WriteRecord = dyn Fn(&Consumed<'_>, &mut Vec<u8>) -> Result<(), String>;
 
-/// Standard output, and how many records it still takes.
+/// Prints records to standard output, and counts how many are still wanted.
 pub(crate) struct Printer {
     style: Style,
     decoding: Option<Decoding>,
@@ -51,21 +51,21 @@ impl Printer {
             Style::Text(format) if is_terminal => Style::Text(format.printable()),
             style => style,
         };
-        let selection = None;
-        let buffer = Vec::new();
+
         Self {
             style,
             decoding,
-            selection,
+            selection: None,
             output,
             left: max_count,
-            buffer,
+            buffer: Vec::new(),
             printed: 0,
             progress,
         }
     }
 
-    /// A filter may print nothing for long, so its progress is shown even beside the records.
+    /// Adds a filter. It may print nothing for a long time, so its progress is shown even beside
+    /// the records.
     pub(super) fn selecting(self, selection: Option<Selection>) -> Self {
         let progress = if selection.is_some() {
             ProgressLine::new(true)
@@ -83,7 +83,8 @@ impl Printer {
         self.left != Some(0) && !self.selection.as_ref().is_some_and(Selection::is_spent)
     }
 
-    /// Writes the records before offset `end`, as far as they are wanted. Returns the offset to go on at.
+    /// Writes the records before offset `end`, as far as they are wanted. Returns the offset at
+    /// which to continue.
     pub(crate) async fn print(
         &mut self,
         records: &Records,
@@ -93,6 +94,7 @@ impl Printer {
         // The records before one that cannot be read are still printed.
         let printed_to = self.format_all(records, end).await;
         self.output.bytes(&self.buffer)?;
+
         if self.selection.is_some() && !self.buffer.is_empty() && io::stdout().is_terminal() {
             self.progress.clear();
             self.output.flush()?;
@@ -115,12 +117,14 @@ impl Printer {
             TimestampType::CreateTime => TimestampSource::Create,
             TimestampType::LogAppendTime => TimestampSource::LogAppend,
         };
+
         for record in records {
             let record =
                 record.map_err(|error| corrupt(records.partition(), &error.to_string()))?;
             if !self.wants_more() || end.is_some_and(|end| record.offset >= end) {
                 return Ok(record.offset);
             }
+
             let raw = consumed(records.partition(), source, &record);
             let place = || format!("{}, offset {}", records.partition(), record.offset);
             let Some(decoding) = &mut self.decoding else {
@@ -144,6 +148,7 @@ impl Printer {
         {
             return Ok(());
         }
+
         self.printed += 1;
         self.left = self.left.map(|left| left - 1);
         match &self.style {
@@ -154,7 +159,8 @@ impl Printer {
         Ok(())
     }
 
-    /// Call when nothing more is at hand, so that nobody waits for what is already here.
+    /// Flushes the output. Call it before waiting for more records, so that those already read are
+    /// not held back.
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         self.output.flush()
     }

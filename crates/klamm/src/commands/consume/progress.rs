@@ -1,4 +1,5 @@
-//! How far there is to go: the ends that partitions had at the start, and which have been reached.
+//! The progress of `--until-end`: the end offsets at the start, and the partitions that have
+//! reached them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,12 +23,12 @@ impl Progress {
         Self { ends, open }
     }
 
-    /// Where to stop in a partition, if anywhere.
+    /// Returns the offset at which to stop in a partition, if any.
     pub(crate) fn end(&self, partition: &TopicPartition) -> Option<i64> {
         self.ends.get(partition).copied()
     }
 
-    /// Everything before `next_offset` has been seen.
+    /// Notes that all records before `next_offset` have been seen.
     pub(crate) fn reached(&mut self, partition: &TopicPartition, next_offset: i64) {
         if self.end(partition).is_some_and(|end| next_offset >= end) {
             self.open.remove(partition);

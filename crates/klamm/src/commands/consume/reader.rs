@@ -1,4 +1,4 @@
-//! From the consumer to the printer, until there is a reason to stop.
+//! Passes records from the consumer to the printer, until there is a reason to stop.
 
 use std::future::pending;
 use std::pin::pin;
@@ -18,20 +18,21 @@ use crate::terminal::progress_line::ProgressLine;
 
 const LOG_TARGET: &str = "klamm::consume::reader";
 
-/// A consumer that knows what it has to read, and where the records go.
+/// A subscribed or assigned consumer, with the printer for its records.
 pub(crate) struct Reader {
     pub(crate) consumer: Consumer,
     pub(crate) printer: Printer,
     /// Where to stop, if there is an end.
     pub(crate) progress: Option<Progress>,
-    /// Whether a group says which partitions are read, and offsets are committed.
+    /// Whether a group assigns the partitions, and offsets are committed.
     pub(crate) is_member: bool,
-    /// How long nothing may come.
+    /// How long to wait for the next record before stopping.
     pub(crate) timeout: Option<Duration>,
 }
 
 impl Reader {
-    /// Reads until enough was read, nothing comes any more or somebody asks to stop; then leaves the group.
+    /// Reads until there are enough records, the timeout passes or a signal arrives. Then it leaves
+    /// the group.
     pub(crate) async fn read(mut self) -> Result<(), Failure> {
         self.read_until_done().await?;
         self.printer.flush()?;
@@ -46,6 +47,7 @@ impl Reader {
         let mut closed = pin!(stdout_closed());
         let mut waiting = ProgressLine::new(self.is_member);
         let mut quiet_since = Instant::now();
+
         while !self.is_done() {
             let event = match self.consumer.try_next() {
                 Some(event) => event,
@@ -63,9 +65,13 @@ impl Reader {
                     }
                 }
             };
+
             waiting.clear();
             quiet_since = Instant::now();
             self.take(event).await?;
+
+            // While records keep coming, the wait above is never reached. So signals are checked
+            // here too.
             tokio::select! {
                 biased;
                 stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
@@ -126,8 +132,10 @@ impl Reader {
         if let Some(progress) = &mut self.progress {
             progress.reached(partition, printed_to);
         }
+
         if self.is_member {
-            // What is committed next has to be out of our hands, and no more than what is.
+            // The next commit must cover only records that were written out. So the output is
+            // flushed, and the consumer goes back to the first record that was not printed.
             self.printer.flush()?;
             if printed_to < records.next_offset() {
                 self.consumer

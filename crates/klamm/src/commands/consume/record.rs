@@ -9,7 +9,7 @@ pub(crate) enum TimestampSource {
     LogAppend,
 }
 
-/// One record and where it stands; borrows from the fetched batch.
+/// One record with its position. It borrows from the fetched batch.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Consumed<'a> {
     pub(crate) topic: &'a str,
@@ -18,7 +18,7 @@ pub(crate) struct Consumed<'a> {
     /// Milliseconds since 1970, −1 where the record has none.
     pub(crate) timestamp_ms: i64,
     pub(crate) timestamp_source: TimestampSource,
-    /// Names that are no UTF-8 have U+FFFD for what is not.
+    /// In a name that is not UTF-8, U+FFFD replaces the invalid bytes.
     pub(crate) headers: Vec<(Cow<'a, str>, Option<&'a [u8]>)>,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,

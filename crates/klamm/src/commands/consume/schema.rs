@@ -30,15 +30,14 @@ pub(crate) struct Decoding {
 
 impl SchemaArgs {
     pub(super) fn decoding(&self) -> Result<Option<Decoding>, Failure> {
-        let has_keys = self.key_schema;
-        let has_values = self.schema;
-        let client = (has_keys || has_values)
-            .then(|| self.address.client())
-            .transpose()?;
-        Ok(client.map(|client| Decoding {
-            deserializer: Deserializer::new(client),
-            has_keys,
-            has_values,
+        if !self.key_schema && !self.schema {
+            return Ok(None);
+        }
+
+        Ok(Some(Decoding {
+            deserializer: Deserializer::new(self.address.client()?),
+            has_keys: self.key_schema,
+            has_values: self.schema,
         }))
     }
 }

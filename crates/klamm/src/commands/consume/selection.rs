@@ -41,7 +41,8 @@ impl SelectionArgs {
 }
 
 impl Selection {
-    /// Takes the record as it would be printed, that is after decoding.
+    /// Whether the filter admits a record. It takes the record as it would be printed, that is
+    /// after decoding.
     pub(super) fn admits(&mut self, record: &Consumed<'_>) -> Result<bool, String> {
         let fields = Record::new(record.key, record.value)
             .at(record.partition, record.offset, record.timestamp_ms)
@@ -52,6 +53,7 @@ impl Selection {
                     .map(|(name, value)| (name.as_bytes(), *value))
                     .collect(),
             );
+
         if !self.has_warned && self.filter.is_blind_to(&fields) {
             self.has_warned = true;
             note(&format!(
@@ -60,6 +62,7 @@ impl Selection {
                 record.topic, record.partition, record.offset
             ));
         }
+
         self.read += 1;
         if self.is_spent() {
             note(&format!(
@@ -67,6 +70,7 @@ impl Selection {
                 counted(self.read, "record")
             ));
         }
+
         self.filter
             .matches(&fields)
             .map_err(|error| error.to_string())

@@ -1,4 +1,4 @@
-//! From a member of a share group to the printer, until there is a reason to stop.
+//! Passes records from a member of a share group to the printer, until there is a reason to stop.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::signals::asked_to_stop;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::stdout_closed;
 
-/// Prints records and accepts them when they are out of our hands; then leaves the group.
+/// Prints records, and accepts them once they are written out. Then it leaves the group.
 pub(super) async fn read(
     mut consumer: ShareConsumer,
     mut printer: Printer,
@@ -33,6 +33,7 @@ async fn read_until_done(
     let mut stop = pin!(asked_to_stop());
     let mut closed = pin!(stdout_closed());
     let mut quiet_since = Instant::now();
+
     while printer.wants_more() {
         let records = tokio::select! {
             biased;
@@ -41,9 +42,10 @@ async fn read_until_done(
             records = consumer.next() => records,
             () = idle(quiet_since, timeout) => return Ok(()),
         };
+
         match records {
             Ok(records) => print(consumer, printer, &records).await?,
-            // Its time was over, or its partition has moved: it is delivered again.
+            // The record's lock has expired, or its partition has moved. It is delivered again.
             Err(error @ ConsumeError::Partition { code, .. })
                 if code != ErrorCode::TOPIC_AUTHORIZATION_FAILED =>
             {
@@ -56,7 +58,7 @@ async fn read_until_done(
     Ok(())
 }
 
-/// What is not printed any more goes back to the group.
+/// Prints records, and releases to the group those that are no longer wanted.
 async fn print(
     consumer: &mut ShareConsumer,
     printer: &mut Printer,

@@ -26,9 +26,11 @@ impl Dev {
             bound => bound,
         };
         let socket = socket.context(what)?;
+
         let address = self.advertised(socket.local_addr().context(what)?.port());
         let folder = self.data.canonicalize().context(what)?.join("warehouse");
         catalog_file::write(&folder, &format!("http://{address}")).context(what)?;
+
         let hosts = Vec::from_iter(self.advertise.clone());
         #[cfg(feature = "iceberg")]
         return Ok(Some((

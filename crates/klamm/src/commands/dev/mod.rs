@@ -105,10 +105,12 @@ impl Dev {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let began = Instant::now();
         let loaded = self.load()?;
+
         let (stop, stopped) = oneshot::channel::<()>();
         let (ready, port) = oneshot::channel();
         let (alive, ended) = oneshot::channel::<()>();
         let node = std::thread::spawn(move || {
+            // This sender is dropped when the broker's thread ends, which completes `ended`.
             let _alive = alive;
             run_node(loaded, async { _ = stopped.await }, move |server| {
                 let listener = server
@@ -118,6 +120,7 @@ impl Dev {
                 _ = ready.send(listener.map(|(_, address)| (address.port(), server.schemas())));
             })
         });
+
         let served = block_on(async {
             let end = async {
                 tokio::select! {
@@ -127,6 +130,7 @@ impl Dev {
             };
             self.serve(port, end, began).await
         });
+
         drop(stop);
         node.join()
             .unwrap_or_else(|_| Err(Failure::new("the broker ended without a reason")))
@@ -140,6 +144,7 @@ impl Dev {
                 "--data takes one folder, whose path has no comma",
             ));
         }
+
         let advertised = format!(
             "advertised.listeners=PLAINTEXT://{}",
             self.advertised(self.port)
@@ -154,6 +159,7 @@ impl Dev {
             .into_iter()
             .chain(self.set.iter().cloned())
             .collect();
+
         let options = Options {
             file: None,
             set,
@@ -161,10 +167,9 @@ impl Dev {
             listen: Some(self.bound(self.port)),
         };
         let loaded = load(&options).map_err(all_problems)?;
-        loaded
-            .warnings
-            .iter()
-            .for_each(|warning| tracing::warn!(target: "klamm::dev", "{warning}"));
+        for warning in &loaded.warnings {
+            tracing::warn!(target: "klamm::dev", "{warning}");
+        }
         container::warn_of_unread_variables("klamm dev takes settings with --set");
         Ok(loaded)
     }
@@ -177,12 +182,13 @@ impl Dev {
     ) -> Result<(), Failure> {
         let mut end = pin!(end);
         let starting = async {
-            // A broker that cannot start has its own failure, which counts over this one.
+            // A broker that cannot start has its own failure, which overrides this one.
             let (port, slot) = port
                 .await
                 .ok()
                 .flatten()
                 .ok_or_else(|| Failure::new("klamm dev needs a listener PLAINTEXT"))?;
+
             let broker = self.advertised(port);
             let (registry, worker) =
                 tokio::try_join!(self.start_registry(&broker), self.start_worker(&broker))?;
@@ -202,6 +208,7 @@ impl Dev {
             }
             Ok::<_, Failure>((broker, registry, worker))
         };
+
         let (broker, mut registry, worker) = tokio::select! {
             biased;
             () = &mut end => return Ok(()),
@@ -209,6 +216,7 @@ impl Dev {
         };
         worker.on_log_levels(logging::set_filter);
         let registry_url = format!("http://{}", self.advertised(registry.address().port()));
+
         let mut rest = None;
         let running = async {
             rest = self.start_rest(&broker, &registry_url).await?;
@@ -219,6 +227,7 @@ impl Dev {
             } else {
                 None
             };
+
             let rest = rest
                 .as_ref()
                 .map(|rest| self.advertised(rest.address().port()));
@@ -234,6 +243,7 @@ impl Dev {
                 Some(never) = async { Some(sample?.run().await) } => match never {},
             }
         };
+
         let stopping = SetOnce::new();
         let mut schedulers = Box::pin(schedulers::run(&broker, &self.data, &stopping).fuse());
         let result = tokio::select! {
@@ -242,6 +252,7 @@ impl Dev {
             () = &mut schedulers => Err(Failure::new("the schedulers have ended")),
             failed = running => failed,
         };
+
         let _ = stopping.set(());
         let stop_rest = async {
             if let Some(rest) = rest {
@@ -379,7 +390,7 @@ fn tell_ready(
         |(name, address): (&str, Option<String>)| Some(format!("  {name:10}http://{}\n", address?));
     let further: String = further.into_iter().filter_map(line).collect();
     let took = began.elapsed().as_millis();
-    // A closed standard error leaves nobody to tell.
+    // A failure is ignored, because it cannot be reported anywhere.
     let _ = writeln!(
         io::stderr(),
         "  broker    {broker}\n  registry  {registry}\n  Connect   {connect}\n  console   {console}\n\

@@ -62,6 +62,7 @@ impl Sample {
         let orders = Serializer::register(&registry, &format!("{ORDERS}-value"), &schema)
             .await
             .context(what)?;
+
         let settings = [
             ("bootstrap.servers", broker),
             ("group.id", GROUP),
@@ -76,6 +77,7 @@ impl Sample {
             consumer,
             orders,
         };
+
         if sample.create_topics().await? {
             for (name, cents) in CATALOG {
                 sample
@@ -129,12 +131,14 @@ impl Sample {
                 .collect(),
             ..NewTopic::new(name)
         };
+
         let hour = [("retention.ms", "3600000"), ("segment.ms", "600000")];
         let topics = [
             topic(ORDERS, 3, &hour),
             topic(VIEWS, 6, &hour),
             topic(PRODUCTS, 1, &[("cleanup.policy", "compact")]),
         ];
+
         let mut is_new = false;
         for (name, outcome) in self.producer.admin().create_topics(&topics, false).await? {
             match outcome {
@@ -145,7 +149,7 @@ impl Sample {
         Ok(is_new)
     }
 
-    /// A customer looks at a product, and sometimes orders it.
+    /// Simulates a customer who looks at a product, and sometimes orders it.
     async fn visit(&self) -> Result<(), Failure> {
         let below = |bound: u64| SystemRandom.next_u128() as u32 as u64 % bound;
         let customer = format!("customer-{}", below(CUSTOMERS));
@@ -153,9 +157,11 @@ impl Sample {
         let view = json!({"customer": customer, "page": format!("/products/{product}"), "load_ms": 20 + below(300)});
         self.send(VIEWS, &customer, view.to_string().as_bytes())
             .await?;
+
         if below(VIEWS_PER_ORDER) > 0 {
             return Ok(());
         }
+
         let quantity = 1 + below(3);
         let order = json!({
             "customer": customer,

@@ -12,9 +12,9 @@ use klamm_scheduler::Config;
 use tokio::sync::SetOnce;
 use tokio::time::sleep;
 
-/// A record of a new inbox is late by up to this, beside the start of its scheduler.
+/// A record of a new inbox is late by up to this time, plus the start of its scheduler.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause before an inbox is tried again whose scheduler has failed.
+/// The pause before the scheduler of an inbox is started again after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Returns once `stop` is set and all schedulers have left their groups.
@@ -26,11 +26,13 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
     let mut running = FuturesUnordered::new();
     let mut served = BTreeSet::new();
     let mut last_errors = BTreeMap::new();
+
     let look = || async {
         sleep(LOOK_INTERVAL).await;
         schedules::list(&admin).await.unwrap_or_default()
     };
     let mut looking = Box::pin(look());
+
     loop {
         tokio::select! {
             biased;
@@ -57,6 +59,7 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
             }
         }
     }
+
     while running.next().await.is_some() {}
 }
 
@@ -74,6 +77,7 @@ async fn serve(
         "state.dir".to_owned(),
         state_dir.to_string_lossy().into_owned(),
     ));
+
     let served = async {
         // A prepared inbox is left as it is, so that a target which was deleted stays deleted.
         if !schedules::check(admin, &inbox).await?.is_empty() {
@@ -81,6 +85,7 @@ async fn serve(
         }
         klamm_scheduler::run(config, async { _ = stop.wait().await }).await
     };
+
     let error = served
         .await
         .err()

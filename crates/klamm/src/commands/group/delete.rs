@@ -31,12 +31,13 @@ impl Delete {
                 listed(&self.groups)
             )
         })?;
+
         let outcomes = self.connection.admin()?.delete_groups(&self.groups).await?;
         let (deleted, result) = sort_out(outcomes, |name| format!("group {name}"));
         let mut output = Output::stdout();
-        deleted
-            .iter()
-            .try_for_each(|(name, ())| output.line(format!("deleted {name}")))?;
+        for (name, ()) in &deleted {
+            output.line(format!("deleted {name}"))?;
+        }
         output.flush()?;
         result
     }

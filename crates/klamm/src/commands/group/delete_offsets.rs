@@ -49,6 +49,7 @@ impl DeleteOffsets {
                 self.group
             )));
         }
+
         self.consent.confirm(|| {
             format!(
                 "Group {} forgets its offsets of:{}",
@@ -56,6 +57,7 @@ impl DeleteOffsets {
                 listed(&chosen)
             )
         })?;
+
         let (deleted, refused) = sort_out(offsets.delete(&chosen).await?, ToString::to_string);
         let mut output = Output::stdout();
         for (partition, ()) in &deleted {

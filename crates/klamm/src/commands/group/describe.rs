@@ -59,13 +59,14 @@ impl Describe {
         for name in self.names(&admin).await? {
             described.push(describe(&admin, &name, !self.members).await?);
         }
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&described.iter().map(as_json).collect())?;
         } else {
-            described
-                .iter()
-                .try_for_each(|group| self.print(&mut output, group))?;
+            for group in &described {
+                self.print(&mut output, group)?;
+            }
         }
         output.flush()
     }
@@ -96,6 +97,7 @@ impl Describe {
             counted(group.members.len() as u64, "member"),
             group.coordinator
         ))?;
+
         if !self.members && !described.offsets.is_empty() {
             output.line(lag_line(described))?;
         }
@@ -129,6 +131,7 @@ fn offsets_table(described: &Described) -> Table {
         "HOST",
         ">BEHIND",
     ]);
+
     let number =
         |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     for Position {
@@ -148,6 +151,7 @@ fn offsets_table(described: &Described) -> Table {
         let of_member = |field: fn(&GroupMember) -> &String| {
             member.map_or("-", |member| field(member)).to_owned()
         };
+
         table.row([
             partition.topic.to_string(),
             partition.partition.to_string(),
@@ -182,7 +186,7 @@ fn members_table(group: &GroupDescription) -> Table {
     table
 }
 
-/// The lag of the whole group, and of each topic where there are several.
+/// Returns the lag of the whole group, and of each topic where there are several.
 fn lag_line(described: &Described) -> String {
     let topics = lag::by_topic(&described.offsets);
     let total: i64 = topics.values().sum();
@@ -197,23 +201,17 @@ fn lag_line(described: &Described) -> String {
 
 fn as_json(described: &Described) -> Value {
     let group = &described.group;
-    let offset = |Position {
-                      partition,
-                      offset,
-                      end,
-                      lag,
-                      behind_ms,
-                      ..
-                  }: &Position| {
+    let offset = |position: &Position| {
         json!({
-            "topic": *partition.topic,
-            "partition": partition.partition,
-            "offset": offset,
-            "end": end,
-            "lag": lag,
-            "lag_seconds": seconds(*behind_ms),
+            "topic": *position.partition.topic,
+            "partition": position.partition.partition,
+            "offset": position.offset,
+            "end": position.end,
+            "lag": position.lag,
+            "lag_seconds": seconds(position.behind_ms),
         })
     };
+
     let member = |member: &GroupMember| {
         json!({
             "member": member.id,
@@ -224,6 +222,7 @@ fn as_json(described: &Described) -> Value {
             "partitions": member.assignment.iter().map(ToString::to_string).collect::<Vec<_>>(),
         })
     };
+
     json!({
         "group": group.id,
         "state": group.state,

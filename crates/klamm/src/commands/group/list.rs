@@ -51,6 +51,7 @@ impl List {
         let types: Vec<&str> = self.types.iter().map(String::as_str).collect();
         let admin = self.connection.admin()?;
         let groups = admin.list_groups(&states, &types).await?;
+
         let mut output = Output::stdout();
         if self.lag {
             self.print_lags(&admin, groups, &mut output).await?;
@@ -72,26 +73,36 @@ impl List {
     ) -> Result<(), Failure> {
         let mut lags = GroupLag::of(admin, groups).await?;
         GroupLag::measure_times(admin, &mut lags, now_ms()).await?;
-        lags.sort_by_cached_key(|it| Reverse((it.behind_ms(), it.records())));
-        lags.iter()
-            .filter_map(|it| it.error.as_ref())
-            .for_each(|error| note(error));
+        lags.sort_by_cached_key(|lag| Reverse((lag.behind_ms(), lag.records())));
+        for lag in &lags {
+            if let Some(error) = &lag.error {
+                note(error);
+            }
+        }
+
         if self.json {
-            let with_lag = |it: &GroupLag| {
-                let mut group = as_json(&it.group);
-                (group["lag"], group["lag_seconds"]) =
-                    (json!(it.records()), json!(seconds(it.behind_ms())));
+            let with_lag = |lag: &GroupLag| {
+                let mut group = as_json(&lag.group);
+                group["lag"] = json!(lag.records());
+                group["lag_seconds"] = json!(seconds(lag.behind_ms()));
                 group
             };
             return output.json(&lags.iter().map(with_lag).collect());
         }
+
         let mut table = Table::new(&["GROUP", "STATE", "KIND", ">LAG", ">BEHIND"]);
-        for it in lags {
-            let records = it
+        for lag in lags {
+            let records = lag
                 .records()
-                .map_or_else(|| "-".to_owned(), |it| it.to_string());
-            let behind = shown_age(it.behind_ms());
-            table.row([it.group.id, it.group.state, it.group.kind, records, behind]);
+                .map_or_else(|| "-".to_owned(), |records| records.to_string());
+            let behind = shown_age(lag.behind_ms());
+            table.row([
+                lag.group.id,
+                lag.group.state,
+                lag.group.kind,
+                records,
+                behind,
+            ]);
         }
         output.bytes(table.render().as_bytes())
     }

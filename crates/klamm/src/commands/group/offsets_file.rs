@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use klamm_client::TopicPartition;
 
-/// Reads a file's text. A line may begin with the name of a group; those of other groups are passed over.
+/// Reads a file's text. A line may begin with the name of a group. The lines of other groups are
+/// skipped.
 pub(super) fn parse(text: &str, group: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let mut offsets = BTreeMap::new();
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
@@ -20,14 +21,16 @@ pub(super) fn parse(text: &str, group: &str) -> Result<BTreeMap<TopicPartition, 
             [_, cells @ ..] if cells.len() == 3 => cells,
             cells => cells,
         };
-        let entry = entry(cells).ok_or_else(|| {
+
+        let (partition, offset) = entry(cells).ok_or_else(|| {
             format!(
                 "line {} is '{line}', but should be a topic, a partition and an offset, as orders,0,42",
                 at + 1
             )
         })?;
-        offsets.insert(entry.0, entry.1);
+        offsets.insert(partition, offset);
     }
+
     if offsets.is_empty() {
         Err(format!("it has no offsets for group {group}"))
     } else {

@@ -116,7 +116,7 @@ fn datetime(text: &str) -> Result<i64, String> {
 }
 
 impl TargetArgs {
-    /// The one that was given; ages count from `now_ms`.
+    /// Returns the target that was given. Ages count back from `now_ms`.
     fn target(&self, now_ms: i64, listed: Option<Offsets>) -> Target {
         let flags = [
             (self.to_earliest, Target::Earliest),
@@ -147,11 +147,13 @@ impl ResetOffsets {
         if committed.is_empty() {
             self.note_if_new(&admin).await?;
         }
+
         let partitions = match &target {
             Target::Listed(listed) => listed.keys().cloned().collect(),
             _ => self.partitions(&admin, &committed).await?,
         };
         let plan = reset::prepare(&admin, &target, &partitions, &committed).await?;
+
         for reset in &plan {
             if let Some(wanted) = reset.out_of_range {
                 let Reset {
@@ -162,33 +164,34 @@ impl ResetOffsets {
                 ));
             }
         }
+
         if self.execute {
             self.consent.confirm(|| {
-                let before = |it: &Reset| {
-                    it.before
+                let before = |reset: &Reset| {
+                    reset
+                        .before
                         .map_or_else(|| "none".to_owned(), |offset| offset.to_string())
                 };
-                let resets = plan
-                    .iter()
-                    .map(|it| format!("{}: {} -> {}", it.partition, before(it), it.after));
+                let resets = plan.iter().map(|reset| {
+                    format!("{}: {} -> {}", reset.partition, before(reset), reset.after)
+                });
                 format!(
                     "The offsets of group {} are overwritten:{}",
                     self.group,
                     listed(resets)
                 )
             })?;
-            sort_out(
-                offsets.alter(reset::offsets_of(&plan)).await?,
-                ToString::to_string,
-            )
-            .1?;
+            let outcomes = offsets.alter(reset::offsets_of(&plan)).await?;
+            let (_, refused) = sort_out(outcomes, ToString::to_string);
+            refused?;
         }
+
         let mut output = Output::stdout();
         self.print(&mut output, &plan)?;
         output.flush()
     }
 
-    /// The offsets of the file, if there is one.
+    /// Returns the offsets of `--from-file`, if it is given.
     fn listed(&self) -> Result<Option<Offsets>, Failure> {
         let Some(file) = &self.target.from_file else {
             return Ok(None);
@@ -200,7 +203,8 @@ impl ResetOffsets {
             .context(|| format!("{shown}"))
     }
 
-    /// Setting offsets makes a group, also one of a typing error.
+    /// Warns if the group does not exist. Setting offsets creates a group, even if its name is a
+    /// typing error.
     async fn note_if_new(&self, admin: &Admin) -> Result<(), Failure> {
         let groups = admin.list_groups(&[], &[]).await?;
         if groups.iter().all(|group| group.id != self.group) {
@@ -215,7 +219,7 @@ impl ResetOffsets {
         Ok(())
     }
 
-    /// The partitions that were asked for.
+    /// Returns the partitions that were asked for.
     async fn partitions(
         &self,
         admin: &Admin,
@@ -251,15 +255,18 @@ impl ResetOffsets {
                 &json!({ "group": self.group, "executed": self.execute, "offsets": resets }),
             );
         }
+
         if self.export {
-            let line = |reset: &Reset| {
-                format!(
+            for reset in plan {
+                let partition = &reset.partition;
+                output.line(format!(
                     "{},{},{}",
-                    reset.partition.topic, reset.partition.partition, reset.after
-                )
-            };
-            return plan.iter().try_for_each(|reset| output.line(line(reset)));
+                    partition.topic, partition.partition, reset.after
+                ))?;
+            }
+            return Ok(());
         }
+
         let mut table = Table::new(&["TOPIC", ">PARTITION", ">BEFORE", ">AFTER"]);
         for reset in plan {
             table.row([

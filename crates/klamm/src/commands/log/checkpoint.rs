@@ -11,32 +11,38 @@ use crate::terminal::failure::Failure;
 /// These files hold a line for each partition or epoch; larger ones are something else.
 const SIZE_MAX: u64 = 64 * 1024 * 1024;
 
-/// Prints the file; lines of offsets and epochs with the names of what they hold, everything else as it is.
+/// Prints the file. Lines of offsets and epochs get labels, and everything else is printed as it
+/// is.
 pub(crate) fn dump(report: &mut Report, path: &Path) -> Result<(), Failure> {
     let content = read_file(&RealDisk, path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
     let Ok(text) = str::from_utf8(&content) else {
         return report.problem("this is no text");
     };
+
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if !name.ends_with("-checkpoint") {
-        return text
-            .lines()
-            .try_for_each(|line| report.line(format!("  {line}")));
+        for line in text.lines() {
+            report.line(format!("  {line}"))?;
+        }
+        return Ok(());
     }
-    match entries(text) {
-        Ok(entries) => entries
-            .iter()
-            .try_for_each(|entry| report.line(format!("  {}", describe(entry)))),
-        Err(problem) => report.problem(problem),
+
+    let entries = match entries(text) {
+        Ok(entries) => entries,
+        Err(problem) => return report.problem(problem),
+    };
+    for entry in entries {
+        report.line(format!("  {}", describe(entry)))?;
     }
+    Ok(())
 }
 
-/// The lines after version and count.
+/// Returns the lines after version and count.
 fn entries(text: &str) -> Result<Vec<&str>, String> {
     let mut lines = text.lines();
     match lines.next() {
         Some("0") => {}
-        // Kafka makes its checkpoints empty, and writes them later.
+        // Kafka creates its checkpoints empty, and writes them later.
         None => return Ok(Vec::new()),
         other => {
             return Err(format!(
@@ -45,6 +51,7 @@ fn entries(text: &str) -> Result<Vec<&str>, String> {
             ));
         }
     }
+
     let count = lines.next().unwrap_or_default();
     let entries: Vec<&str> = lines.collect();
     if count.parse() == Ok(entries.len()) {
@@ -57,7 +64,7 @@ fn entries(text: &str) -> Result<Vec<&str>, String> {
     }
 }
 
-/// `topic partition offset` or `epoch offset`.
+/// Labels an entry of the form `topic partition offset` or `epoch offset`.
 fn describe(entry: &str) -> String {
     match entry.split(' ').collect::<Vec<_>>()[..] {
         [topic, partition, offset] => format!("{topic}-{partition}  offset {offset}"),

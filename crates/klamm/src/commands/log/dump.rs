@@ -67,6 +67,7 @@ impl Dump {
         if metadata.is_dir {
             return self.dump_folder(report, path);
         }
+
         match Format::of_file(path) {
             Some(format) => self.dump_file(report, path, format, self.depth(path, self.verify)),
             None => Err(Failure::usage(format!(
@@ -76,21 +77,24 @@ impl Dump {
         }
     }
 
-    /// What is in a folder: files by name, then the folders below it. Files of other kinds are passed over.
+    /// Dumps a folder: its files by name, then the folders below it. Files of other kinds are
+    /// skipped.
     fn dump_folder(&self, report: &mut Report, folder: &Path) -> Result<(), Failure> {
         let entries = RealDisk
             .list(folder)
             .map_err(|error| index::unreadable(folder, &error))?;
         let (folders, files): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|entry| entry.is_dir);
+
         let formats: Vec<_> = files
             .iter()
             .map(|entry| folder.join(&entry.name))
             .filter_map(|path| Format::of_file(&path).map(|format| (path, format)))
             .collect();
-        formats.iter().try_for_each(|(path, format)| {
-            self.dump_file(report, path, *format, self.depth(path, false))
-        })?;
+        for (path, format) in &formats {
+            self.dump_file(report, path, *format, self.depth(path, false))?;
+        }
+
         if self.verify
             && formats
                 .iter()
@@ -98,9 +102,11 @@ impl Dump {
         {
             verify_folder(report, folder)?;
         }
-        folders
-            .into_iter()
-            .try_for_each(|entry| self.dump_folder(report, &folder.join(entry.name)))
+
+        for entry in folders {
+            self.dump_folder(report, &folder.join(entry.name))?;
+        }
+        Ok(())
     }
 
     fn dump_file(
@@ -114,6 +120,7 @@ impl Dump {
         report.file(path)?;
         let file = RealDisk.open(path, Access::Read).map_err(unreadable)?;
         let size = file.size().map_err(unreadable)?;
+
         match format {
             Format::Batches(base_offset) => segment::dump(report, &*file, size, base_offset, depth),
             Format::OffsetIndex(base_offset) => index::dump_offsets(report, &*file, base_offset),
@@ -134,15 +141,16 @@ impl Dump {
     }
 }
 
-/// Whether the files of a partition agree with each other.
+/// Checks that the files of a partition agree with each other.
 pub(super) fn verify_folder(report: &mut Report, folder: &Path) -> Result<(), Failure> {
     let findings = verify(&RealDisk, folder).map_err(|error| Failure::new(error.to_string()))?;
-    findings
-        .iter()
-        .try_for_each(|finding| report.problem(format!("{}/{finding}", folder.display())))
+    for finding in &findings {
+        report.problem(format!("{}/{finding}", folder.display()))?;
+    }
+    Ok(())
 }
 
-/// What a file is, by its name.
+/// The kind of a file, as its name shows it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Format {
     /// Record batches from this offset on.
@@ -176,6 +184,7 @@ impl Format {
         if name.ends_with(".checkpoint") {
             return Some(Self::Batches(0));
         }
+
         let (offset, kind, _) = parse_file_name(name)?;
         Some(match kind {
             FileKind::Log => Self::Batches(offset),

@@ -10,7 +10,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
 
-/// Where a dump goes, and how often something in it was wrong.
+/// The output of a dump, with the number of problems found so far.
 pub(crate) struct Report {
     pub(crate) output: Output,
     problems: usize,
@@ -30,15 +30,17 @@ impl Report {
         self.output.line(line)
     }
 
-    /// Begins with a file.
+    /// Prints the heading of a file.
     pub(crate) fn file(&mut self, path: &Path) -> Result<(), Failure> {
         self.progress.show(|| path.display().to_string());
         self.line(path.display().to_string())
     }
 
-    /// Says so if the log directory of this path has a journal, which explains a damaged end of a segment.
+    /// Prints a note if the log directory of this path has a journal, which explains a damaged end
+    /// of a segment.
     pub(crate) fn note_journal(&mut self, path: &Path) -> Result<(), Failure> {
         let path = std::path::absolute(path).unwrap_or_default();
+        // The path is a log directory, a partition's folder in one, or a file in that folder.
         let Some(directory) = path
             .ancestors()
             .take(3)
@@ -53,13 +55,13 @@ impl Report {
         ))
     }
 
-    /// Something that should not be so.
+    /// Prints and counts a problem.
     pub(crate) fn problem(&mut self, what: impl AsRef<str>) -> Result<(), Failure> {
         self.problems += 1;
         self.output.line(format!("  WRONG: {}", what.as_ref()))
     }
 
-    /// Ends the dump: an error where anything was wrong.
+    /// Ends the dump. Fails if there was a problem.
     pub(crate) fn finish(mut self) -> Result<(), Failure> {
         self.output.flush()?;
         match self.problems {

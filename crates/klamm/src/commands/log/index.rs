@@ -20,12 +20,14 @@ pub(crate) fn dump_offsets(
         Ok(entries) => entries,
         Err(error) => return report.problem(error.to_string()),
     };
-    entries.iter().try_for_each(|entry| {
+
+    for entry in &entries {
         report.line(format!(
             "  offset {}  at byte {}",
             entry.offset, entry.position
-        ))
-    })
+        ))?;
+    }
+    Ok(())
 }
 
 /// Prints a time index.
@@ -38,6 +40,7 @@ pub(crate) fn dump_times(
         Ok(entries) => entries,
         Err(error) => return report.problem(error.to_string()),
     };
+
     let describe = |entry: &TimestampOffset| {
         format!(
             "  {}  offset {}",
@@ -45,9 +48,10 @@ pub(crate) fn dump_times(
             entry.offset
         )
     };
-    entries
-        .iter()
-        .try_for_each(|entry| report.line(describe(entry)))
+    for entry in &entries {
+        report.line(describe(entry))?;
+    }
+    Ok(())
 }
 
 /// Prints the aborted transactions of a segment.
@@ -56,6 +60,7 @@ pub(crate) fn dump_aborted(report: &mut Report, file: &dyn File) -> Result<(), F
         Ok(aborted) => aborted,
         Err(error) => return report.problem(error.to_string()),
     };
+
     for transaction in aborted {
         report.line(format!(
             "  producer {}  offsets {}-{} aborted  last stable offset {}",
@@ -68,7 +73,7 @@ pub(crate) fn dump_aborted(report: &mut Report, file: &dyn File) -> Result<(), F
     Ok(())
 }
 
-/// The system's words for a file that cannot be read.
+/// Returns the failure for a file that cannot be read, with the system's reason.
 pub(crate) fn unreadable(path: &std::path::Path, error: &io::Error) -> Failure {
     Failure::new(format!("cannot read {}: {error}", path.display()))
 }

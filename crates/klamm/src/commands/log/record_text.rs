@@ -30,7 +30,7 @@ pub(crate) enum Contents {
 }
 
 impl Contents {
-    /// Judged by the name of the file and of the folder it is in.
+    /// Returns the contents that the names of a file and its folder suggest.
     pub(crate) fn of_file(path: &Path) -> Self {
         let folder = path
             .parent()
@@ -40,6 +40,7 @@ impl Contents {
         let is_snapshot = path
             .extension()
             .is_some_and(|extension| extension == "checkpoint");
+
         let topics = [
             ("__consumer_offsets-", Self::Offsets),
             ("__transaction_state-", Self::Transactions),
@@ -57,7 +58,7 @@ impl Contents {
         }
     }
 
-    /// The record on one line: `key K  value V`, or the decoded record.
+    /// Returns the record on one line: `key K  value V`, or the decoded record.
     pub(crate) fn describe(self, key: Option<&[u8]>, value: Option<&[u8]>) -> String {
         let decoded = match self {
             Self::Plain => None,
@@ -77,7 +78,7 @@ impl Contents {
     }
 }
 
-/// Key and value of a coordinator's record; `None` where either cannot be read as one.
+/// Formats the key and value of a coordinator's record. `None` if either cannot be decoded.
 fn pair<'a, K: Debug, V: Debug>(
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
@@ -94,7 +95,7 @@ fn pair<'a, K: Debug, V: Debug>(
     Some(format!("{} => {value}", inner(&key)))
 }
 
-/// A control record: what it is, or its bytes where that is not known.
+/// Formats a control record, or its bytes if it cannot be decoded.
 pub(crate) fn describe_control(key: Option<&[u8]>, value: Option<&[u8]>) -> String {
     match ControlRecord::decode(key.unwrap_or_default(), value.unwrap_or_default()) {
         Ok(record) => format!("{record:?}"),
@@ -102,7 +103,7 @@ pub(crate) fn describe_control(key: Option<&[u8]>, value: Option<&[u8]>) -> Stri
     }
 }
 
-/// The record inside an enum's variant: `Topic(TopicRecord { … })` without `Topic( )`.
+/// Returns the record inside an enum's variant: `Topic(TopicRecord { … })` without `Topic( )`.
 fn inner(variant: &impl Debug) -> String {
     let text = format!("{variant:?}");
     let unwrapped = text
@@ -112,7 +113,7 @@ fn inner(variant: &impl Debug) -> String {
     unwrapped.unwrap_or(text)
 }
 
-/// Text in quotes, anything else in hexadecimal.
+/// Formats text in quotes, and anything else in hexadecimal.
 pub(crate) fn plain(bytes: Option<&[u8]>) -> String {
     match bytes.map(|bytes| (bytes, str::from_utf8(bytes))) {
         None => "null".to_owned(),

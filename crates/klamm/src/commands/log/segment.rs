@@ -13,7 +13,7 @@ use crate::commands::log::record_text::{Contents, describe_control, plain};
 use crate::terminal::failure::Failure;
 use crate::terminal::printable::printable;
 
-/// How deep to look.
+/// How much of a file is read, checked and printed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Depth {
     /// Print the records.
@@ -94,7 +94,7 @@ fn dump_entry(report: &mut Report, entry: &BatchEntry, expected: &mut i64) -> Re
     Ok(())
 }
 
-/// One line about a batch.
+/// Returns one line about a batch.
 fn describe_entry(entry: &BatchEntry) -> String {
     let place = format!(
         "{}  at byte {}  {} bytes  {}",
@@ -117,7 +117,7 @@ fn offsets(first: i64, last: i64) -> String {
     }
 }
 
-/// What a line says of a header beyond its place; what is usual is not mentioned.
+/// Formats the fields of a header other than its position. Usual values are left out.
 fn describe_header(header: &BatchHeader) -> String {
     let attributes = header.attributes;
     let codec = match attributes.compression() {
@@ -125,6 +125,7 @@ fn describe_header(header: &BatchHeader) -> String {
         Some(codec) => format!("  {codec}"),
         None => format!("  unknown codec {}", attributes.compression_id()),
     };
+
     let producer = match header.producer_id {
         NO_PRODUCER_ID => String::new(),
         id if header.base_sequence == NO_SEQUENCE => {
@@ -137,6 +138,7 @@ fn describe_header(header: &BatchHeader) -> String {
             header.last_sequence()
         ),
     };
+
     let flags = [
         (
             attributes.timestamp_type() == TimestampType::LogAppendTime,
@@ -150,6 +152,7 @@ fn describe_header(header: &BatchHeader) -> String {
         .into_iter()
         .filter_map(|(set, name)| set.then_some(name))
         .collect();
+
     format!(
         "  {} records  leader epoch {}{codec}{producer}{flags}",
         header.count, header.partition_leader_epoch
@@ -170,6 +173,7 @@ fn dump_records(
         Ok(records) => records,
         Err(problem) => return report.problem(problem),
     };
+
     loop {
         match records.next_record() {
             Ok(None) => return Ok(()),
@@ -182,7 +186,7 @@ fn dump_records(
     }
 }
 
-/// The records of a batch of any format whose checksum is right.
+/// Returns the records of a batch of any format whose checksum is right.
 fn checked_records(bytes: &[u8]) -> Result<Records<'_>, String> {
     let batch = AnyBatch::parse(bytes).map_err(|error| error.to_string())?;
     batch.check_crc().map_err(|error| error.to_string())?;
@@ -197,6 +201,7 @@ fn describe_record(record: &Record<'_>, is_control: bool, contents: Contents) ->
     } else {
         contents.describe(record.key, record.value)
     };
+
     let headers: Vec<String> = record
         .headers
         .map(|header| format!("{}={}", printable(&header.key_str()), plain(header.value)))
@@ -206,6 +211,7 @@ fn describe_record(record: &Record<'_>, is_control: bool, contents: Contents) ->
     } else {
         format!("  headers {}", headers.join(","))
     };
+
     format!(
         "    {}  {}  {body}{headers}",
         record.offset,

@@ -17,12 +17,15 @@ const SIZE_MAX: u64 = 1024 * 1024 * 1024;
 /// Prints the producers that the partition remembered at the offset in the file's name.
 pub(crate) fn dump(report: &mut Report, path: &Path) -> Result<(), Failure> {
     let bytes = read_file(&RealDisk, path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
-    match read_snapshot(&bytes) {
-        Ok(producers) => producers
-            .iter()
-            .try_for_each(|producer| report.line(describe(producer))),
-        Err(problem) => report.problem(problem),
+    let producers = match read_snapshot(&bytes) {
+        Ok(producers) => producers,
+        Err(problem) => return report.problem(problem),
+    };
+
+    for producer in &producers {
+        report.line(describe(producer))?;
     }
+    Ok(())
 }
 
 fn describe(producer: &ProducerState) -> String {

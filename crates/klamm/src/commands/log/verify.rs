@@ -88,10 +88,11 @@ impl Verify {
         let config = RemoteConfig::new(&load(&options).map_err(all_problems)?.layers);
         let store = klamm_remote::open(&config)
             .context(|| "--config and --set name no store".to_owned())?;
+
         let admin = self.connection.admin()?;
         let mut partitions = BTreeMap::new();
         for topic in self.topics(&admin).await? {
-            for partition in topic.partitions.iter().map(|it| it.index) {
+            for partition in topic.partitions.iter().map(|partition| partition.index) {
                 partitions.insert(
                     TopicPartition::new(&topic.name, partition),
                     TopicIdPartition {
@@ -101,6 +102,7 @@ impl Verify {
                 );
             }
         }
+
         // In this order, neither eviction nor retention can look like a gap.
         let local_starts = offsets(&admin, &partitions, OffsetSpec::EarliestLocal).await?;
         let catalog = read_catalog(&self.connection).await?;
@@ -112,6 +114,7 @@ impl Verify {
             catalog,
             connection: &self.connection,
         };
+
         for (name, id) in &partitions {
             let Some((start, local_start)) = starts.get(name).zip(local_starts.get(name)) else {
                 continue;
@@ -121,6 +124,7 @@ impl Verify {
             } else if !self.names.is_empty() {
                 report.line(format!("{name}: no remote segments"))?;
             }
+
             let reached = covered_to(remote.catalog.log(*id), *start);
             if reached < *local_start {
                 report.problem(format!(
@@ -155,6 +159,7 @@ fn verify_below(report: &mut Report, folder: &Path) -> Result<usize, Failure> {
         report.file(folder)?;
         return verify_folder(report, folder).map(|()| 1);
     }
+
     entries
         .iter()
         .filter(|entry| entry.is_dir)
@@ -172,6 +177,7 @@ async fn offsets(
     let listed = admin
         .list_offsets(&asked, IsolationLevel::ReadUncommitted)
         .await?;
+
     let (found, missing) = sort_out(listed, |name| format!("partition {name}"));
     missing.map(|()| {
         found
@@ -181,6 +187,7 @@ async fn offsets(
     })
 }
 
+/// Returns the offset up to which the remote segments cover the log from `start` without a gap.
 fn covered_to(log: &RemoteLog, start: i64) -> i64 {
     log.copied_beyond(start).fold(start, |end, next| {
         if next.offsets.start <= end {
@@ -211,24 +218,31 @@ impl Remote<'_> {
             .folders(&folder)
             .await
             .context(|| name.to_string())?;
+
         let mut count = 0;
         let mut bytes = 0;
         let mut faults = BTreeMap::new();
         for segment in self.catalog.log(id).copied_beyond(0) {
             let objects = segment_objects(&self.cluster_id, &name.topic, id, segment);
             match SegmentReader::new(&objects, &*self.store).verify().await {
-                Ok(()) => (count, bytes) = (count + 1, bytes + segment.bytes()),
+                Ok(()) => {
+                    count += 1;
+                    bytes += segment.bytes();
+                }
                 Err(StoreError::Failed(reason)) => return Err(Failure::new(reason)),
                 Err(fault) => _ = faults.insert(segment.id, fault),
             }
         }
+
         report.line(format!(
             "{name}: {count} sound remote segments, {}",
             shown_bytes(bytes)
         ))?;
+
         keep_unlisted(&mut unlisted, self.catalog.log(id));
         if !faults.is_empty() || !unlisted.is_empty() {
-            // The cluster has copied and removed segments meanwhile.
+            // The cluster may have copied and removed segments meanwhile, so a fresh catalog
+            // decides what is reported.
             let now = read_catalog(self.connection).await?;
             for fault in now
                 .log(id)
@@ -238,9 +252,11 @@ impl Remote<'_> {
                 report.problem(fault.to_string())?;
             }
             keep_unlisted(&mut unlisted, now.log(id));
-            unlisted.iter().try_for_each(|it| {
-                report.line(format!("  not listed by the cluster: {it:?} in {folder}"))
-            })?;
+            for segment_folder in &unlisted {
+                report.line(format!(
+                    "  not listed by the cluster: {segment_folder:?} in {folder}"
+                ))?;
+            }
         }
         report.output.flush()
     }

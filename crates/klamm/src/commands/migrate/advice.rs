@@ -1,4 +1,4 @@
-//! What to do when a step of a move fails, and what a move tells on its way.
+//! Advice for a step of a move that fails, and the notices of a running move.
 
 use klamm_exact::migration::{Error, Notice};
 

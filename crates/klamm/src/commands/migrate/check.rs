@@ -50,18 +50,21 @@ impl Check {
                 old.check(Some(&new))
             }
         };
+
         let (way, advice) = advice(old.way());
         if self.json {
             let mut answer = doctor::as_json(&report);
-            (answer["software"], answer["way"]) = (json!(old.software), json!(way));
-            (answer["users_without_password"], answer["obstacles"]) =
-                (json!(old.users), json!(obstacles));
+            answer["software"] = json!(old.software);
+            answer["way"] = json!(way);
+            answer["users_without_password"] = json!(old.users);
+            answer["obstacles"] = json!(obstacles);
             output.json(&answer)?;
         } else {
             output.line(format!("{}\n", summary(&old)))?;
             doctor::print(output, &report)?;
             output.line(advice)?;
         }
+
         check_movable(&report, &obstacles).map_err(failure)
     }
 }
@@ -91,6 +94,7 @@ pub(super) fn summary(old: &Inventory) -> String {
         .iter()
         .filter_map(|topic| old.sizes.get(&*topic.name))
         .sum();
+
     let counts = [
         (Some(topics.len()), "topic"),
         (
@@ -98,13 +102,17 @@ pub(super) fn summary(old: &Inventory) -> String {
             "partition",
         ),
         (Some(old.groups.len()), "group"),
-        (definitions.acls.as_ref().map(|it| it.len()), "ACL"),
+        (definitions.acls.as_ref().map(|acls| acls.len()), "ACL"),
         (definitions.quotas.as_ref().map(Vec::len), "quota"),
         (
-            definitions.schemas.as_ref().map(|it| it.subjects.len()),
+            definitions
+                .schemas
+                .as_ref()
+                .map(|schemas| schemas.subjects.len()),
             "subject",
         ),
     ];
+
     let counts: Vec<_> = counts
         .into_iter()
         .filter_map(|(count, noun)| Some(counted(count? as u64, noun)))

@@ -49,7 +49,15 @@ impl Migrate {
         let copying = both.begin_copying(&outlook).await.map_err(failure)?;
         tokio::select! {
             biased;
-            _ = signals::server_asked_to_stop() => if self.once { Err(Failure::new("stopped before the copies had caught up; the same command continues")) } else { output.line("Stopped; the same command continues.") },
+            _ = signals::server_asked_to_stop() => {
+                if self.once {
+                    Err(Failure::new(
+                        "stopped before the copies had caught up; the same command continues",
+                    ))
+                } else {
+                    output.line("Stopped; the same command continues.")
+                }
+            }
             outcome = self.copy(&copying, output) => outcome,
         }
     }
@@ -62,7 +70,9 @@ impl Migrate {
             match progress {
                 Progress::Problems(problems) => {
                     line.clear();
-                    problems.iter().for_each(|problem| note(problem));
+                    for problem in problems {
+                        note(problem);
+                    }
                 }
                 Progress::Lag { topics, offsets } => {
                     let topics = counted(topics as u64, "topic");

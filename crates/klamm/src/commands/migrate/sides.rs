@@ -47,7 +47,8 @@ pub(super) struct Clusters {
 }
 
 impl Clusters {
-    /// Neither cluster has a default address: the one on this machine could be either.
+    /// Returns the old cluster. Neither cluster has a default address, because the one on this
+    /// machine could be either.
     pub(super) fn old(&self) -> Result<Side, Failure> {
         let servers = self
             .from
@@ -71,6 +72,7 @@ impl Clusters {
                 "name the registry that gets the schemas with --to-registry",
             ));
         }
+
         open_side(
             NEW,
             servers,

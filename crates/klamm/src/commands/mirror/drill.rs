@@ -43,6 +43,7 @@ impl Drill {
                     .problems
                     .extend(watched.exact.rehearse().await?);
             }
+
             if !self.json {
                 output.line(format!(
                     "{}: if the source failed now",
@@ -52,9 +53,11 @@ impl Drill {
             }
             reports.push(report);
         }
+
         if self.json {
             output.json(&reports.iter().map(losses::to_json).collect())?;
         }
+
         let problems: usize = reports
             .iter()
             .map(|report| report.status.problems.len())

@@ -34,11 +34,12 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
         Some(address) => Some(Arc::new(Node::metrics_only(&read, address).await?)),
         None => None,
     };
-    let names = mirrors.iter().map(|it| {
+
+    let names = mirrors.iter().map(|mirror| {
         format!(
             "{}{}",
-            it.flow(),
-            if it.is_enabled() {
+            mirror.flow(),
+            if mirror.is_enabled() {
                 ""
             } else {
                 " for reversed topics"
@@ -54,6 +55,7 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
         names.collect::<Vec<_>>().join(", "),
         metrics.unwrap_or_default()
     ));
+
     let local = LocalSet::new();
     let mut tasks = JoinSet::new();
     for mirror in mirrors {
@@ -62,6 +64,7 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
         }
         tasks.spawn_local_on(async move { mirror.run().await }, &local);
     }
+
     tokio::select! {
         biased;
         _ = signals::server_asked_to_stop() => Ok(()),

@@ -41,10 +41,12 @@ pub(super) fn render(report: &Report, tense: Tense) -> String {
             "These groups still have members in the source, whose later commits are not copied: {groups}"
         ));
     }
+
     let mut text: String = lines
         .iter()
         .map(|line| format!("{}\n", printable(line)))
         .collect();
+
     let aborted = if tense == Tense::Past {
         "TRANSACTION ABORTED IN"
     } else {
@@ -55,44 +57,46 @@ pub(super) fn render(report: &Report, tense: Tense) -> String {
     text += &missing(report);
     text += &table(
         [aborted, ">PRODUCER", ">FROM"],
-        open.map(|it| {
+        open.map(|transaction| {
             [
-                it.partition.to_string(),
-                it.producer_id.to_string(),
-                it.first_offset.to_string(),
+                transaction.partition.to_string(),
+                transaction.producer_id.to_string(),
+                transaction.first_offset.to_string(),
             ]
         }),
     );
     text += &table(
         ["GROUP", ">READS AGAIN", "STATE"],
-        groups.map(|it| {
+        groups.map(|group| {
             [
-                it.group.clone(),
-                number(it.repeated_records),
-                it.state.clone(),
+                group.group.clone(),
+                number(group.repeated_records),
+                group.state.clone(),
             ]
         }),
     );
     text + &table(
         ["LEFT OUT", "WHY"],
-        report
-            .status
-            .skipped
-            .iter()
-            .map(|it| [format!("{} {}", it.kind, it.name), it.reason.clone()]),
+        report.status.skipped.iter().map(|skipped| {
+            [
+                format!("{} {}", skipped.kind, skipped.name),
+                skipped.reason.clone(),
+            ]
+        }),
     )
 }
 
 fn summary(report: &Report, tense: Tense) -> String {
     let amount = lost(report).map_or_else(
         || "an unknown number of offsets".to_owned(),
-        |it| counted(it, "offset"),
+        |offsets| counted(offsets, "offset"),
     );
     let label = if tense == Tense::Past {
         "Not copied"
     } else {
         "Would be lost"
     };
+
     match report.silence_ms.filter(|_| report.source_error.is_some()) {
         Some(ms) => format!(
             "{label}: {amount}, and all that the source took after the mirror last saw it, {:.1} s ago.",
@@ -113,6 +117,7 @@ fn missing(report: &Report) -> String {
         });
         return table(["NOT COPIED", ">FROM", ">TO"], rows);
     }
+
     let behind = report
         .status
         .topics
@@ -125,7 +130,7 @@ fn missing(report: &Report) -> String {
 }
 
 fn number(number: Option<i64>) -> String {
-    number.map_or_else(|| "unknown".to_owned(), |it| it.to_string())
+    number.map_or_else(|| "unknown".to_owned(), |number| number.to_string())
 }
 
 /// Returns nothing for a table without rows.
@@ -148,13 +153,14 @@ pub(super) fn to_json(report: &Report) -> Value {
     let missing = report.missing.iter().map(|(name, range)| {
         json!({ "topic": &*name.topic, "partition": name.partition, "from": range.start, "to": range.end - 1 })
     });
-    let open = report.open_transactions.iter().map(|it| {
-        let name = &it.partition;
-        json!({ "topic": &*name.topic, "partition": name.partition, "producer_id": it.producer_id, "from": it.first_offset })
+    let open = report.open_transactions.iter().map(|transaction| {
+        let name = &transaction.partition;
+        json!({ "topic": &*name.topic, "partition": name.partition, "producer_id": transaction.producer_id, "from": transaction.first_offset })
     });
     let ends = report.copy_ends.iter().map(
         |(name, end)| json!({ "topic": &*name.topic, "partition": name.partition, "offset": end }),
     );
+
     let mut value = status::to_json(&report.status);
     value["lost_offsets"] = lost(report).into();
     value["copy_ends"] = ends.collect();

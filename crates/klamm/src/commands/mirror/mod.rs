@@ -20,7 +20,7 @@ use crate::terminal::failure::{Context, Failure, note};
 use crate::terminal::output::Output;
 
 const READY_INTERVAL: Duration = Duration::from_millis(50);
-/// A start that takes so long says which flows it waits for.
+/// After this time, a start says which flows it waits for.
 const SLOW_START: Duration = Duration::from_secs(8);
 
 const EXAMPLES: &str = "\
@@ -112,6 +112,7 @@ impl Mirror {
                 file.advice_on(name)
             ));
         }
+
         let flows = self.file.select(&file)?;
         let node = Node::start(&file, &self.file.clusters, self.listen.as_deref()).await?;
         tokio::select! {
@@ -124,12 +125,13 @@ impl Mirror {
     }
 }
 
-/// Says when all workers run; never returns.
+/// Prints a note when all workers run. It never returns.
 async fn announce(node: &Node, flows: &[Flow]) {
     let began = Instant::now();
     let mut is_noted = false;
     while !node.waiting().is_empty() {
-        if began.elapsed() > SLOW_START && !std::mem::replace(&mut is_noted, true) {
+        if began.elapsed() > SLOW_START && !is_noted {
+            is_noted = true;
             note(&format!(
                 "still waiting for the target cluster of {}",
                 node.waiting().join(", ")
@@ -137,6 +139,7 @@ async fn announce(node: &Node, flows: &[Flow]) {
         }
         tokio::time::sleep(READY_INTERVAL).await;
     }
+
     let names: Vec<_> = flows.iter().map(Flow::to_string).collect();
     let work = if names.is_empty() {
         "heartbeats only, no flow is enabled".to_owned()
@@ -159,10 +162,10 @@ impl FileOptions {
         let mut settings = read_properties(&self.config)?;
         settings.extend(self.set.iter().cloned());
         let file = MirrorFile::new(settings).context(|| self.config.display().to_string())?;
-        self.clusters
-            .iter()
-            .try_for_each(|alias| file.check_cluster(alias))
-            .context(|| "--clusters".to_owned())?;
+        for alias in &self.clusters {
+            file.check_cluster(alias)
+                .context(|| "--clusters".to_owned())?;
+        }
         Ok(file)
     }
 

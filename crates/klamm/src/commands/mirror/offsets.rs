@@ -42,18 +42,21 @@ impl Offsets {
             let checkpoints = noting_delay(async { Ok(Checkpoints::read(&flow).await?) }).await?;
             flows.push((flow, checkpoints));
         }
+
         let mut rows = Vec::new();
         for (flow, checkpoints) in &flows {
             rows.extend(
                 self.chosen(checkpoints)
                     .flat_map(|group| checkpoints.of_group(group))
-                    .map(|it| (flow, it)),
+                    .map(|checkpoint| (flow, checkpoint)),
             );
         }
-        let missing = self
-            .groups
-            .iter()
-            .find(|group| !rows.iter().any(|(_, it)| it.group == **group));
+
+        let missing = self.groups.iter().find(|group| {
+            !rows
+                .iter()
+                .any(|(_, checkpoint)| checkpoint.group == **group)
+        });
         if missing.is_some() || (rows.is_empty() && self.apply) {
             let subject = missing.map_or("no group has a".to_owned(), |group| {
                 format!("group {group} has no")
@@ -62,6 +65,7 @@ impl Offsets {
                 "{subject} checkpoint; `klamm mirror status` says why"
             )));
         }
+
         self.print(&rows, output)?;
         output.flush()?;
         if self.apply {
@@ -72,9 +76,9 @@ impl Offsets {
     }
 
     fn chosen<'a>(&self, checkpoints: &'a Checkpoints) -> impl Iterator<Item = &'a str> {
-        checkpoints
-            .groups()
-            .filter(|group| self.groups.is_empty() || self.groups.iter().any(|it| it == group))
+        checkpoints.groups().filter(|group| {
+            self.groups.is_empty() || self.groups.iter().any(|named| named == group)
+        })
     }
 
     fn print(&self, rows: &[(&Flow, &Checkpoint)], output: &mut Output) -> Result<(), Failure> {
@@ -87,16 +91,13 @@ impl Offsets {
             ">ON TARGET",
         ]);
         let mut list = Vec::new();
-        for (
-            flow,
-            Checkpoint {
+        for (flow, checkpoint) in rows {
+            let Checkpoint {
                 group,
                 partition,
                 offsets,
                 ..
-            },
-        ) in rows
-        {
+            } = checkpoint;
             let flow = flow.to_string();
             let topic = partition.topic.to_string();
             let index = partition.partition;
@@ -113,6 +114,7 @@ impl Offsets {
                 offsets.downstream.to_string(),
             ]);
         }
+
         if self.json {
             output.json(&list.into())
         } else {
@@ -120,7 +122,7 @@ impl Offsets {
         }
     }
 
-    /// A group that fails does not hold up the others.
+    /// Commits the offsets on the target. A group that fails does not hold up the others.
     async fn commit(&self, flows: &[(Flow, Checkpoints)]) -> Result<(), Failure> {
         let mut failures = 0_u64;
         for (flow @ Flow { target, .. }, checkpoints) in flows {
@@ -145,6 +147,7 @@ impl Offsets {
                 });
             }
         }
+
         if failures == 0 {
             Ok(())
         } else {

@@ -64,12 +64,14 @@ impl Promote {
                 ))?;
                 continue;
             }
+
             let report = self.promote(&mirror).await?;
             if !self.json {
                 output.bytes(self.render(&mirror, &report).as_bytes())?;
             }
             reports.push(losses::to_json(&report));
         }
+
         if self.json {
             output.json(&reports.into())
         } else {
@@ -88,6 +90,7 @@ impl Promote {
                 "the flows have several targets; name the one to promote with --clusters",
             ));
         }
+
         let mut chosen = Vec::new();
         let mut has_promoted = false;
         for mirror in mirrors {
@@ -100,6 +103,7 @@ impl Promote {
                 chosen.push(mirror);
             }
         }
+
         match (chosen.is_empty(), has_promoted) {
             (false, _) => Ok(chosen),
             (true, true) => Err(Failure::new(format!(
@@ -119,6 +123,7 @@ impl Promote {
             let loss = if self.force { " Records that are not copied yet are lost." } else { "" };
             format!("Cluster {source} stops taking writes, and cluster {target} takes them instead.{loss}")
         })?;
+
         note(&format!(
             "promoting {}; each step is tried for up to {seconds} s",
             mirror.flow()
@@ -131,6 +136,7 @@ impl Promote {
                 timeout,
             })
             .await;
+
         let advice = if self.force {
             "run the command again to continue"
         } else {
@@ -157,6 +163,7 @@ impl Promote {
                 "Cluster {source} is NOT fenced. Keep `klamm mirror --exact` running: it fences {source} as soon as it can.\n"
             )
         };
+
         if self.reverse {
             text += &format!(
                 "A running `klamm mirror --exact` then copies from {target} to {source}.\n"

@@ -69,21 +69,23 @@ impl Watched {
             status,
             ..Report::default()
         };
-        let report = match self
+        let has_copies = self
             .exact
             .roles()
             .await
-            .is_ok_and(|roles| !roles.is_empty())
-        {
-            true => self.exact.report().await.map_err(|error| error.to_string()),
-            false if self.exact.is_enabled() => self
-                .observer
+            .is_ok_and(|roles| !roles.is_empty());
+        let report = if has_copies {
+            self.exact.report().await.map_err(|error| error.to_string())
+        } else if self.exact.is_enabled() {
+            self.observer
                 .status()
                 .await
                 .map(of_status)
-                .map_err(|error| error.to_string()),
-            false => return None,
+                .map_err(|error| error.to_string())
+        } else {
+            return None;
         };
+
         Some(
             report
                 .unwrap_or_else(|error| of_status(FlowStatus::unknown(self.exact.flow(), &error))),
@@ -97,15 +99,17 @@ impl Status {
         if !self.once && !self.json && io::stdout().is_terminal() {
             return watch(&mut flows, output).await;
         }
+
         let statuses = noting_delay(read(&mut flows)).await?;
         if self.json {
             output.json(&statuses.iter().map(to_json).collect())?;
         } else {
             output.bytes(render_all(&statuses).as_bytes())?;
         }
+
         match statuses
             .iter()
-            .map(|it| it.problems.len() as u64)
+            .map(|status| status.problems.len() as u64)
             .sum::<u64>()
         {
             0 => Ok(()),
@@ -128,6 +132,7 @@ async fn watch(flows: &mut [Watched], output: &mut Output) -> Result<(), Failure
         } else {
             ""
         };
+
         output.bytes(&[CLEAR_SCREEN, shown.as_bytes()].concat())?;
         output.line(format!("\n{}; Ctrl-C ends{more}", format_time(now_ms())))?;
         tokio::time::sleep(REFRESH).await;
@@ -141,6 +146,8 @@ async fn read(flows: &mut [Watched]) -> Result<Vec<FlowStatus>, Failure> {
         let Some(Report { mut status, .. }) = watched.report().await else {
             continue;
         };
+        // Lags are compared in steps of ten seconds, so topics with about the same lag keep their
+        // order.
         status
             .topics
             .sort_by_key(|topic| topic.lag_ms.map(|ms| -ms / 10_000));
@@ -165,61 +172,68 @@ pub(super) fn render(status: &FlowStatus) -> String {
             .iter()
             .map(|problem| format!("problem: {}\n", printable(problem))),
     );
-    let number = |number: Option<i64>| number.map_or("-".to_owned(), |it| it.to_string());
+
+    let number = |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
     let seconds =
         |ms: Option<i64>| ms.map_or("-".to_owned(), |ms| format!("{:.1}", ms as f64 / 1000.0));
     let mut topics = Table::new(&["TOPIC", "COPY", ">PARTITIONS", ">LAG", ">SECONDS", "STATE"]);
-    for it in status.topics.iter().cloned() {
+    for topic in status.topics.iter().cloned() {
         topics.row([
-            it.topic,
-            it.remote_topic,
-            it.partitions.to_string(),
-            number(it.lag_records),
-            seconds(it.lag_ms),
-            it.state,
+            topic.topic,
+            topic.remote_topic,
+            topic.partitions.to_string(),
+            number(topic.lag_records),
+            seconds(topic.lag_ms),
+            topic.state,
         ]);
     }
+
     let mut groups = Table::new(&["GROUP", "LAST CHECKPOINT", ">WOULD REPEAT", "STATE"]);
-    for it in status.groups.iter().cloned() {
+    for group in status.groups.iter().cloned() {
         groups.row([
-            it.group,
-            it.last_checkpoint_ms.map_or("-".to_owned(), format_time),
-            number(it.repeated_records),
-            it.state,
+            group.group,
+            group.last_checkpoint_ms.map_or("-".to_owned(), format_time),
+            number(group.repeated_records),
+            group.state,
         ]);
     }
+
     let mut skipped = Table::new(&["NOT COPIED", "WHY"]);
-    for it in &status.skipped {
-        skipped.row([format!("{} {}", it.kind, it.name), it.reason.clone()]);
+    for left_out in &status.skipped {
+        skipped.row([
+            format!("{} {}", left_out.kind, left_out.name),
+            left_out.reason.clone(),
+        ]);
     }
+
     let tables = [
         (topics, status.topics.len()),
         (groups, status.groups.len()),
         (skipped, status.skipped.len()),
     ];
-    text.extend(
-        tables
-            .iter()
-            .filter(|(_, rows)| *rows > 0)
-            .map(|(table, _)| format!("\n{}", table.render())),
-    );
+    for (table, rows) in &tables {
+        if *rows > 0 {
+            text += &format!("\n{}", table.render());
+        }
+    }
     text
 }
 
 pub(super) fn to_json(status: &FlowStatus) -> Value {
-    let topic = |it: &TopicStatus| {
+    let topic = |topic: &TopicStatus| {
         json!({
-            "topic": it.topic, "remote_topic": it.remote_topic, "partitions": it.partitions,
-            "lag_records": it.lag_records, "lag_ms": it.lag_ms, "state": it.state,
+            "topic": topic.topic, "remote_topic": topic.remote_topic, "partitions": topic.partitions,
+            "lag_records": topic.lag_records, "lag_ms": topic.lag_ms, "state": topic.state,
         })
     };
-    let group = |it: &GroupStatus| {
+    let group = |group: &GroupStatus| {
         json!({
-            "group": it.group, "last_checkpoint_ms": it.last_checkpoint_ms,
-            "repeated_records": it.repeated_records, "state": it.state,
+            "group": group.group, "last_checkpoint_ms": group.last_checkpoint_ms,
+            "repeated_records": group.repeated_records, "state": group.state,
         })
     };
-    let skipped = |it: &Skipped| json!({ "kind": it.kind, "name": it.name, "reason": it.reason });
+    let skipped = |skipped: &Skipped| json!({ "kind": skipped.kind, "name": skipped.name, "reason": skipped.reason });
+
     json!({
         "flow": status.flow,
         "exact": status.is_exact,

@@ -53,13 +53,16 @@ impl ElectLeader {
             |(_, outcome)| matches!(outcome, Err(refusal) if refusal.code == ErrorCode::ELECTION_NOT_NEEDED),
         );
         let (elected, refused) = sort_out(outcomes, ToString::to_string);
+
         let mut output = Output::stdout();
         for (partition, ()) in &elected {
             output.line(format!("elected a leader of {partition}"))?;
         }
-        // Of those that nobody named there may be thousands.
-        for (partition, _) in needless.iter().filter(|_| !self.all) {
-            output.line(format!("{partition} needs no election"))?;
+        // With `--all`, thousands of partitions may need no election, so they are not listed.
+        if !self.all {
+            for (partition, _) in &needless {
+                output.line(format!("{partition} needs no election"))?;
+            }
         }
         if self.all && elected.is_empty() && refused.is_ok() {
             output.line("no partition needs an election")?;
@@ -79,6 +82,7 @@ impl ElectLeader {
         } else {
             Some(self.chosen(admin).await?.into_iter().collect::<Vec<_>>())
         };
+
         if self.unclean {
             self.consent.confirm(|| {
                 let named = partitions

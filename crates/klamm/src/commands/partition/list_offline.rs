@@ -47,9 +47,12 @@ impl ListOffline {
 
 async fn offline(admin: &Admin) -> Result<Vec<PartitionDescription>, Failure> {
     let topics = admin.list_topics(true).await?;
-    let names = topics
-        .iter()
-        .filter(|topic| topic.partitions.iter().any(|p| p.leader.is_none()));
+    let names = topics.iter().filter(|topic| {
+        topic
+            .partitions
+            .iter()
+            .any(|partition| partition.leader.is_none())
+    });
     let mut described = admin
         .describe_partitions(names.map(|topic| &*topic.name))
         .await?;
@@ -79,7 +82,7 @@ fn table_of(offline: &[PartitionDescription]) -> Table {
     table
 }
 
-/// Ids of brokers as a list; a dash for none.
+/// Returns the ids of brokers as a list, or a dash if there are none.
 pub(crate) fn ids(brokers: &[i32]) -> String {
     if brokers.is_empty() {
         return "-".to_owned();

@@ -51,15 +51,17 @@ impl MoveDir {
         check_directory(self.broker, &directories, &self.to)?;
         let mut moves = places(&directories);
         moves.retain(|partition, from| wanted.contains_key(partition) && *from != self.to);
+
         let mut output = Output::stdout();
         self.print(&mut output, &moves)?;
         output.flush()?;
         if !self.execute || moves.is_empty() {
             return Ok(());
         }
-        moves
-            .values_mut()
-            .for_each(|directory| directory.clone_from(&self.to));
+
+        for directory in moves.values_mut() {
+            directory.clone_from(&self.to);
+        }
         move_to(&admin, self.broker, &moves, watcher()).await?;
         output.line("moved")?;
         output.flush()
@@ -69,6 +71,7 @@ impl MoveDir {
         if moves.is_empty() {
             return output.line("every such replica of the broker is there already");
         }
+
         let mut table = Table::new(&["PARTITION", "FROM", "TO"]);
         for (partition, from) in moves {
             table.row([partition.to_string(), from.clone(), self.to.clone()]);

@@ -23,7 +23,7 @@ pub(crate) async fn carry_out(
     .await?)
 }
 
-/// Shows progress if a person watches.
+/// Returns a watcher that shows the progress, if there is a terminal.
 pub(super) fn watcher<'a>() -> Watcher<'a> {
     let mut line = ProgressLine::new(true);
     if !line.is_shown() {

@@ -1,4 +1,4 @@
-//! Hands records to the producer and watches what becomes of them.
+//! Hands records to the producer, and tracks their delivery.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use klamm_records::Header;
 use tokio::sync::mpsc;
 
 use crate::commands::produce::record::NewRecord;
-use crate::commands::produce::source::{Chunk, Place};
+use crate::commands::produce::source::{Chunk, InputPosition};
 use crate::terminal::advice::explain_code;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
@@ -26,7 +26,7 @@ pub(crate) struct Deliverer<'a> {
     /// Sent and not known to be written yet, in the order of the input.
     pending: VecDeque<Delivery>,
     written: u64,
-    /// Whether what was written counts only if all of it is.
+    /// Whether the records are in a transaction, so that none counts unless all are written.
     all_or_nothing: bool,
     /// Whether a record without a key was sent.
     has_keyless: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Deliverer<'a> {
 
 /// Why not all records are written.
 enum Stop {
-    /// The advice for this may take a question to the cluster.
+    /// The advice for this error may need a request to the cluster.
     NotWritten(DeliveryError),
     Failed(Failure),
 }
@@ -47,8 +47,8 @@ impl From<Failure> for Stop {
 }
 
 impl<'a> Deliverer<'a> {
-    /// `is_typed` says whether somebody types the records in, `all_or_nothing` whether they are those of a
-    /// transaction.
+    /// `is_typed` says whether the user types the records at a terminal. `all_or_nothing` says
+    /// whether they are in a transaction.
     pub(crate) fn new(
         producer: &'a Producer,
         topic: &'a str,
@@ -69,8 +69,8 @@ impl<'a> Deliverer<'a> {
         }
     }
 
-    /// Sends everything and waits until all of it is written. The first thing that goes wrong ends it; what
-    /// was sent before it is written all the same. Returns how many records were written.
+    /// Sends all records, and waits until they are written. The first failure ends the sending, but
+    /// the records sent before it are still written. Returns how many records were written.
     pub(crate) async fn deliver_all(
         &mut self,
         mut chunks: mpsc::Receiver<Chunk>,
@@ -119,7 +119,8 @@ impl<'a> Deliverer<'a> {
         }
     }
 
-    /// True also if the user may not read the topic's settings.
+    /// Whether the topic is compacted. It is also true if the user may not read the topic's
+    /// settings.
     async fn may_be_compacted(&self) -> bool {
         let resources = [ConfigResource::topic(self.topic)];
         let described = self
@@ -155,7 +156,10 @@ impl<'a> Deliverer<'a> {
         }
     }
 
-    async fn send_chunk(&mut self, records: Vec<(Place, NewRecord)>) -> Result<(), Failure> {
+    async fn send_chunk(
+        &mut self,
+        records: Vec<(InputPosition, NewRecord)>,
+    ) -> Result<(), Failure> {
         for (place, record) in records {
             self.has_keyless |= record.key.is_none();
             let headers: Vec<Header<'_>> = record.headers.iter().map(header).collect();
@@ -183,6 +187,7 @@ impl<'a> Deliverer<'a> {
             self.pending.pop_front();
             self.note(outcome)?;
         }
+
         self.progress
             .show(|| format!("{} written", counted(self.written, "record")));
         match &mut self.output {
@@ -212,7 +217,7 @@ impl<'a> Deliverer<'a> {
     }
 }
 
-/// The outcome of the oldest.
+/// Waits for the outcome of the oldest delivery. It never returns if there is none.
 async fn settled(pending: &VecDeque<Delivery>) -> Result<Delivered, DeliveryError> {
     match pending.front() {
         Some(delivery) => delivery.clone().await,
@@ -227,7 +232,7 @@ fn header((name, value): &(String, Option<Vec<u8>>)) -> Header<'_> {
     }
 }
 
-fn not_sent(place: &Place, error: SendError) -> Failure {
+fn not_sent(place: &InputPosition, error: SendError) -> Failure {
     match error {
         SendError::UnknownTopic { topic, code } => {
             Failure::new(format!("topic {topic}: {}", explain_code(code)))

@@ -7,18 +7,20 @@ use crate::commands::topic::nearest_topic;
 use crate::terminal::advice::{explain, sort_out};
 use crate::terminal::failure::Failure;
 
-/// Returns whether the topic exists. A name that does not exist is an error if it is nearly one that does,
-/// unless `create` says that it is meant; then the topic exists afterwards.
+/// Returns whether the topic existed. A missing topic is an error if an existing one has a similar
+/// name. With `create`, a missing topic is created instead.
 pub(super) async fn check(admin: &Admin, topic: &str, create: bool) -> Result<bool, Failure> {
     let described = admin.describe_topics([topic]).await?;
     let refusal = match described.into_iter().next() {
         Some((_, Err(refusal))) => refusal,
         _ => return Ok(true),
     };
+
     match refusal.code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if create => {
             let created = admin.create_topics(&[NewTopic::new(topic)], false).await?;
-            sort_out(created, |name| format!("topic {name}")).1?;
+            let (_, refused) = sort_out(created, |name| format!("topic {name}"));
+            refused?;
             Ok(false)
         }
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => match nearest_topic(admin, topic).await? {
@@ -31,7 +33,7 @@ pub(super) async fn check(admin: &Admin, topic: &str, create: bool) -> Result<bo
             "topic {topic}: {}",
             explain(&refusal)
         ))),
-        // Whoever may not see a topic may still be allowed to write to it.
+        // A user who may not describe a topic may still be allowed to write to it.
         _ => Ok(true),
     }
 }

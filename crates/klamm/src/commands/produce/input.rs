@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use klamm_text::encoding::TextReader;
 
-/// What ends a piece.
+/// The delimiter that ends a piece.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Delimiter {
     /// The end of a line, as Unix or as Windows writes it.
@@ -21,7 +21,7 @@ impl Delimiter {
         }
     }
 
-    /// The piece without its delimiter; `None` if it does not end in one.
+    /// Returns the piece without its delimiter; `None` if it does not end in one.
     fn cut<'p>(&self, piece: &'p [u8]) -> Option<&'p [u8]> {
         let cut = piece.strip_suffix(self.bytes())?;
         Some(if *self == Self::LineEnd {
@@ -63,7 +63,7 @@ impl<R: Read> Pieces<R> {
             && piece.trim_ascii_end().contains(&b'\r')
     }
 
-    /// The next piece, `None` at the end of the stream.
+    /// Reads the next piece. `None` at the end of the stream.
     pub(crate) fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>> {
         let delimiter = self.delimiter.bytes();
         let last = delimiter[delimiter.len() - 1];
@@ -78,8 +78,8 @@ impl<R: Read> Pieces<R> {
         Ok(if piece.is_empty() { None } else { Some(piece) })
     }
 
-    /// Whether the next piece, or its beginning, is there already: otherwise this may be the moment to send
-    /// what was read.
+    /// Whether the next piece, or its beginning, is already buffered. If not, the next read may
+    /// block, so it is time to send what was read.
     pub(crate) fn has_more_at_hand(&self) -> bool {
         !self.reader.buffer().is_empty()
     }

@@ -58,6 +58,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<NewRecord, JsonError> {
         str::from_utf8(line).map_err(|error| JsonError::Encoding(error.valid_up_to() + 1))?;
     let object: &RawValue = serde_json::from_str(text).map_err(|error| syntax(line, &error))?;
     let mut fields = fields_of(object).ok_or_else(|| not_an_object(object))?;
+
     let record = NewRecord {
         key: take_bytes(&mut fields, "key", "key_base64")?,
         value: take_bytes(&mut fields, "value", "value_base64")?,
@@ -65,6 +66,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<NewRecord, JsonError> {
         partition: take_partition(&mut fields)?,
         timestamp_ms: take_timestamp(&mut fields)?,
     };
+
     for origin in ["topic", "offset", "timestamp_type", "leader_epoch"] {
         fields.remove(origin);
     }
@@ -74,7 +76,8 @@ pub(crate) fn parse(line: &[u8]) -> Result<NewRecord, JsonError> {
     }
 }
 
-/// The line's number within itself is always 1, and only confuses.
+/// Converts a syntax error. Its line number is left out: within one line it is always 1, which only
+/// confuses.
 fn syntax(line: &[u8], error: &serde_json::Error) -> JsonError {
     if error.is_eof() {
         return match line.trim_ascii_start().first() {
@@ -126,7 +129,7 @@ fn take_bytes(
     }
 }
 
-/// A list of `{"name": …, "value": …}`, or an object for those whose names do not repeat.
+/// Takes the headers: a list of `{"name": …, "value": …}`, or an object if no name repeats.
 fn take_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, JsonError> {
     let Some(headers) = take(fields, "headers") else {
         return Ok(Vec::new());
@@ -167,7 +170,7 @@ fn take_partition(fields: &mut Fields<'_>) -> Result<Option<i32>, JsonError> {
         .ok_or_else(|| wrong("partition", "the number of a partition", value))
 }
 
-/// Milliseconds since 1970, or a datetime.
+/// Takes the timestamp: milliseconds since 1970, or a datetime.
 fn take_timestamp(fields: &mut Fields<'_>) -> Result<Option<i64>, JsonError> {
     let Some(value) = take(fields, "timestamp") else {
         return Ok(None);
@@ -179,7 +182,7 @@ fn take_timestamp(fields: &mut Fields<'_>) -> Result<Option<i64>, JsonError> {
         .ok_or_else(|| wrong("timestamp", "milliseconds since 1970 or a datetime", value))
 }
 
-/// The field, `None` also where it is null.
+/// Removes and returns a field. `None` also if it is null.
 fn take<'l>(fields: &mut Fields<'l>, name: &str) -> Option<&'l RawValue> {
     fields.remove(name).filter(|value| value.get() != "null")
 }

@@ -160,6 +160,7 @@ impl Produce {
         let config = self.connection.producer_config(&self.delivery.settings())?;
         let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         let admin = producer.admin();
+
         let route = noting_delay(
             self.schedule
                 .route(&admin, &self.topic, self.delivery.create),
@@ -173,11 +174,13 @@ impl Produce {
         .await?;
         let encoding = self.schema.encoding(&route.target).await?;
         self.schema.warn_of_unused_schemas(&route.target).await;
+
         let is_transactional = self.delivery.transactional;
         if is_transactional {
             producer.init_transactions().await.map_err(not_ended)?;
             producer.begin_transaction().map_err(not_ended)?;
         }
+
         let mut defaults = self.record.defaults();
         defaults.headers.extend(self.schedule.headers());
         let chunks = source::start(self.files.clone(), self.input.format(), defaults, encoding)?;
@@ -185,6 +188,7 @@ impl Produce {
         let is_typed = self.files.is_empty() && io::stdin().is_terminal();
         let mut deliverer =
             Deliverer::new(&producer, &route.topic, output, is_typed, is_transactional);
+
         let delivered = tokio::select! {
             biased;
             // An open transaction would hold up read_committed consumers until its time-out.
@@ -193,17 +197,20 @@ impl Produce {
             }
             delivered = deliverer.deliver_all(chunks) => delivered,
         };
+
         if is_transactional {
             match &delivered {
                 Ok(_) => producer.commit_transaction().await.map_err(not_ended)?,
-                // The failure that led to it is what the user has to know; the cluster aborts by itself
-                // otherwise.
+                // The user needs to see the original failure. If the abort fails too, the cluster
+                // aborts the transaction by itself.
                 Err(_) => drop(producer.abort_transaction().await),
             }
         }
         let written = delivered?;
+
         self.schedule.note_unserved(&admin, &route).await;
         producer.close().await;
+
         if written > 0 && !exists && !self.delivery.create {
             note(&format!(
                 "made the topic {}, which did not exist",
@@ -285,9 +292,9 @@ impl RecordArgs {
 }
 
 impl DeliveryArgs {
-    /// The client settings that these options stand for.
+    /// Returns the client settings that these options stand for.
     fn settings(&self) -> Vec<(&'static str, String)> {
-        // Nobody else has this id: two of these commands do not fence each other.
+        // The id is random, so two of these commands do not fence each other.
         let id = self
             .transactional
             .then(|| format!("klamm-produce-{}", random_uuid()));

@@ -15,7 +15,7 @@ pub(crate) struct NewRecord {
 /// Names of headers may repeat, and their order counts.
 pub(crate) type Header = (String, Option<Vec<u8>>);
 
-/// For every record that the input leaves open.
+/// The values for the fields that the input does not give.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Defaults {
     pub(crate) key: Option<Vec<u8>>,

@@ -53,7 +53,8 @@ impl ScheduleArgs {
             .filter_map(|(name, value)| Some((name.to_owned(), Some(value?.into_bytes()))))
     }
 
-    /// A record with a delay never goes to an ordinary topic, where consumers would get it at once.
+    /// Returns where the records go. A record with a delay never goes to an ordinary topic, where
+    /// consumers would get it at once.
     pub(super) async fn route(
         &self,
         admin: &Admin,
@@ -66,6 +67,7 @@ impl ScheduleArgs {
                 target: target.to_owned(),
             })
         };
+
         let own = Inbox::named(topic);
         let usual = Inbox::of_target(topic);
         if !self.is_given() {
@@ -74,6 +76,7 @@ impl ScheduleArgs {
         if let Some(target) = own.usual_target() {
             return route(topic, target);
         }
+
         let [changelog, ..] = own.changelogs();
         let described = admin.describe_topics([usual.name(), &changelog]).await?;
         let exists = |name: &str| {
@@ -81,16 +84,16 @@ impl ScheduleArgs {
                 .iter()
                 .any(|(known, found)| known == name && found.is_ok())
         };
+
         if exists(&changelog) {
             let schedule = schedules::describe(admin, &own, time::now_ms()).await?;
             route(topic, schedule.target.as_deref().unwrap_or(topic))
         } else if exists(usual.name()) {
             route(usual.name(), topic)
         } else if may_create {
-            schedules::create(admin, &NewInbox::of(topic))
-                .await?
-                .iter()
-                .for_each(|done| note(done));
+            for done in schedules::create(admin, &NewInbox::of(topic)).await? {
+                note(&done);
+            }
             route(usual.name(), topic)
         } else {
             Err(Failure::new(format!(
@@ -99,7 +102,7 @@ impl ScheduleArgs {
         }
     }
 
-    /// Says so if the records will wait for a scheduler to start.
+    /// Prints a note if the records will wait for a scheduler to start.
     pub(super) async fn note_unserved(&self, admin: &Admin, route: &Route) {
         if self.is_given()
             && schedules::schedulers(admin, &Inbox::named(&route.topic))

@@ -71,9 +71,13 @@ impl SchemaArgs {
 
     /// Warns if a registry that the user has named knows a schema for a part that is written without one.
     pub(super) async fn warn_of_unused_schemas(&self, topic: &str) {
-        let Some(Ok(client)) = self.address.is_named().then(|| self.address.client()) else {
+        if !self.address.is_named() {
+            return;
+        }
+        let Ok(client) = self.address.client() else {
             return;
         };
+
         let parts = [
             ("key", "--key-schema", &self.key_schema),
             ("value", "--schema", &self.schema),
@@ -119,6 +123,7 @@ fn read(path: &Path) -> Result<Schema, Failure> {
             return Err(Failure::usage(format!("{}: {wanted}", path.display())));
         }
     };
+
     let text = klamm_text::encoding::read_file(path)
         .context(|| format!("cannot read {}", path.display()))?;
     Ok(Schema::new(schema_type, text))
@@ -129,7 +134,7 @@ impl Encoding {
         self.value.is_some()
     }
 
-    /// Null keys and values stay null.
+    /// Encodes the key and the value. Null keys and values stay null.
     pub(super) fn encode(&self, mut record: NewRecord) -> Result<NewRecord, String> {
         let parts = [
             ("key", KEY_HEADER, &self.key, &mut record.key),
@@ -139,13 +144,14 @@ impl Encoding {
             let (Some(serializer), Some(bytes)) = (serializer, bytes) else {
                 continue;
             };
+
             let json: &RawValue =
                 serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))
                     .map_err(|error| format!("the {part} is not JSON in UTF-8: {error}"))?;
             *bytes = serializer
                 .serialize_json(json.get())
                 .map_err(|error| format!("the {part}: {error}"))?;
-            // A copied record's old header would count over the new id.
+            // A copied record's old header would override the new schema id.
             record.headers.retain(|(name, _)| name != header);
         }
         Ok(record)

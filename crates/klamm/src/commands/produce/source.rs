@@ -30,21 +30,22 @@ pub(crate) enum Format {
     WholeFiles,
 }
 
-/// Records that were read together, each with its place in the input, or why there are no more.
-pub(crate) type Chunk = Result<Vec<(Place, NewRecord)>, Failure>;
+/// Records that were read together, each with its position in the input, or the failure that ended
+/// the reading.
+pub(crate) type Chunk = Result<Vec<(InputPosition, NewRecord)>, Failure>;
 
-/// Where a record stands in the input.
+/// The position of a record in the input.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct InputPosition {
     /// The file, or standard input.
     source: Arc<str>,
     /// The record's number, the first being 1; 0 for a whole file.
     number: u64,
-    /// What has a number: a line, or a record that ends otherwise.
+    /// The name of what is counted: `line`, or `record` with another delimiter.
     unit: &'static str,
 }
 
-impl Display for Place {
+impl Display for InputPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.number {
             0 => f.write_str(&self.source),
@@ -76,10 +77,11 @@ pub(crate) fn start(
             encoding,
         };
         if let Err(failure) = source.read_all(&files) {
-            // Where nobody listens any more there is nobody to tell.
+            // If the receiver is gone, the failure cannot be reported.
             let _ = source.sender.blocking_send(Err(failure));
         }
     };
+
     thread::Builder::new()
         .name("input".to_owned())
         .spawn(read)
@@ -99,7 +101,10 @@ impl Source {
         if files.is_empty() {
             return self.read(io::stdin(), "standard input");
         }
-        files.iter().try_for_each(|path| self.read_file(path))
+        for path in files {
+            self.read_file(path)?;
+        }
+        Ok(())
     }
 
     fn read_file(&self, path: &Path) -> Result<(), Failure> {
@@ -108,10 +113,11 @@ impl Source {
         if !matches!(self.format, Format::WholeFiles) {
             return self.read(file, &name);
         }
+
         let mut value = Vec::new();
         file.read_to_end(&mut value)
             .context(|| format!("cannot read {name}"))?;
-        let place = Place {
+        let place = InputPosition {
             source: name.into(),
             number: 0,
             unit: "",
@@ -130,11 +136,12 @@ impl Source {
         } else {
             "record"
         };
-        let mut place = Place {
+        let mut place = InputPosition {
             source: name.into(),
             number: 0,
             unit,
         };
+
         let mut pieces = Pieces::new(stream, delimiter);
         let mut chunk = Vec::new();
         let mut bytes = 0;
@@ -149,16 +156,19 @@ impl Source {
                     "{name}: its lines end in \\r alone; -D '\\r' reads them"
                 )));
             }
+
             match self
                 .parse(piece)
                 .and_then(|record| record.map(|record| self.complete(record)).transpose())
             {
-                Ok(record) => chunk.extend(record.map(|record| (place.clone(), record))),
+                Ok(Some(record)) => chunk.push((place.clone(), record)),
+                Ok(None) => {}
                 Err(problem) => {
                     self.send(chunk);
                     return Err(Failure::new(format!("{place}: {problem}")));
                 }
             }
+
             if !pieces.has_more_at_hand() || chunk.len() >= CHUNK_RECORDS || bytes >= CHUNK_BYTES {
                 bytes = 0;
                 if !self.send(std::mem::take(&mut chunk)) {
@@ -181,7 +191,8 @@ impl Source {
         }
     }
 
-    /// `None` for a blank line where it cannot be a record, as at the end of many files.
+    /// Parses a piece. `None` for a blank line that cannot be a record, as at the end of many
+    /// files.
     fn parse(&self, piece: Vec<u8>) -> Result<Option<NewRecord>, String> {
         let is_blank = piece.trim_ascii().is_empty();
         match &self.format {
@@ -199,8 +210,8 @@ impl Source {
         }
     }
 
-    /// Whether anybody still wants records.
-    fn send(&self, chunk: Vec<(Place, NewRecord)>) -> bool {
+    /// Sends a chunk. Returns whether the receiver still wants records.
+    fn send(&self, chunk: Vec<(InputPosition, NewRecord)>) -> bool {
         chunk.is_empty() || self.sender.blocking_send(Ok(chunk)).is_ok()
     }
 }

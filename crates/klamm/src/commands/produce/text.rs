@@ -48,25 +48,30 @@ impl TextFormat {
             record.headers = self.parse_headers(headers)?;
             rest = tail;
         }
+
         if let Some(separator) = &self.key_separator {
             let (key, tail) = split_once(rest, separator)
                 .ok_or_else(|| TextError::NoKeySeparator(shown(separator)))?;
             record.key = self.nullable(key);
             rest = tail;
         }
+
         record.value = self.nullable(rest);
         Ok(record)
     }
 
-    /// `name=value,name=value`; nothing at all is no headers.
+    /// Parses `name=value,name=value`. An empty text has no headers.
     fn parse_headers(&self, mut text: &[u8]) -> Result<Vec<Header>, TextError> {
         if text.is_empty() {
             return Ok(Vec::new());
         }
+
         let (between, within) = self
             .header_signs
             .as_ref()
-            .map_or((&b","[..], &b"="[..]), |(a, b)| (a, b));
+            .map_or((&b","[..], &b"="[..]), |(between, within)| {
+                (between, within)
+            });
         let mut headers = Vec::new();
         while let Some((header, rest)) = split_once(text, between) {
             headers.push(self.parse_header(header, within)?);
@@ -92,7 +97,7 @@ impl TextFormat {
     }
 }
 
-/// A header given as an argument: `name=value`, or `name` alone for one whose value is null.
+/// Parses a header given as an argument: `name=value`, or `name` alone for a null value.
 pub(crate) fn header_argument(text: &str) -> Result<Header, String> {
     match text.split_once('=') {
         Some((name, value)) => Ok((name.to_owned(), Some(value.as_bytes().to_vec()))),
@@ -107,7 +112,7 @@ fn split_once<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u
     Some((&bytes[..at], &bytes[at + separator.len()..]))
 }
 
-/// Bytes as a message can show them.
+/// Escapes bytes for a message.
 fn shown(bytes: &[u8]) -> String {
     bytes.escape_ascii().to_string()
 }

@@ -73,6 +73,7 @@ impl AddVoter {
                 .add_raft_voter(voter.id, voter.directory_id, &voter.listeners)
                 .await?;
         }
+
         let what = if self.dry_run { "would add" } else { "added" };
         let mut output = Output::stdout();
         output.line(format!(
@@ -91,6 +92,7 @@ impl AddVoter {
                 "name the controller: its id and --endpoint, or --config",
             ));
         };
+
         let directory_id = match self.directory_id {
             Some(directory) => directory,
             None => observed_directory(admin, id).await?,
@@ -112,7 +114,8 @@ async fn observed_directory(admin: &Admin, id: i32) -> Result<Uuid, Failure> {
     directory_among(&admin.describe_quorum().await?, id)
 }
 
-/// The directory that the observer follows with now: the quorum remembers its earlier ones for a while.
+/// Returns the directory with which the observer fetched last. The quorum remembers its earlier
+/// ones for a while.
 fn directory_among(quorum: &Quorum, id: i32) -> Result<Uuid, Failure> {
     let observed = quorum
         .observers
@@ -141,6 +144,7 @@ fn voter_of_file(file: &Path) -> Result<NewVoter, Failure> {
             file.display()
         )));
     }
+
     let reachable = node.advertised_controller_listeners.iter().map(|listener| {
         let no_host = || {
             format!(
@@ -155,6 +159,7 @@ fn voter_of_file(file: &Path) -> Result<NewVoter, Failure> {
         Ok((listener.name.clone(), host, listener.port))
     });
     let listeners = reachable.collect::<Result<Vec<_>, Failure>>()?;
+
     let directory_id = directory_id(&node.metadata_log_dir)?;
     Ok(NewVoter {
         id: node.node_id,

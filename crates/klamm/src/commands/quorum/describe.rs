@@ -82,7 +82,7 @@ fn table_of(quorum: &Quorum) -> Table {
     table
 }
 
-/// Voters first, the leader before them.
+/// Returns the replicas with their roles: the leader, the other voters, then the observers.
 fn replicas(quorum: &Quorum) -> impl Iterator<Item = (&'static str, &QuorumReplica)> {
     let leads = |replica: &&QuorumReplica| replica.id == quorum.leader;
     let leader = quorum
@@ -128,7 +128,8 @@ fn lag(quorum: &Quorum, replica: &QuorumReplica) -> Option<i64> {
     Some((leader(quorum)?.log_end_offset - known(replica.log_end_offset)?).max(0))
 }
 
-/// How long before the leader's own last moment; its clock is the one that counts here.
+/// Formats how long ago `at_ms` was. The times are on the leader's clock, so the leader's own last
+/// fetch stands for now.
 fn ago(quorum: &Quorum, at_ms: i64) -> String {
     match leader(quorum)
         .map(|leader| leader.last_fetch_ms)
@@ -156,6 +157,7 @@ fn as_json(quorum: &Quorum) -> Value {
             "last_caught_up_ms": known(replica.last_caught_up_ms),
         })
     };
+
     json!({
         "leader": known(quorum.leader.into()),
         "leader_epoch": quorum.leader_epoch,

@@ -47,6 +47,7 @@ impl RemoveVoter {
             Some(directory) => directory,
             None => directory_of(&admin.describe_quorum().await?, self.id)?,
         };
+
         if !self.dry_run {
             self.consent.confirm(|| {
                 format!(
@@ -56,6 +57,7 @@ impl RemoveVoter {
             })?;
             admin.remove_raft_voter(self.id, directory).await?;
         }
+
         let what = if self.dry_run {
             "would remove"
         } else {
@@ -77,6 +79,7 @@ fn directory_of(quorum: &Quorum, id: i32) -> Result<Uuid, Failure> {
         .filter(|voter| voter.id == id)
         .map(|voter| voter.directory_id)
         .collect();
+
     match directories.as_slice() {
         [] => Err(Failure::new(format!(
             "node {id} is no voter; klamm quorum describe shows those there are"

@@ -49,6 +49,7 @@ impl Cancel {
         let cancellation = self
             .entry
             .map_or(Cancellation::ById { key, id }, Cancellation::At);
+
         let said = match schedules::cancel(&producer, &self.queue.inbox(), cancellation).await? {
             Cancelled::Yes => "The record is cancelled.",
             Cancelled::NotPending => {
@@ -60,6 +61,7 @@ impl Cancel {
                 "The cancellation is in the inbox, and no scheduler has confirmed it yet. It cancels a record that is not due yet."
             }
         };
+
         let mut output = Output::stdout();
         output.line(said)?;
         output.flush()

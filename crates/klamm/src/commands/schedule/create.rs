@@ -58,17 +58,18 @@ impl Create {
         new.partitions = self.partitions;
         new.replication_factor = self.replication_factor;
         new.accepts_loss = self.accept_loss;
+
         let mut output = Output::stdout();
-        schedules::create(&admin, &new)
-            .await?
-            .iter()
-            .try_for_each(|done| output.line(done))?;
+        for done in schedules::create(&admin, &new).await? {
+            output.line(done)?;
+        }
         output.line(format!(
             "\nRecords for {} go to {}. This delivers them:",
             new.target,
             new.inbox.name()
         ))?;
         output.line(format!("  {}", command_for("run", &new.target, &new.inbox)))?;
+
         let has_acls = admin
             .describe_acls(&AclFilter::default())
             .await
@@ -78,9 +79,9 @@ impl Create {
         } else {
             "\nA cluster with ACLs needs these:"
         })?;
-        self.acls(&new.target, &new.inbox)
-            .iter()
-            .try_for_each(|acl| output.line(format!("  {acl}")))?;
+        for acl in self.acls(&new.target, &new.inbox) {
+            output.line(format!("  {acl}"))?;
+        }
         output.line(format!(
             "Whoever may write to the inbox or its changelogs can write to {}.",
             new.target
@@ -97,6 +98,7 @@ impl Create {
             .changelogs()
             .map(|changelog| format!("--topic {changelog}"))
             .join(" ");
+
         [
             (
                 &scheduler,

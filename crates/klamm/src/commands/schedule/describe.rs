@@ -50,10 +50,12 @@ impl Describe {
             Some(inbox) => vec![inbox.clone()],
             None => schedules::list(&admin).await?,
         };
+
         let mut described = Vec::new();
         for inbox in &inboxes {
             described.push(schedules::describe(&admin, inbox, now_ms()).await?);
         }
+
         let mut output = Output::stdout();
         match &described[..] {
             [schedule] if self.json && named.is_some() => output.json(&as_json(schedule))?,
@@ -68,6 +70,7 @@ impl Describe {
             )?,
         }
         output.flush()?;
+
         let unwell = described
             .iter()
             .filter(|schedule| schedule.state() != State::Ok);
@@ -98,6 +101,7 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
             shown_duration(schedule.unread_age_ms)
         ),
     };
+
     let mut lines = vec![
         ("Inbox", schedule.inbox.clone()),
         ("Target", schedule.target.clone().unwrap_or("-".to_owned())),
@@ -117,6 +121,7 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
             format!("{} in {}", schedule.dead_letters, inbox.dead_letters()),
         ),
     ];
+
     if schedule.missed_cancellations > 0 {
         let why = "came too late, or to another partition than their record";
         lines.push((
@@ -137,6 +142,7 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
     if schedule.state() == State::Unserved {
         lines.push(("To do", command_for("run", target, &inbox)));
     }
+
     lines
         .iter()
         .map(|(name, value)| format!("{name:14}{}\n", printable(value)))

@@ -54,6 +54,7 @@ impl List {
         selection.id = self.id.clone().map(String::into_bytes);
         selection.limit = self.max_count;
         let listing = schedules::pending(&admin, &inbox, &selection).await?;
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&listing.records.iter().map(as_json).collect())?;
@@ -73,10 +74,13 @@ impl List {
             output.bytes(table.render().as_bytes())?;
         }
         output.flush()?;
+
         if listing.has_more {
             note("later records are not shown; --max-count shows more");
         }
-        // The listing stands, also for a user who may not see the group.
+
+        // A failure is ignored here, so that the listing also works for a user who may not see the
+        // group.
         if let Ok(schedule) = schedules::describe(&admin, &inbox, now_ms()).await
             && schedule.unread > 0
             && (schedule.schedulers == 0 || schedule.unread_age_ms > 1000)

@@ -80,11 +80,11 @@ impl Run {
         if self.create {
             let mut new = NewInbox::of(&config.target);
             new.inbox = config.inbox.clone();
-            schedules::create(&admin, &new)
-                .await?
-                .iter()
-                .for_each(|done| note(done));
+            for done in schedules::create(&admin, &new).await? {
+                note(&done);
+            }
         }
+
         let mut serving = format!(
             "the scheduler delivers from {} to {}",
             config.inbox.name(),
@@ -103,6 +103,7 @@ impl Run {
             listener = Some((bound, host.clone()));
         }
         note(&serving);
+
         let metrics = async {
             match listener {
                 Some((listener, host)) => {
@@ -124,6 +125,7 @@ impl Run {
         {
             return Err(Failure::usage("--default-delay is longer than --max-delay"));
         }
+
         let mut config = Config::new(&self.queue.target(), "");
         config.inbox = self.queue.inbox();
         config.delay_max = self.max_delay;
@@ -134,7 +136,7 @@ impl Run {
         Ok(config)
     }
 
-    /// Further instances on one machine take numbered folders beside the first one's.
+    /// Runs the scheduler in the first numbered folder that no other instance on this machine uses.
     async fn serve(&self, config: &Config) -> Result<(), Failure> {
         for instance in 1..=INSTANCES_PER_FOLDER_MAX {
             let mut config = config.clone();
@@ -146,6 +148,7 @@ impl Run {
                     folder.to_string_lossy().into_owned(),
                 ),
             );
+
             let create = command_for("create", &config.target, &config.inbox);
             match klamm_scheduler::run(config, async { _ = signals::server_asked_to_stop().await })
                 .await
@@ -159,6 +162,7 @@ impl Run {
                 Err(error) => return Err(Failure::new(error.to_string())),
             }
         }
+
         Err(Failure::new(
             "other instances use the state folder; give this one its own with --state-dir",
         ))

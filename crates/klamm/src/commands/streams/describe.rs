@@ -51,6 +51,7 @@ impl Describe {
             .iter()
             .flat_map(|part| uses(part, &lags))
             .collect();
+
         let StreamsApplication {
             state,
             members,
@@ -58,6 +59,7 @@ impl Describe {
             ..
         } = &application;
         let lag = lags.values().sum::<i64>();
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&json!({
@@ -88,20 +90,22 @@ impl Describe {
     ) -> Result<BTreeMap<String, i64>, Failure> {
         let parts = application.subtopologies.iter();
         let read: Vec<_> = parts
-            .flat_map(|it| {
-                it.source_topics
+            .flat_map(|part| {
+                part.source_topics
                     .iter()
-                    .chain(names(&it.repartition_sources))
+                    .chain(names(&part.repartition_sources))
             })
             .collect();
         let read: Vec<&str> = read.into_iter().map(String::as_str).collect();
+
         let committed = admin.list_group_offsets(&self.application, None).await?;
         let starts = offsets_of_topics(admin, &read, OffsetSpec::Earliest).await?;
+
         let mut lags = BTreeMap::new();
         for (partition, end) in offsets_of_topics(admin, &read, OffsetSpec::Latest).await? {
             let position = committed
                 .get(&partition)
-                .map(|it| it.offset)
+                .map(|commit| commit.offset)
                 .max(starts.get(&partition).copied());
             *lags.entry(partition.topic.to_string()).or_default() +=
                 (end - position.unwrap_or(0)).max(0);
@@ -121,6 +125,7 @@ fn uses<'u>(part: &'u Subtopology, lags: &BTreeMap<String, i64>) -> Vec<TopicUse
         topic,
         lag: lag.copied(),
     };
+
     let sources = part
         .source_topics
         .iter()

@@ -35,6 +35,7 @@ impl List {
                 .collect::<BTreeSet<_>>()
                 .len();
             let tasks: usize = threads.iter().map(|thread| thread.tasks.active.len()).sum();
+
             listed.push(json!({
                 "application": group.id,
                 "state": group.state,
@@ -50,6 +51,7 @@ impl List {
                 tasks.to_string(),
             ]);
         }
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&listed.into())?

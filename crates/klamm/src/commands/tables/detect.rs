@@ -39,6 +39,7 @@ pub(super) async fn sample(
         ("enable.partition.eof", "true".to_owned()),
     ];
     let mut consumer = Consumer::new(connection.consumer_config(&options)?).context(failed)?;
+
     let all = (0..partitions as i32).map(|partition| {
         (
             TopicPartition {
@@ -49,10 +50,12 @@ pub(super) async fn sample(
         )
     });
     consumer.assign(all).context(failed)?;
+
     let mut keys = Vec::new();
     let mut values = Vec::new();
     let mut ended = 0;
     let mut count = 0;
+    // Tombstones add no value to the sample, so the number of records read has a limit of its own.
     while ended < partitions && values.len() < SAMPLE_RECORDS && count < 100 * SAMPLE_RECORDS {
         match tokio::time::timeout(SAMPLE_WAIT, consumer.next())
             .await
@@ -62,12 +65,11 @@ pub(super) async fn sample(
             Event::Records(records) => {
                 for record in (&records).into_iter().take(SAMPLE_RECORDS) {
                     let record = record.context(failed)?;
-                    keys.extend(
-                        record
-                            .key
-                            .filter(|_| keys.len() < SAMPLE_RECORDS)
-                            .map(Vec::from),
-                    );
+                    if let Some(key) = record.key
+                        && keys.len() < SAMPLE_RECORDS
+                    {
+                        keys.push(Vec::from(key));
+                    }
                     values.extend(record.value.map(Vec::from));
                     count += 1;
                 }
@@ -79,7 +81,8 @@ pub(super) async fn sample(
     Ok([keys, values])
 }
 
-/// Returns the format, and whether it is that of change events. `None` if there is nothing to tell it by.
+/// Returns the format, and whether the records are change events. `None` if neither samples nor the
+/// registry show it.
 pub(super) async fn format(
     samples: &[Vec<u8>],
     registry: &Client,
@@ -89,15 +92,21 @@ pub(super) async fn format(
     let is_usual = |count: usize| count * 2 > samples.len();
     let objects: Vec<Value> = samples
         .iter()
-        .filter_map(|it| serde_json::from_slice(it).ok().filter(Value::is_object))
+        .filter_map(|sample| serde_json::from_slice(sample).ok().filter(Value::is_object))
         .collect();
     if is_usual(objects.len()) {
-        let has_schema = objects.iter().all(|it| {
+        let has_schema = objects.iter().all(|object| {
             ["schema", "payload"]
                 .iter()
-                .all(|name| it.get(name).is_some())
+                .all(|name| object.get(name).is_some())
         });
-        let is_change = |it: &Value| is_event(if has_schema { &it["payload"] } else { it });
+        let is_change = |object: &Value| {
+            is_event(if has_schema {
+                &object["payload"]
+            } else {
+                object
+            })
+        };
         return Ok(Some((
             if has_schema {
                 Format::Connect
@@ -107,16 +116,18 @@ pub(super) async fn format(
             objects.iter().all(is_change),
         )));
     }
+
     let is_text = |bytes: &&Vec<u8>| {
         std::str::from_utf8(bytes)
-            .is_ok_and(|it| it.chars().all(|c| !c.is_control() || c.is_whitespace()))
+            .is_ok_and(|text| text.chars().all(|c| !c.is_control() || c.is_whitespace()))
     };
     if is_usual(samples.iter().filter(is_text).count()) {
         return Ok(Some((Format::Text, false)));
     }
+
     let id = samples
         .iter()
-        .find_map(|it| klamm_registry::SchemaId::take(&mut &it[..]));
+        .find_map(|sample| klamm_registry::SchemaId::take(&mut &sample[..]));
     let schema = match (registry.latest(subject).await, id) {
         (Ok(latest), _) => latest.schema,
         (_, None) => return Ok((!samples.is_empty()).then_some((Format::Bytes, false))),
@@ -126,6 +137,7 @@ pub(super) async fn format(
             )
         })?,
     };
+
     let is_change = ENVELOPE.iter().all(|name| {
         schema
             .text
@@ -139,12 +151,14 @@ pub(super) async fn format(
     }))
 }
 
-/// JSON may leave out the members that are null.
+/// Whether a value is a change event in Debezium's envelope. JSON may leave out the members that
+/// are null.
 fn is_event(value: &Value) -> bool {
     let has_row = ["before", "after"]
         .iter()
         .any(|name| value[name].is_object());
     let is_operation = matches!(value["op"].as_str(), Some("c" | "u" | "r" | "d"));
+
     let is_known = |name: &String| {
         ENVELOPE.contains(&&**name) || name.starts_with("ts_") || name == "transaction"
     };

@@ -85,11 +85,10 @@ impl Options {
         let mut given = self.given(table)?;
         let mut settings = self.of_topic(topic, &mut given).await?;
         if let Some((name, value)) = self.catalog.setting_beside(&given).await? {
-            // Somebody who tries tables out wants to see rows soon, and files in a folder cost little.
-            settings.extend(
-                name.ends_with("warehouse")
-                    .then(|| ("commit.interval.ms".to_owned(), "2000".to_owned())),
-            );
+            // A user who tries tables out wants to see rows soon, and files in a folder cost little.
+            if name.ends_with("warehouse") {
+                settings.insert("commit.interval.ms".to_owned(), "2000".to_owned());
+            }
             settings.insert(name.to_owned(), value);
         }
         settings.extend(given);
@@ -107,15 +106,17 @@ impl Options {
                 "--catalog names another catalog than the table is in",
             ));
         }
+
         kept.entry("mode".to_owned())
             .or_insert_with(|| "append".to_owned());
+
         let uses_key = |settings: &Settings| {
             settings.get("mode").is_some_and(|mode| mode == "upsert")
                 || settings
                     .get("kafka.columns")
                     .is_some_and(|columns| columns.contains("key"))
         };
-        // Without a use for keys their format was not looked at.
+        // While nothing used the keys, their format was not detected.
         let has_new_key = self.key_format.is_some() || (uses_key(&given) && !uses_key(old));
         let replaced_parts = [
             has_new_key.then_some("key"),
@@ -127,17 +128,21 @@ impl Options {
             });
         }
         kept.extend(given);
+
         // The columns of texts were declared by `of_topic`, which does not look at their format again.
         let old_columns = old.get("columns").map_or("", String::as_str).split(", ");
-        for text in old_columns.take_while(|it| it.starts_with('`') && it.ends_with("` string")) {
+        for text in
+            old_columns.take_while(|column| column.starts_with('`') && column.ends_with("` string"))
+        {
             let name = text.trim_start_matches('`').trim_end_matches("` string");
             if let Some(columns) = kept
                 .get_mut("columns")
-                .filter(|it| !names(it, name) && self.format.is_none())
+                .filter(|columns| !names(columns, name) && self.format.is_none())
             {
                 *columns = format!("{text}, {columns}");
             }
         }
+
         if self.format.is_none() && !has_new_key {
             return Ok(kept);
         }
@@ -165,6 +170,7 @@ impl Options {
             .unwrap_or_default();
         // A file may serve many tables, so it does not name their connectors.
         settings.remove("name");
+
         let with_letters = |value: &str| self.dead_letters.as_ref().map(|_| value.to_owned());
         let options = [
             ("table", table.map(str::to_owned)),
@@ -188,6 +194,7 @@ impl Options {
             ),
             ("errors.tolerance", with_letters("all")),
         ];
+
         settings.extend(
             options
                 .into_iter()
@@ -203,6 +210,7 @@ impl Options {
         let admin = self.connection.admin()?;
         let partitions = partition_count(&admin, topic).await?;
         let [keys, values] = detect::sample(&self.connection, topic, partitions).await?;
+
         let unknown = |flag: &str| {
             Failure::new(format!(
                 "{topic} has no records that tell their format; give {flag}"
@@ -218,6 +226,7 @@ impl Options {
                 found?.ok_or_else(|| unknown("--format, and --mode upsert for changes"))?
             }
         };
+
         let mode = match given.get("mode") {
             Some(mode) => mode.clone(),
             None if (is_change && !keys.is_empty())
@@ -230,7 +239,8 @@ impl Options {
         let has_key = mode == "upsert"
             || given
                 .get("kafka.columns")
-                .is_some_and(|it| it.contains("key"));
+                .is_some_and(|columns| columns.contains("key"));
+
         let ignored = [
             (
                 self.format.is_some() && given.contains_key("value.converter"),
@@ -244,20 +254,22 @@ impl Options {
         if let Some((_, reason)) = ignored.into_iter().find(|(is_ignored, _)| *is_ignored) {
             return Err(Failure::usage(reason));
         }
-        // Nothing in the table depends on it, and released scripts have it.
+        // This is only a warning: nothing in the table depends on the option, and released scripts
+        // pass it.
         if self.key_format.is_some() && !has_key {
             note("warning: --key-format has no effect without --mode upsert or --with key");
         }
+
         let key_format = match self.key_format {
             Some(format) => format,
             None if !has_key || given.contains_key("key.converter") => Format::Bytes,
             None => {
-                detect::format(&keys, &registry, &format!("{topic}-key"))
-                    .await?
-                    .ok_or_else(|| unknown("--key-format"))?
-                    .0
+                let found = detect::format(&keys, &registry, &format!("{topic}-key")).await?;
+                let (format, _) = found.ok_or_else(|| unknown("--key-format"))?;
+                format
             }
         };
+
         let basics = [
             ("name", format!("table-{topic}")),
             ("connector.class", CONNECTOR_CLASS.to_owned()),
@@ -268,6 +280,7 @@ impl Options {
             ("header.converter", "ByteArrayConverter".to_owned()),
         ];
         let mut settings = Settings::from(basics.map(|(name, value)| (name.to_owned(), value)));
+
         let key_column = given
             .get("key.column")
             .filter(|_| mode == "upsert")
@@ -294,6 +307,7 @@ impl Options {
                         .map(|(name, value)| (format!("{part}.converter.{name}"), value)),
                 );
             }
+
             // The column checks that the bytes are UTF-8. StringConverter would replace those that are not.
             let columns = given.get("columns").cloned().unwrap_or_default();
             if format == Format::Text && (part == "value" || has_key) && !names(&columns, column) {
@@ -314,7 +328,8 @@ fn names(columns: &str, column: &str) -> bool {
     columns.split([',', ' ', '`']).any(|word| word == column)
 }
 
-/// The file has only some settings, such as a login, so it is no connector's file.
+/// Reads the file of `--config`. It has only some settings, such as a login, so it is not read as a
+/// connector's file.
 pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
     let failed = || format!("cannot read {}", path.display());
     let text = encoding::read_file(path).context(failed)?;
@@ -324,7 +339,8 @@ pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
             failed()
         )));
     }
-    // The parser reads bytes without a mark as ISO 8859-1.
+
+    // The parser reads bytes without a byte order mark as ISO 8859-1, so it gets UTF-16 with one.
     let marked = Vec::from_iter(
         format!("\u{feff}{text}")
             .encode_utf16()
@@ -333,6 +349,6 @@ pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
     Ok(properties::parse(&marked)
         .context(failed)?
         .into_iter()
-        .map(|it| (it.key, it.value))
+        .map(|property| (property.key, property.value))
         .collect())
 }

@@ -39,7 +39,8 @@ impl Catalog {
         self.catalog.is_some()
     }
 
-    /// `None` if the settings have a catalog, and the command line names none.
+    /// Returns the setting that leads a connector to the catalog. `None` if the settings have a
+    /// catalog, and the command line names none.
     pub(super) async fn setting_beside(
         &self,
         settings: &Settings,
@@ -65,8 +66,9 @@ impl Catalog {
         let answer = async { request.send().await.ok()?.bytes().await.ok() }.await;
         let config: Value = answer
             .as_ref()
-            .and_then(|it| serde_json::from_slice(it).ok())
+            .and_then(|body| serde_json::from_slice(body).ok())
             .unwrap_or_default();
+
         match config["defaults"][FOLDER_PROPERTY].as_str() {
             Some(folder) => Ok(("iceberg.catalog.warehouse", folder.to_owned())),
             // Only the workers have to reach a catalog that the user names.
@@ -101,12 +103,14 @@ impl Catalog {
                 "These statements assume the default catalog of klamm dev; name another with --catalog.\n",
             ),
         };
+
         // Only a REST catalog is asked for a warehouse by name. That of `klamm dev` has just one.
         let with = |form: &str| {
             uri.and(warehouse)
                 .map(|name| form.replace('%', name))
                 .unwrap_or_default()
         };
+
         format!(
             "{note}DuckDB:\n  \
              ATTACH '{}' AS lake (TYPE iceberg, ENDPOINT '{url}', AUTHORIZATION_TYPE 'none');\n  \

@@ -32,10 +32,12 @@ pub(crate) struct List {
 impl List {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let all = Sinks::read(&self.api).await?.into_statuses();
-        match self.json {
-            _ if self.prometheus => output.bytes(metrics(&all).as_bytes()),
-            true => output.json(&all.iter().map(as_json).collect()),
-            false => output.bytes(rendered(&Vec::from_iter(&all)).as_bytes()),
+        if self.prometheus {
+            output.bytes(metrics(&all).as_bytes())
+        } else if self.json {
+            output.json(&all.iter().map(as_json).collect())
+        } else {
+            output.bytes(rendered(&Vec::from_iter(&all)).as_bytes())
         }
     }
 }
@@ -61,6 +63,7 @@ impl Describe {
         if found.is_empty() {
             return Err(Error::NoTable(self.topic.clone()).into());
         }
+
         for Sink {
             status: table,
             settings,
@@ -80,7 +83,8 @@ impl Describe {
     }
 }
 
-/// A table lacks the figures that no task has reported.
+/// Returns the tables' metrics in Prometheus' text format. A figure that no task has reported is
+/// left out.
 fn metrics(tables: &[Table]) -> String {
     let mut page = Page::default();
     let now_ms = now_ms();
@@ -96,30 +100,42 @@ fn metrics(tables: &[Table]) -> String {
             );
         }
     };
+
     let count = |number: Option<i64>| number.map(|number| number as f64);
     let seconds = |ms: Option<i64>| ms.map(|ms| ms as f64 / 1000.0);
     let is_up = |table: &Table| table.state == "RUNNING" && table.error.is_none();
-    gauge("up", "1 if the connector runs without an error.", &|it| {
-        Some(f64::from(u8::from(is_up(it))))
+
+    gauge(
+        "up",
+        "1 if the connector runs without an error.",
+        &|table| Some(f64::from(u8::from(is_up(table)))),
+    );
+    gauge("warnings", "Warnings, such as skipped records.", &|table| {
+        Some(table.warnings.len() as f64)
     });
-    gauge("warnings", "Warnings, such as skipped records.", &|it| {
-        Some(it.warnings.len() as f64)
+    gauge("rows", "Rows that a query sees.", &|table| {
+        count(table.rows)
     });
-    gauge("rows", "Rows that a query sees.", &|it| count(it.rows));
-    gauge("files", "Data and delete files.", &|it| count(it.files));
-    gauge("bytes", "The size of these files.", &|it| count(it.bytes));
-    gauge("lag", "Offsets that the table does not have yet.", &|it| {
-        count(it.lag)
+    gauge("files", "Data and delete files.", &|table| {
+        count(table.files)
     });
+    gauge("bytes", "The size of these files.", &|table| {
+        count(table.bytes)
+    });
+    gauge(
+        "lag",
+        "Offsets that the table does not have yet.",
+        &|table| count(table.lag),
+    );
     gauge(
         "delay_seconds",
         "The age of the oldest record that waits.",
-        &|it| seconds(it.delay_ms(now_ms)),
+        &|table| seconds(table.delay_ms(now_ms)),
     );
     gauge(
         "last_commit_seconds",
         "The time of the last commit.",
-        &|it| seconds(it.commit_ms),
+        &|table| seconds(table.commit_ms),
     );
     page.into_string()
 }
@@ -145,15 +161,16 @@ fn rendered(tables: &[&Table]) -> String {
     ];
     let mut rows = crate::terminal::table::Table::new(&header);
     let shown = |number: Option<i64>, show: fn(i64) -> String| number.map_or("-".to_owned(), show);
+
     for table in tables {
         rows.row([
             table.topic.clone(),
             table.table.clone(),
             table.mode.clone(),
             table.state.clone(),
-            shown(table.rows, |it| it.to_string()),
-            shown(table.files, |it| it.to_string()),
-            shown(table.bytes, |it| shown_bytes(it as u64)),
+            shown(table.rows, |count| count.to_string()),
+            shown(table.files, |count| count.to_string()),
+            shown(table.bytes, |bytes| shown_bytes(bytes as u64)),
             shown(table.delay_ms(now_ms()), shown_duration),
             shown(table.commit_ms, format_time),
             table

@@ -74,10 +74,12 @@ impl Top {
             only: self.only,
             order: self.sort,
         };
+
         let mut output = Output::stdout();
         if self.count.is_none() && !self.json && io::stdout().is_terminal() {
             return self.live(meter, view).await;
         }
+
         for _ in 0..self.count.unwrap_or(1) {
             let activity = meter.next(self.interval).await?;
             if self.json {
@@ -90,13 +92,14 @@ impl Top {
         Ok(())
     }
 
-    /// Goes on through outages, with the last view and the reason why it is old.
+    /// Shows the live view. During an outage it keeps the last view, with the reason why it is old.
     async fn live(&self, mut meter: Meter, mut view: View) -> Result<(), Failure> {
         let stop = signals::asked_to_stop();
         let mut stop = std::pin::pin!(stop);
         let mut screen = Screen::open().context(|| "cannot use the terminal".to_owned())?;
         let mut activity = Activity::default();
         let mut interval = self.interval.min(FIRST_INTERVAL);
+
         loop {
             let mut next = std::pin::pin!(meter.next(interval));
             interval = self.interval;
@@ -112,6 +115,7 @@ impl Top {
                 }
                 screen.draw(|width, height| view.render(&activity, width, height))?;
             };
+
             match outcome {
                 Ok(new) => activity = new,
                 Err(failure) => {

@@ -1,4 +1,4 @@
-//! The terminal's second screen, with keys that act at once. Dropping it gives the terminal back as it was.
+//! The terminal's alternate screen, with keys that act at once. Dropping it restores the terminal.
 
 use std::io::{self, Read, Write};
 
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use crate::terminal::failure::Failure;
 
-/// The second screen, without a cursor and without wrapped lines; and back.
+/// Enters the alternate screen, hides the cursor and turns off line wrapping. `LEAVE` undoes that.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const LEAVE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
@@ -30,6 +30,7 @@ impl Screen {
             modes: tcgetattr(io::stdin()).ok(),
             keys,
         };
+
         if let Some(mut modes) = screen.modes.clone() {
             modes
                 .local_modes
@@ -37,13 +38,14 @@ impl Screen {
             modes.special_codes[SpecialCodeIndex::VMIN] = 1;
             tcsetattr(io::stdin(), OptionalActions::Now, &modes)?;
             std::thread::spawn(move || {
-                io::stdin()
-                    .lock()
-                    .bytes()
-                    .map_while(Result::ok)
-                    .try_for_each(|key| pressed.blocking_send(key))
+                for key in io::stdin().lock().bytes().map_while(Result::ok) {
+                    if pressed.blocking_send(key).is_err() {
+                        return;
+                    }
+                }
             });
         }
+
         send(ENTER)?;
         Ok(screen)
     }

@@ -47,22 +47,27 @@ impl View {
         }
     }
 
-    /// A height of `usize::MAX` is no window, and has no keys.
+    /// Renders the tables for a window. A height of `usize::MAX` means that there is no window, and
+    /// leaves out the line of keys.
     pub(super) fn render(&self, activity: &Activity, width: usize, height: usize) -> String {
         let mut lines = vec![format!("cluster {}", printable(&activity.cluster_id))];
-        lines.extend((height != usize::MAX).then(|| KEYS.to_owned()));
+        if height != usize::MAX {
+            lines.push(KEYS.to_owned());
+        }
         lines.extend(
             activity
                 .gaps
                 .iter()
                 .map(|gap| format!("not shown: {}", printable(gap))),
         );
+
         let parts = Part::value_variants()
             .iter()
             .filter(|part| self.only.is_none_or(|only| only == **part));
         let tables: Vec<_> = parts
             .map(|part| self.table(*part, activity, width).render_within(width))
             .collect();
+
         let wanted: Vec<_> = tables
             .iter()
             .map(|table| table.lines().count() + 1)
@@ -86,10 +91,17 @@ impl View {
         let rank = |bytes_in: Option<f64>, bytes_out: Option<f64>| {
             Reverse(
                 self.order
-                    .and_then(|it| if it == Order::In { bytes_in } else { bytes_out })
-                    .map(|it| it as u64),
+                    .and_then(|order| {
+                        if order == Order::In {
+                            bytes_in
+                        } else {
+                            bytes_out
+                        }
+                    })
+                    .map(|rate| rate as u64),
             )
         };
+
         match part {
             Part::Brokers => {
                 let mut table = Table::new(&[
@@ -102,16 +114,24 @@ impl View {
                     ">SIZE",
                     ">DISK",
                 ]);
-                for it in &activity.brokers {
+                for broker in &activity.brokers {
                     table.row([
-                        format!("{}{}", it.broker, if it.fenced { " down" } else { "" }),
-                        it.leaders.to_string(),
-                        format!("{}/{}", it.replicas - it.out_of_sync, it.replicas),
-                        rate(it.rates.records_in),
-                        bytes(it.rates.bytes_in),
-                        bytes(it.rates.bytes_out),
-                        known(it.size_bytes.map(shown_bytes)),
-                        known(it.disk_percent.map(|percent| format!("{percent} %"))),
+                        format!(
+                            "{}{}",
+                            broker.broker,
+                            if broker.fenced { " down" } else { "" }
+                        ),
+                        broker.leaders.to_string(),
+                        format!(
+                            "{}/{}",
+                            broker.replicas - broker.out_of_sync,
+                            broker.replicas
+                        ),
+                        rate(broker.rates.records_in),
+                        bytes(broker.rates.bytes_in),
+                        bytes(broker.rates.bytes_out),
+                        known(broker.size_bytes.map(shown_bytes)),
+                        known(broker.disk_percent.map(|percent| format!("{percent} %"))),
                     ]);
                 }
                 table
@@ -119,15 +139,15 @@ impl View {
             Part::Topics => {
                 let mut table = Table::new(&["TOPIC", ">RECORDS/S", ">IN/S", ">OUT/S", ">SIZE"]);
                 let mut topics: Vec<_> = activity.topics.iter().collect();
-                topics.sort_by_key(|it| rank(it.rates.bytes_in, it.rates.bytes_out));
-                for it in topics {
-                    let name = shortened(&it.topic, name_width);
-                    let size = known(it.size_bytes.map(shown_bytes));
+                topics.sort_by_key(|topic| rank(topic.rates.bytes_in, topic.rates.bytes_out));
+                for topic in topics {
+                    let name = shortened(&topic.topic, name_width);
+                    let size = known(topic.size_bytes.map(shown_bytes));
                     table.row([
                         name,
-                        rate(it.rates.records_in),
-                        bytes(it.rates.bytes_in),
-                        bytes(it.rates.bytes_out),
+                        rate(topic.rates.records_in),
+                        bytes(topic.rates.bytes_in),
+                        bytes(topic.rates.bytes_out),
                         size,
                     ]);
                 }
@@ -135,14 +155,15 @@ impl View {
             }
             Part::Groups => {
                 let mut table = Table::new(&["GROUP", ">LAG", ">BEHIND", ">READ/S", "STATE"]);
-                for it in &activity.groups {
-                    let behind = shown_age(it.lag_seconds.map(|seconds| (seconds * 1000.0) as i64));
+                for group in &activity.groups {
+                    let behind =
+                        shown_age(group.lag_seconds.map(|seconds| (seconds * 1000.0) as i64));
                     table.row([
-                        shortened(&it.group, name_width),
-                        known(it.lag),
+                        shortened(&group.group, name_width),
+                        known(group.lag),
                         behind,
-                        rate(it.records_read),
-                        it.state.clone(),
+                        rate(group.records_read),
+                        group.state.clone(),
                     ]);
                 }
                 table
@@ -150,16 +171,16 @@ impl View {
             Part::Clients => {
                 let mut table = Table::new(&["USER", "CLIENT", ">IN/S", ">OUT/S", ">REQUESTS/S"]);
                 let mut clients: Vec<_> = activity.clients.iter().collect();
-                clients.sort_by_key(|it| rank(Some(it.bytes_in), Some(it.bytes_out)));
-                for it in clients {
-                    let user = shortened(&it.user, name_width / 2);
-                    let client = shortened(&it.client_id, name_width);
+                clients.sort_by_key(|client| rank(Some(client.bytes_in), Some(client.bytes_out)));
+                for usage in clients {
+                    let user = shortened(&usage.user, name_width / 2);
+                    let client = shortened(&usage.client_id, name_width);
                     table.row([
                         user,
                         client,
-                        bytes(Some(it.bytes_in)),
-                        bytes(Some(it.bytes_out)),
-                        rate(Some(it.requests)),
+                        bytes(Some(usage.bytes_in)),
+                        bytes(Some(usage.bytes_out)),
+                        rate(Some(usage.requests)),
                     ]);
                 }
                 table

@@ -62,6 +62,7 @@ impl Alter {
             &self.delete_config,
         )
         .await?;
+
         for validate_only in [true, false] {
             if !validate_only {
                 self.confirm(&admin).await?;
@@ -69,6 +70,7 @@ impl Alter {
             self.alter_settings(&admin, validate_only).await?;
             self.add_partitions(&admin, validate_only).await?;
         }
+
         let mut output = Output::stdout();
         for change in self.changes() {
             output.line(format!("{}: {}", self.topic, describe_change(&change)))?;
@@ -83,6 +85,7 @@ impl Alter {
                 counted(total.unsigned_abs(), "partition")
             ))?;
         }
+
         output.flush()?;
         warn_of_no_effect(
             ResourceType::Topic,
@@ -99,6 +102,7 @@ impl Alter {
             &self.changes(),
         )
         .await?;
+
         let Some(total) = self.partitions else {
             return Ok(());
         };

@@ -87,10 +87,12 @@ impl Create {
             outcomes.retain(|(_, outcome)| !exists_already(outcome));
         }
         let (created, result) = sort_out(outcomes, |name| format!("topic {name}"));
+
         if !self.dry_run {
             let names: Vec<String> = created.iter().map(|(name, _)| name.clone()).collect();
             shown::by_every_broker(&admin, &names, &|_, partitions| !partitions.is_empty()).await;
         }
+
         let mut output = Output::stdout();
         for (name, topic) in created {
             output.line(self.report(&name, &topic))?;

@@ -44,11 +44,12 @@ impl Delete {
         let topics = topics_matching(&admin, &self.topics).await?;
         let mut output = Output::stdout();
         if self.dry_run {
-            topics
-                .iter()
-                .try_for_each(|name| output.line(format!("would delete {name}")))?;
+            for name in &topics {
+                output.line(format!("would delete {name}"))?;
+            }
             return output.flush();
         }
+
         self.consent.confirm(|| {
             format!(
                 "These topics are deleted with all their records:{}",
@@ -59,10 +60,11 @@ impl Delete {
         if self.if_exists {
             outcomes.retain(|(_, outcome)| !is_missing(outcome));
         }
+
         let (deleted, result) = sort_out(outcomes, |name| format!("topic {name}"));
-        deleted
-            .iter()
-            .try_for_each(|(name, ())| output.line(format!("deleted {name}")))?;
+        for (name, ()) in &deleted {
+            output.line(format!("deleted {name}"))?;
+        }
         output.flush()?;
         result
     }

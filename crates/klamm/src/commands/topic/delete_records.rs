@@ -62,7 +62,7 @@ pub(crate) struct DeleteRecords {
     connection: Connection,
 }
 
-/// Where the records that stay begin.
+/// The first record to keep.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Before {
     End,
@@ -88,7 +88,7 @@ impl Before {
 /// A partition's first offset and its end.
 type Range = (i64, i64);
 
-/// What is to happen to one partition.
+/// The planned deletion in one partition.
 #[derive(Clone, Debug, PartialEq)]
 struct Deletion {
     partition: TopicPartition,
@@ -106,14 +106,15 @@ impl DeleteRecords {
         };
         let ranges = ranges(&admin, wanted.keys()).await?;
         let plan = plan(&wanted, &ranges)?;
+
         if self.execute && !plan.is_empty() {
             self.consent.confirm(|| {
-                let range = |it: &Deletion| {
+                let range = |deletion: &Deletion| {
                     format!(
                         "{}: offsets {} to {}",
-                        it.partition,
-                        it.first,
-                        it.keeps_from - 1
+                        deletion.partition,
+                        deletion.first,
+                        deletion.keeps_from - 1
                     )
                 };
                 format!(
@@ -121,19 +122,22 @@ impl DeleteRecords {
                     listed(plan.iter().map(range))
                 )
             })?;
+
             let mut before = BTreeMap::new();
             before.extend(
                 plan.iter()
-                    .map(|d| (d.partition.clone(), Some(d.keeps_from))),
+                    .map(|deletion| (deletion.partition.clone(), Some(deletion.keeps_from))),
             );
-            sort_out(admin.delete_records(&before).await?, ToString::to_string).1?;
+            let (_, refused) = sort_out(admin.delete_records(&before).await?, ToString::to_string);
+            refused?;
         }
+
         let mut output = Output::stdout();
         self.print(&mut output, &plan)?;
         output.flush()
     }
 
-    /// The first offset to keep of each partition; `None` for the end.
+    /// Returns the first offset to keep of each partition; `None` for the end.
     async fn offsets(
         &self,
         admin: &Admin,
@@ -143,7 +147,7 @@ impl DeleteRecords {
             Some(Before::Offset(offset)) => Ok(partitions
                 .map(|partition| (partition, Some(offset)))
                 .collect()),
-            // Where no record is that young, all go.
+            // If no record is that young, all are deleted.
             Some(Before::Time(ms)) => list(admin, partitions, OffsetSpec::Timestamp(ms)).await,
             _ => Ok(partitions.map(|partition| (partition, None)).collect()),
         }
@@ -151,19 +155,21 @@ impl DeleteRecords {
 
     fn print(&self, output: &mut Output, plan: &[Deletion]) -> Result<(), Failure> {
         if self.json {
-            let row = |d: &Deletion| {
-                let topic = &*d.partition.topic;
-                let partition = d.partition.partition;
-                json!({ "topic": topic, "partition": partition, "first": d.first, "offset": d.keeps_from })
+            let row = |deletion: &Deletion| {
+                let topic = &*deletion.partition.topic;
+                let partition = deletion.partition.partition;
+                json!({ "topic": topic, "partition": partition, "first": deletion.first, "offset": deletion.keeps_from })
             };
             let partitions: Value = plan.iter().map(row).collect();
             return output.json(
                 &json!({ "version": 1, "executed": self.execute, "partitions": partitions }),
             );
         }
+
         if plan.is_empty() {
             return output.line("there are no such records");
         }
+
         let mut table = Table::new(&[
             "TOPIC",
             ">PARTITION",
@@ -217,6 +223,7 @@ async fn ranges(
 ) -> Result<BTreeMap<TopicPartition, Range>, Failure> {
     let first = list(admin, partitions.clone().cloned(), OffsetSpec::Earliest).await?;
     let end = list(admin, partitions.cloned(), OffsetSpec::Latest).await?;
+
     let range = |(partition, first): (TopicPartition, Option<i64>)| {
         let end = end.get(&partition).copied().flatten();
         Some((partition, (first?, end?)))
@@ -226,7 +233,8 @@ async fn ranges(
     Ok(ranges)
 }
 
-/// The partitions that lose anything. An offset behind the end is a slip, and is refused.
+/// Returns the deletions of the partitions that lose records. An offset beyond the end is a
+/// mistake, and is refused.
 fn plan(
     wanted: &BTreeMap<TopicPartition, Option<i64>>,
     ranges: &BTreeMap<TopicPartition, Range>,
@@ -259,13 +267,15 @@ fn read_plan(file: &Path) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failu
     parse_plan(&text).context(|| format!("{shown} is no plan"))
 }
 
-/// `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}]}`; an offset of −1 is the end.
+/// Parses `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}]}`. An offset of −1 is the
+/// end.
 fn parse_plan(text: &str) -> Result<BTreeMap<TopicPartition, Option<i64>>, String> {
     let plan: Value =
         serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
     let partitions = plan["partitions"]
         .as_array()
         .ok_or("it has no list \"partitions\"")?;
+
     let entry = |entry: &Value| {
         let index = i32::try_from(entry["partition"].as_i64()?).ok()?;
         let offset = entry["offset"].as_i64().filter(|offset| *offset >= -1)?;

@@ -46,7 +46,7 @@ pub(crate) struct Describe {
     connection: Connection,
 }
 
-/// A topic and the settings that somebody has given it.
+/// A topic with its own settings.
 type Described = (Arc<Topic>, Vec<ConfigEntry>);
 
 impl Describe {
@@ -56,10 +56,11 @@ impl Describe {
         let described = with_settings(&admin, topics).await?;
         let tiered: Vec<_> = described
             .iter()
-            .filter(|it| self.shows_tiers(it))
+            .filter(|topic| self.shows_tiers(topic))
             .map(|(topic, _)| &**topic)
             .collect();
         let tiers = Tiers::of(&tiered, &admin, &self.connection).await;
+
         let mut output = Output::stdout();
         if self.json {
             output.json(
@@ -69,15 +70,15 @@ impl Describe {
                     .collect(),
             )?;
         } else {
-            described
-                .iter()
-                .try_for_each(|topic| self.print(&mut output, topic, &tiers))?;
+            for topic in &described {
+                self.print(&mut output, topic, &tiers)?;
+            }
         }
         output.flush()?;
         missing
     }
 
-    /// The topics there are, and the failure about those there are not.
+    /// Returns the topics that exist, and the failure for those that do not.
     async fn topics(
         &self,
         admin: &Admin,
@@ -85,10 +86,12 @@ impl Describe {
         if self.topics.is_empty() {
             return Ok((admin.list_topics(false).await?, Ok(())));
         }
+
         let outcomes = admin
             .describe_topics(&topics_matching(admin, &self.topics).await?)
             .await?;
         let (found, missing) = sort_out(outcomes, |name| format!("topic {name}"));
+
         let missing = match (missing, self.topics.as_slice()) {
             (Err(failure), [name]) if found.is_empty() => match nearest_topic(admin, name).await? {
                 Some(nearest) => Err(Failure::new(format!(
@@ -110,7 +113,8 @@ impl Describe {
         self.under_replicated || self.unavailable
     }
 
-    /// The filters are for emergencies, when sizes would be slow to get.
+    /// Whether the sizes of a topic's tiers are shown. They are not with a filter: filters are for
+    /// emergencies, when sizes would be slow to get.
     fn shows_tiers(&self, (_, settings): &Described) -> bool {
         let setting = settings
             .iter()
@@ -141,6 +145,7 @@ impl Describe {
         if wanted.is_empty() && self.is_filtered() {
             return Ok(());
         }
+
         for partition in wanted {
             table.row([
                 partition.index.to_string(),
@@ -153,6 +158,7 @@ impl Describe {
                 ids(&partition.offline),
             ]);
         }
+
         let settings = settings
             .iter()
             .map(|entry| format!("  {}={}", entry.name, shown_value(entry)));
@@ -178,6 +184,7 @@ impl Describe {
         let settings = settings
             .iter()
             .map(|entry| (entry.name.clone(), entry.value.clone().into()));
+
         let mut json = json!({
             "name": *topic.name,
             "id": topic.id.to_string(),
@@ -206,6 +213,7 @@ async fn with_settings(admin: &Admin, topics: Vec<Arc<Topic>>) -> Result<Vec<Des
         .map(|topic| ConfigResource::topic(&*topic.name))
         .collect();
     let answers = admin.describe_configs(&resources, false).await?;
+
     let mut settings: HashMap<_, _> = answers
         .into_iter()
         .filter_map(|(resource, entries)| Some((resource.name, entries.ok()?)))
@@ -218,7 +226,7 @@ async fn with_settings(admin: &Admin, topics: Vec<Arc<Topic>>) -> Result<Vec<Des
     Ok(topics.into_iter().map(own).collect())
 }
 
-/// Ids of brokers as a list; a dash for none.
+/// Returns the ids of brokers as a list, or a dash if there are none.
 fn ids(brokers: &[i32]) -> String {
     if brokers.is_empty() {
         return "-".to_owned();

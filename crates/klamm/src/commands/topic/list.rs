@@ -35,13 +35,14 @@ impl List {
         let wanted = topics_matching(&admin, &self.topics).await?;
         let mut topics = admin.list_topics(self.internal).await?;
         topics.retain(|topic| wanted.is_empty() || wanted.iter().any(|name| *name == *topic.name));
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&topics.iter().map(|topic| as_json(topic)).collect())?;
         } else {
-            topics
-                .iter()
-                .try_for_each(|topic| output.line(&topic.name))?;
+            for topic in &topics {
+                output.line(&topic.name)?;
+            }
         }
         output.flush()
     }

@@ -12,8 +12,8 @@ pub(crate) fn is_pattern(name: &str) -> bool {
     name.starts_with('^')
 }
 
-/// The names with those in place of each pattern that match it, each once. A pattern that matches nothing is
-/// an error.
+/// Returns the names, each once, with every pattern replaced by the topics that match it. A pattern
+/// that matches nothing is an error.
 pub(crate) async fn topics_matching(
     admin: &Admin,
     names: &[String],
@@ -49,6 +49,7 @@ fn matching(pattern: &str, existing: &[&str]) -> Result<Vec<String>, Failure> {
     let regex = Pattern::new(pattern).map_err(|error| {
         Failure::usage(format!("'{pattern}' is not a regular expression: {error}"))
     })?;
+
     let mut found = Vec::new();
     for &name in existing {
         if regex
@@ -58,6 +59,7 @@ fn matching(pattern: &str, existing: &[&str]) -> Result<Vec<String>, Failure> {
             found.push(name.to_owned());
         }
     }
+
     if found.is_empty() {
         Err(Failure::new(format!(
             "no topic matches {pattern}; klamm topic list shows the topics"

@@ -1,4 +1,4 @@
-//! `klamm topic`: topics, made, shown, changed, deleted.
+//! `klamm topic`: creates, shows, changes and deletes topics.
 
 mod alter;
 mod create;

@@ -1,17 +1,18 @@
-//! The topic, or other thing that users name, that was perhaps meant by a name that does not exist.
+//! Finds the name that a user perhaps meant by one that does not exist.
 
 use klamm_client::Admin;
 use klamm_text::spelling;
 
 use crate::terminal::failure::Failure;
 
-/// The existing topic whose name is nearly this one.
+/// Returns the existing topic whose name is nearly this one.
 pub(crate) async fn nearest_topic(admin: &Admin, name: &str) -> Result<Option<String>, Failure> {
     let topics = admin.list_topics(false).await?;
     Ok(nearest_name(name, topics.iter().map(|topic| &*topic.name)).map(str::to_owned))
 }
 
-/// One that differs by a letter or two. Short names are easily alike, and `orders-1` and `orders-2` are two
+/// Returns a name that differs by a letter or two. Short names get no suggestion, because they are
+/// easily alike. Neither do names that differ only in digits: `orders-1` and `orders-2` are two
 /// topics.
 pub(crate) fn nearest_name<'t>(
     name: &str,
@@ -22,7 +23,7 @@ pub(crate) fn nearest_name<'t>(
             .filter(|c| !c.is_ascii_digit())
             .collect::<String>()
     };
-    let far = match name.chars().count() {
+    let distance_max = match name.chars().count() {
         ..4 => return None,
         4..8 => 1,
         _ => 2,
@@ -30,7 +31,7 @@ pub(crate) fn nearest_name<'t>(
     spelling::nearest(
         name,
         names.filter(|other| letters(other) != letters(name)),
-        far,
+        distance_max,
     )
 }
 

@@ -91,6 +91,7 @@ impl Offsets {
         } else {
             IsolationLevel::ReadUncommitted
         };
+
         let mut specs = BTreeMap::new();
         specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
         let (listed, refused) = sort_out(
@@ -98,6 +99,7 @@ impl Offsets {
             ToString::to_string,
         );
         refused?;
+
         let mut offsets = BTreeMap::new();
         offsets.extend(
             listed
@@ -113,13 +115,15 @@ impl Offsets {
         first: &BTreeMap<TopicPartition, Listed>,
         end: &BTreeMap<TopicPartition, Listed>,
     ) -> Result<(), Failure> {
-        let rows = first
-            .iter()
-            .filter_map(|(name, (first, _))| Some((name, (*first)?, end.get(name)?.0?)));
+        let rows = first.iter().filter_map(|(name, (first, _))| {
+            let (end, _) = end.get(name)?;
+            Some((name, (*first)?, (*end)?))
+        });
         if self.json {
             let row = |(name, first, end): (&TopicPartition, i64, i64)| json!({ "topic": *name.topic, "partition": name.partition, "first": first, "end": end });
             return output.json(&rows.map(row).collect::<Value>());
         }
+
         let mut table = Table::new(&["TOPIC", ">PARTITION", ">FIRST", ">END", ">OFFSETS"]);
         for (name, first, end) in rows {
             let numbers = [i64::from(name.partition), first, end, end - first]
@@ -130,7 +134,7 @@ impl Offsets {
         output.bytes(table.render().as_bytes())
     }
 
-    /// Partitions without such a record have none to show.
+    /// Prints the offsets at a time. A partition without such a record shows a dash, or null.
     fn print_at(
         &self,
         output: &mut Output,
@@ -140,6 +144,7 @@ impl Offsets {
             let row = |(name, (offset, time)): (&TopicPartition, &Listed)| json!({ "topic": *name.topic, "partition": name.partition, "offset": offset, "timestamp": time });
             return output.json(&found.iter().map(row).collect::<Value>());
         }
+
         let mut table = Table::new(&["TOPIC", ">PARTITION", ">OFFSET", "TIME"]);
         let dash = || "-".to_owned();
         for (name, (offset, time)) in found {

@@ -10,7 +10,8 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::Failure;
 
-/// The partitions that are meant, or those of all topics but Kafka's own where none is named.
+/// Returns the named partitions. If none is named, it returns those of all topics but the internal
+/// ones.
 pub(crate) async fn named_partitions(
     admin: &Admin,
     wanted: &[TopicPartitions],
@@ -18,6 +19,7 @@ pub(crate) async fn named_partitions(
     if !wanted.is_empty() {
         return Ok(partitions_of(admin, wanted).await?.into_keys().collect());
     }
+
     let topics = admin.list_topics(false).await?;
     let of_topic = |topic: &Arc<Topic>| {
         let names = topic
@@ -29,7 +31,8 @@ pub(crate) async fn named_partitions(
     Ok(topics.iter().flat_map(of_topic).collect())
 }
 
-/// The partitions that are meant, by name; naming one that does not exist is an error.
+/// Returns the named partitions with their descriptions. Naming one that does not exist is an
+/// error.
 pub(crate) async fn partitions_of(
     admin: &Admin,
     wanted: &[TopicPartitions],
@@ -40,6 +43,7 @@ pub(crate) async fn partitions_of(
         .await?;
     let (topics, missing) = sort_out(outcomes, |name| format!("topic {name}"));
     missing?;
+
     let mut partitions = BTreeMap::new();
     for (wanted, (_, topic)) in wanted.iter().zip(topics) {
         partitions.extend(chosen(wanted, &topic)?);
@@ -47,7 +51,7 @@ pub(crate) async fn partitions_of(
     Ok(partitions)
 }
 
-/// Patterns as the topics that match them.
+/// Replaces patterns by the topics that match them.
 async fn expanded(
     admin: &Admin,
     wanted: &[TopicPartitions],
@@ -63,7 +67,7 @@ async fn expanded(
     Ok(expanded)
 }
 
-/// The partitions of a topic that were asked for, or all.
+/// Returns the partitions of a topic that were asked for, or all.
 fn chosen(
     wanted: &TopicPartitions,
     topic: &Topic,
@@ -80,12 +84,18 @@ fn chosen(
             wanted.topic
         )));
     }
+
     let is_chosen = |index: i32| wanted.partitions.is_empty() || wanted.partitions.contains(&index);
     let chosen = topic
         .partitions
         .iter()
         .filter(|partition| is_chosen(partition.index));
     Ok(chosen
-        .map(|p| (TopicPartition::new(&wanted.topic, p.index), p.clone()))
+        .map(|partition| {
+            (
+                TopicPartition::new(&wanted.topic, partition.index),
+                partition.clone(),
+            )
+        })
         .collect())
 }

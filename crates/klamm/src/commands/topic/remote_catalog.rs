@@ -23,6 +23,7 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
     let config =
         connection.consumer_config(&options.map(|(name, value)| (name, value.to_owned())))?;
     let mut consumer = Consumer::new(config).context(what)?;
+
     let (found, missing) = sort_out(
         consumer.admin().describe_topics([METADATA_TOPIC]).await?,
         |_| what(),
@@ -33,8 +34,9 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
         found
             .iter()
             .flat_map(|(_, topic)| topic.partitions.iter())
-            .map(|it| it.index),
+            .map(|partition| partition.index),
     );
+
     let all = open.iter().map(|index| {
         (
             TopicPartition::new(METADATA_TOPIC, *index),
@@ -42,6 +44,7 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
         )
     });
     consumer.assign(all).context(what)?;
+
     let mut catalog = Catalog::default();
     while !open.is_empty() {
         let event = tokio::time::timeout(PATIENCE, consumer.next()).await;

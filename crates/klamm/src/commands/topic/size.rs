@@ -37,7 +37,7 @@ pub(crate) struct Size {
     connection: Connection,
 }
 
-/// What the replicas of one topic take.
+/// The disk space that the replicas of one topic use.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Taken {
     partitions: usize,
@@ -52,13 +52,19 @@ impl Size {
         let admin = self.connection.admin()?;
         let wanted = topics_matching(&admin, &self.topics).await?;
         if !wanted.is_empty() {
-            sort_out(admin.describe_topics(&wanted).await?, |name| {
-                format!("topic {name}")
-            })
-            .1?;
+            let described = admin.describe_topics(&wanted).await?;
+            let (_, missing) = sort_out(described, |name| format!("topic {name}"));
+            missing?;
         }
+
         let mut topics: Vec<(String, Taken)> = sizes(&admin, &wanted).await?.into_iter().collect();
-        topics.sort_by(|(a, x), (b, y)| (y.all_copies, a).cmp(&(x.all_copies, b)));
+        topics.sort_by(|(name, taken), (other_name, other)| {
+            other
+                .all_copies
+                .cmp(&taken.all_copies)
+                .then_with(|| name.cmp(other_name))
+        });
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&topics.iter().map(as_json).collect::<Value>())?
@@ -82,6 +88,7 @@ async fn sizes(admin: &Admin, wanted: &[String]) -> Result<BTreeMap<String, Take
             );
         }
     }
+
     replicas.retain(|(partition, _)| {
         wanted.is_empty() || wanted.iter().any(|topic| *topic == *partition.topic)
     });
@@ -93,13 +100,16 @@ fn by_topic(replicas: &[(TopicPartition, u64)]) -> BTreeMap<String, Taken> {
     let mut largest: BTreeMap<&TopicPartition, u64> = BTreeMap::new();
     for (partition, size) in replicas {
         let taken = topics.entry(partition.topic.to_string()).or_default();
-        (taken.replicas, taken.all_copies) = (taken.replicas + 1, taken.all_copies + size);
+        taken.replicas += 1;
+        taken.all_copies += size;
         let copy = largest.entry(partition).or_default();
         *copy = (*copy).max(*size);
     }
+
     for (partition, size) in largest {
         let taken = topics.entry(partition.topic.to_string()).or_default();
-        (taken.partitions, taken.one_copy) = (taken.partitions + 1, taken.one_copy + size);
+        taken.partitions += 1;
+        taken.one_copy += size;
     }
     topics
 }

@@ -27,13 +27,15 @@ impl Tiers {
         if topics.is_empty() {
             return tiers;
         }
+
         let mut leaders = BTreeSet::<i32>::new();
         leaders.extend(
             topics
                 .iter()
                 .flat_map(|topic| topic.partitions.iter())
-                .filter_map(|it| it.leader),
+                .filter_map(|partition| partition.leader),
         );
+
         for leader in leaders {
             let directories = admin.describe_log_dirs(leader).await;
             let directories = directories.inspect_err(
@@ -42,12 +44,16 @@ impl Tiers {
             let replicas = directories
                 .into_iter()
                 .flatten()
-                .flat_map(|it| it.replicas)
-                .filter(|it| !it.is_future);
-            tiers.local.extend(
-                replicas.map(|it| ((leader, it.partition), it.size_bytes.max(0).unsigned_abs())),
-            );
+                .flat_map(|directory| directory.replicas)
+                .filter(|replica| !replica.is_future);
+            tiers.local.extend(replicas.map(|replica| {
+                (
+                    (leader, replica.partition),
+                    replica.size_bytes.max(0).unsigned_abs(),
+                )
+            }));
         }
+
         let catalog = read_catalog(connection).await;
         tiers.catalog = catalog
             .inspect_err(
@@ -64,8 +70,8 @@ impl Tiers {
             let cells = [
                 Some(partition.index.to_string()),
                 self.local_bytes(topic, partition).map(shown_bytes),
-                remote.map(|it| shown_bytes(it.bytes)),
-                remote.map(|it| it.segments.to_string()),
+                remote.map(|backlog| shown_bytes(backlog.bytes)),
+                remote.map(|backlog| backlog.segments.to_string()),
             ];
             table.row(cells.map(|cell| cell.unwrap_or_else(|| "?".to_owned())));
         }
@@ -77,8 +83,8 @@ impl Tiers {
         for (at, partition) in topic.partitions.iter().enumerate() {
             let remote = self.remote(topic, partition);
             list[at]["local_bytes"] = self.local_bytes(topic, partition).into();
-            list[at]["remote_bytes"] = remote.map(|it| it.bytes).into();
-            list[at]["remote_segments"] = remote.map(|it| it.segments).into();
+            list[at]["remote_bytes"] = remote.map(|backlog| backlog.bytes).into();
+            list[at]["remote_segments"] = remote.map(|backlog| backlog.segments).into();
         }
     }
 

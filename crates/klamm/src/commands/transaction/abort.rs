@@ -50,6 +50,7 @@ impl Abort {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let mut output = Output::stdout();
+
         if let Some(id) = &self.transactional_id {
             self.consent.confirm(|| {
                 format!("The open transaction of {id} is aborted, and its producer is fenced.")
@@ -57,24 +58,29 @@ impl Abort {
             hanging::fence(&admin, id).await?;
             output.line(fenced(id))?;
         }
+
         if let Some((topic, index)) = self.topic.as_ref().zip(self.partition) {
             let mut open = hanging::open(&admin, TopicPartition::new(topic, index)).await?;
-            open.retain(|it| self.producer_id.is_none_or(|id| id == it.producer_id));
+            open.retain(|transaction| {
+                self.producer_id
+                    .is_none_or(|id| id == transaction.producer_id)
+            });
             if open.is_empty() {
                 return Err(Failure::new(format!(
                     "{topic}-{index} has no such transaction"
                 )));
             }
+
             self.consent.confirm(|| {
-                let producers = listed(open.iter().map(|it| it.producer_id));
+                let producers = listed(open.iter().map(|transaction| transaction.producer_id));
                 format!("The open transactions of these producers on {topic}-{index} are aborted:{producers}")
             })?;
-            for it in open {
-                output.line(match hanging::abort(&admin, &it).await? {
+            for transaction in open {
+                output.line(match hanging::abort(&admin, &transaction).await? {
                     Some(id) => fenced(&id),
                     None => format!(
                         "{topic}-{index}: aborted the hanging transaction of producer {}",
-                        it.producer_id
+                        transaction.producer_id
                     ),
                 })?;
                 output.flush()?;

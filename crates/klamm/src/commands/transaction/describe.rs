@@ -32,44 +32,49 @@ impl Describe {
         for id in &self.ids {
             described.push(admin.describe_transaction(id).await?);
         }
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&described.iter().map(as_json).collect())?;
         } else {
-            described.iter().try_for_each(|it| print(&mut output, it))?;
+            for transaction in &described {
+                print(&mut output, transaction)?;
+            }
         }
         output.flush()
     }
 }
 
-fn print(output: &mut Output, it: &TransactionDescription) -> Result<(), Failure> {
-    let age = it
+fn print(output: &mut Output, transaction: &TransactionDescription) -> Result<(), Failure> {
+    let age = transaction
         .start_ms
         .map(|start_ms| format!("  begun {} ms ago", (time::now_ms() - start_ms).max(0)));
     output.line(format!(
         "{}  {}{}  producer {} epoch {}  timeout {} ms  coordinator {}",
-        it.transactional_id,
-        it.state,
+        transaction.transactional_id,
+        transaction.state,
         age.unwrap_or_default(),
-        it.producer_id,
-        it.producer_epoch,
-        it.timeout_ms,
-        it.coordinator
+        transaction.producer_id,
+        transaction.producer_epoch,
+        transaction.timeout_ms,
+        transaction.coordinator
     ))?;
-    it.partitions
-        .iter()
-        .try_for_each(|partition| output.line(format!("  {partition}")))
+
+    for partition in &transaction.partitions {
+        output.line(format!("  {partition}"))?;
+    }
+    Ok(())
 }
 
-fn as_json(it: &TransactionDescription) -> Value {
+fn as_json(transaction: &TransactionDescription) -> Value {
     json!({
-        "transactional_id": it.transactional_id,
-        "state": it.state,
-        "producer_id": it.producer_id,
-        "producer_epoch": it.producer_epoch,
-        "timeout_ms": it.timeout_ms,
-        "start_ms": it.start_ms,
-        "coordinator": it.coordinator,
-        "partitions": it.partitions.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "transactional_id": transaction.transactional_id,
+        "state": transaction.state,
+        "producer_id": transaction.producer_id,
+        "producer_epoch": transaction.producer_epoch,
+        "timeout_ms": transaction.timeout_ms,
+        "start_ms": transaction.start_ms,
+        "coordinator": transaction.coordinator,
+        "partitions": transaction.partitions.iter().map(ToString::to_string).collect::<Vec<_>>(),
     })
 }

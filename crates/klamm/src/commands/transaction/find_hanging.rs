@@ -44,6 +44,7 @@ impl FindHanging {
         let admin = self.connection.admin()?;
         let hanging =
             hanging::find(&admin, &self.topics, self.longer_than_ms, time::now_ms()).await?;
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&hanging.iter().map(as_json).collect())?;
@@ -51,12 +52,12 @@ impl FindHanging {
             output.line("no transaction was left behind")?;
         } else {
             let mut table = Table::new(&["PARTITION", ">PRODUCER", ">EPOCH", ">COORDINATOR EPOCH"]);
-            for it in &hanging {
+            for transaction in &hanging {
                 table.row([
-                    it.partition.to_string(),
-                    it.producer_id.to_string(),
-                    it.producer_epoch.to_string(),
-                    it.coordinator_epoch.to_string(),
+                    transaction.partition.to_string(),
+                    transaction.producer_id.to_string(),
+                    transaction.producer_epoch.to_string(),
+                    transaction.coordinator_epoch.to_string(),
                 ]);
             }
             output.bytes(table.render().as_bytes())?;
@@ -65,12 +66,12 @@ impl FindHanging {
     }
 }
 
-fn as_json(it: &OpenTransaction) -> Value {
+fn as_json(transaction: &OpenTransaction) -> Value {
     json!({
-        "topic": *it.partition.topic,
-        "partition": it.partition.partition,
-        "producer_id": it.producer_id,
-        "producer_epoch": it.producer_epoch,
-        "coordinator_epoch": it.coordinator_epoch,
+        "topic": *transaction.partition.topic,
+        "partition": transaction.partition.partition,
+        "producer_id": transaction.producer_id,
+        "producer_epoch": transaction.producer_epoch,
+        "coordinator_epoch": transaction.coordinator_epoch,
     })
 }

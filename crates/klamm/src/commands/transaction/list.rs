@@ -48,17 +48,18 @@ impl List {
             pattern: self.pattern.clone(),
         };
         let listed = self.connection.admin()?.list_transactions(&filter).await?;
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&listed.iter().map(as_json).collect())?;
         } else {
             let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", ">PRODUCER", ">COORDINATOR"]);
-            for it in &listed {
-                let producer = it.producer_id.to_string();
-                let coordinator = it.coordinator.to_string();
+            for transaction in &listed {
+                let producer = transaction.producer_id.to_string();
+                let coordinator = transaction.coordinator.to_string();
                 table.row([
-                    it.transactional_id.clone(),
-                    it.state.clone(),
+                    transaction.transactional_id.clone(),
+                    transaction.state.clone(),
                     producer,
                     coordinator,
                 ]);

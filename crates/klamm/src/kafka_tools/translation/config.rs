@@ -1,6 +1,6 @@
-//! `kafka-configs`: whose settings and which change, both given by flags.
+//! Translates `kafka-configs`, which gives both the resource and the change by flags.
 
-/// The words behind `klamm config`, in klamm's form; `None` where they are not Kafka's.
+/// Returns the words after `klamm config` in Klamm's form. `None` if they are not Kafka's.
 pub(super) fn translate(words: &[&str]) -> Option<Vec<String>> {
     let action = words
         .iter()
@@ -9,6 +9,7 @@ pub(super) fn translate(words: &[&str]) -> Option<Vec<String>> {
         is_describe: words[action] == "--describe",
         ..Change::default()
     };
+
     let mut rest = words
         .iter()
         .enumerate()
@@ -30,7 +31,7 @@ pub(super) fn translate(words: &[&str]) -> Option<Vec<String>> {
     change.words()
 }
 
-/// What is asked for.
+/// The request that the flags make.
 #[derive(Default)]
 struct Change {
     is_describe: bool,
@@ -52,9 +53,11 @@ impl Change {
             (true, true, true) => ("describe", Vec::new()),
             (false, false, true) => ("set", self.set),
             (false, true, false) => ("delete", self.delete),
-            // Both at once are two commands here, and neither is none.
+            // Setting and deleting at once would be two commands here, and doing neither is no
+            // command.
             _ => return None,
         };
+
         let whose = match (self.kind.as_str(), self.name) {
             ("", _) => Vec::new(),
             ("topics", Some(name)) => vec!["--topic".to_owned(), name],
@@ -68,7 +71,8 @@ impl Change {
     }
 }
 
-/// `a=1,b=[2,3]`: commas within brackets belong to the value, and the brackets do not.
+/// Splits `a=1,b=[2,3]` into settings. Commas within brackets belong to the value, and the brackets
+/// do not.
 pub(crate) fn settings(text: &str) -> Vec<String> {
     let mut settings = vec![String::new()];
     let mut is_inside = false;

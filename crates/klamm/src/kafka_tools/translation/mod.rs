@@ -78,7 +78,7 @@ const RENAMED: [(&str, &str, &str); 16] = [
     ("", "--command-property", "--property"),
 ];
 
-/// The arguments in klamm's words; those that are in them already come back unchanged.
+/// Returns the arguments in Klamm's form. Arguments that already have it come back unchanged.
 pub(crate) fn translate(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let words: Option<Vec<&str>> = arguments.iter().map(|argument| argument.to_str()).collect();
@@ -88,7 +88,7 @@ pub(crate) fn translate(arguments: impl IntoIterator<Item = OsString>) -> Vec<Os
     })
 }
 
-/// `None` where nothing is to be changed.
+/// Translates a command line. `None` if nothing is to be changed.
 fn translate_words(words: &[&str]) -> Option<Vec<String>> {
     let (program, rest) = words.split_first()?;
     let (command, rest) = rest.split_first()?;
@@ -96,11 +96,13 @@ fn translate_words(words: &[&str]) -> Option<Vec<String>> {
         let start = [*program, *command].map(str::to_owned);
         return config::translate(rest).map(|rest| start.into_iter().chain(rest).collect());
     }
+
     let (command, rest) = match actions(command) {
         Some(actions) => action(command, actions, rest)?,
         None if matches!(*command, "produce" | "consume") => ((*command).to_owned(), split(rest)),
         None => return None,
     };
+
     let mut line = Line {
         command,
         places: Vec::new(),
@@ -117,11 +119,13 @@ fn translate_words(words: &[&str]) -> Option<Vec<String>> {
         }
         line.take(word, &mut || words.next());
     }
+
     if line.has_key {
         let separator = line.key_separator.unwrap_or_else(|| "\\t".to_owned());
         line.flags
             .splice(0..0, ["--key-separator".to_owned(), separator]);
     }
+
     let command = line.command.split(' ').map(str::to_owned);
     let all = std::iter::once((*program).to_owned())
         .chain(command)
@@ -137,7 +141,7 @@ fn actions(command: &str) -> Option<&'static [&'static str]> {
         .map(|(_, actions)| *actions)
 }
 
-/// Finds the action among words or flags; `None` where there is none that this file knows.
+/// Finds the action among the words or flags. `None` if there is none that this file knows.
 fn action(command: &str, actions: &[&str], rest: &[&str]) -> Option<(String, Vec<String>)> {
     let mut rest = split(rest);
     let is_action = |word: &String| actions.contains(&word.strip_prefix("--").unwrap_or(word));
@@ -157,7 +161,7 @@ fn action(command: &str, actions: &[&str], rest: &[&str]) -> Option<(String, Vec
     ))
 }
 
-/// `--flag=value` as two words where the flag is one of Kafka's.
+/// Splits `--flag=value` into two words if the flag is one of Kafka's.
 fn split(words: &[&str]) -> Vec<String> {
     let is_kafkas = |flag: &str| {
         BY_PLACE.iter().any(|(known, _)| *known == flag)
@@ -182,7 +186,7 @@ struct Line {
 }
 
 impl Line {
-    /// Takes a word, and its value where it has one; `next` gives that.
+    /// Takes a word. If the word has a value, it gets that from `next`.
     fn take(&mut self, word: String, next: &mut dyn FnMut() -> Option<String>) {
         let command = self.command.as_str();
         if BY_PLACE
@@ -197,6 +201,7 @@ impl Line {
             });
             return;
         }
+
         let renamed = RENAMED
             .iter()
             .find(|(of, flag, _)| *flag == word && (of.is_empty() || *of == command));
@@ -218,9 +223,9 @@ impl Line {
                 ]);
             }
             ("--isolation-level", _) if command == "consume" => {
-                let is_committed = next().is_some_and(|level| level == "read_committed");
-                self.flags
-                    .extend(is_committed.then(|| "--read-committed".to_owned()));
+                if next().is_some_and(|level| level == "read_committed") {
+                    self.flags.push("--read-committed".to_owned());
+                }
             }
             _ => self.flags.push(word),
         }

@@ -130,6 +130,7 @@ fn grouped_commands(root: &Command) -> String {
         .max()
         .unwrap_or(0);
     let literal = root.get_styles().get_literal();
+
     let mut text = String::new();
     for (title, names) in HEADINGS {
         text += &heading(root, title);

@@ -14,7 +14,7 @@ use crate::commands::start::all_problems;
 use crate::terminal::failure::{Context, Failure};
 
 const HOST: &str = "127.0.0.1";
-/// From a node's port for clients to its port for controllers.
+/// The distance from a node's port for clients to its port for controllers.
 const CONTROLLER_PORT_DISTANCE: u16 = 100;
 
 /// A development cluster's folder.
@@ -36,15 +36,17 @@ pub(super) struct Node {
 }
 
 impl Folder {
-    /// Writes what is missing.
+    /// Writes and formats what is missing, and returns the nodes.
     pub(super) fn prepare(&self) -> Result<Vec<Node>, Failure> {
         let loaded = (1..=self.nodes)
             .map(|id| self.load(id))
             .collect::<Result<Vec<_>, _>>()?;
         self.format(&loaded)?;
+
         let nodes = (1..).zip(&loaded).map(|(id, loaded)| {
             let listener = loaded.node.advertised_broker_listeners.first();
-            let address = listener.map(|l| address(l.host.as_deref().unwrap_or(HOST), l.port));
+            let address = listener
+                .map(|listener| address(listener.host.as_deref().unwrap_or(HOST), listener.port));
             Node {
                 id,
                 file: self.file(id),
@@ -69,7 +71,7 @@ impl Folder {
         .map_err(all_problems)
     }
 
-    /// Formats the nodes that are new. Where the cluster exists already they come without a vote.
+    /// Formats the nodes that are new. If the cluster exists already, they join it without a vote.
     fn format(&self, loaded: &[Loaded]) -> Result<(), Failure> {
         let known = loaded
             .iter()
@@ -86,10 +88,12 @@ impl Folder {
             features: Default::default(),
             ignore_formatted: true,
         };
-        loaded.iter().try_for_each(|loaded| {
-            let formatted = process::format(&loaded.node, &options, &[]).map(|_| ());
-            formatted.context(|| format!("cannot format node {}", loaded.node.node_id))
-        })
+
+        for loaded in loaded {
+            process::format(&loaded.node, &options, &[])
+                .context(|| format!("cannot format node {}", loaded.node.node_id))?;
+        }
+        Ok(())
     }
 
     fn initial_controllers(&self) -> Vec<InitialController> {
@@ -111,6 +115,7 @@ impl Folder {
         let controller_port = self.controller_port(id);
         let replicas = self.nodes.min(3);
         let min_isr = if self.nodes < 3 { 1 } else { 2 };
+
         Ok(format!(
             "# Node {id} of a development cluster; klamm cluster dev has written it once, and reads it since.\n\
              process.roles=broker,controller\n\
@@ -165,7 +170,7 @@ impl Folder {
     }
 }
 
-/// The id of the cluster that a directory was formatted for.
+/// Returns the id of the cluster that a directory was formatted for.
 fn cluster_id(directory: &Path) -> Option<String> {
     let bytes = fs::read(directory.join("meta.properties")).ok()?;
     let properties = properties::parse(&bytes).ok()?;

@@ -32,7 +32,8 @@ without a vote.";
 /// How long nodes may take to stop before they are killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// A second signal within this time is the same wish arriving twice, to the process and to its group.
+/// A second signal within this time is the same one arriving twice: at the process and at its
+/// group.
 const SAME_WISH: Duration = Duration::from_secs(1);
 
 /// Run a whole cluster on this machine, for trying and for tests
@@ -80,6 +81,7 @@ impl Dev {
             has_static_voters: self.static_voters,
         };
         let nodes = folder.prepare()?;
+
         let mut options: Vec<String> = self
             .set
             .iter()
@@ -87,7 +89,8 @@ impl Dev {
             .collect();
         options.extend(std::iter::repeat_n("-v".to_owned(), usize::from(verbose)));
         let mut processes = Processes::start(&nodes, &options)?;
-        let mut is_told = false;
+
+        let mut is_announced = false;
         let mut _console = None;
         while processes.running() > 0 {
             match processes.next() {
@@ -101,8 +104,9 @@ impl Dev {
                 }
                 Event::AskedToStop => return stop(&mut processes),
             }
-            if !is_told && processes.are_ready() {
-                is_told = true;
+
+            if !is_announced && processes.are_ready() {
+                is_announced = true;
                 say(&ready_line(&folder, &processes, began));
                 _console = self.start_console(&nodes);
             }
@@ -110,7 +114,8 @@ impl Dev {
         Err(Failure::new("no node is left"))
     }
 
-    /// The console runs in this process, so that it outlives any node. Nodes that set their own take its place.
+    /// Starts the console in this process, so that it outlives any node. Starts none if a node is
+    /// set to run its own.
     fn start_console(&self, nodes: &[Node]) -> Option<Running> {
         let options = |node: &Node| Options {
             file: Some(node.file.clone()),
@@ -128,6 +133,7 @@ impl Dev {
         {
             return None;
         }
+
         let console = OfNode::new(loaded.first()?, &self.console);
         console
             .inspect_err(|failure| say(&format!("klamm: {failure}")))
@@ -151,15 +157,16 @@ fn ready_line(folder: &Folder, processes: &Processes, began: Instant) -> String 
     )
 }
 
-/// Asks all to stop, and kills those that take too long, or all where it is asked for again.
+/// Asks all nodes to stop. Kills those that take too long, and all of them on a second signal.
 fn stop(processes: &mut Processes) -> Result<(), Failure> {
     let asked = Instant::now();
     let deadline = asked + STOP_TIME_MAX;
     processes.terminate();
+
     let mut unclean = Vec::new();
     while processes.running() > 0 {
         match processes.next_before(deadline) {
-            // That nodes miss each other while all of them stop is no news.
+            // Nodes report each other's end while all of them stop, which is not worth showing.
             Some(Event::Line(_, line)) if line.contains("its process has ended") => {}
             Some(Event::Line(node, line)) => say(&format!("node {node} | {line}")),
             Some(Event::Ended(_, status)) if status.success() => {}
@@ -170,6 +177,7 @@ fn stop(processes: &mut Processes) -> Result<(), Failure> {
             Some(Event::AskedToStop) | None => processes.kill(),
         }
     }
+
     if unclean.is_empty() {
         Ok(())
     } else {
@@ -177,7 +185,7 @@ fn stop(processes: &mut Processes) -> Result<(), Failure> {
     }
 }
 
-/// A closed standard error leaves nobody to tell.
+/// Prints a line to standard error. A failure is ignored, because it cannot be reported anywhere.
 fn say(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }

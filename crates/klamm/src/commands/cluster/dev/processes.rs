@@ -13,13 +13,13 @@ use super::folder::Node;
 use crate::signals;
 use crate::terminal::failure::{Context, Failure};
 
-/// What happens.
+/// An event that the cluster's main loop handles.
 pub(super) enum Event {
     /// A node has written a line.
     Line(u16, String),
     /// A node's process has ended.
     Ended(u16, ExitStatus),
-    /// Somebody wants all of it to end.
+    /// A signal asks the whole cluster to stop.
     AskedToStop,
 }
 
@@ -68,7 +68,7 @@ impl Processes {
                 .all(|process| process.is_ready || !process.is_running)
     }
 
-    /// Where clients reach the nodes that run.
+    /// Returns the addresses at which clients reach the running nodes.
     pub(super) fn bootstrap(&self) -> String {
         let running = self.processes.iter().filter(|process| process.is_running);
         running
@@ -85,7 +85,7 @@ impl Processes {
         event
     }
 
-    /// The next event; `None` when the time has come.
+    /// Waits for the next event. `None` once the deadline has passed.
     pub(super) fn next_before(&mut self, deadline: Instant) -> Option<Event> {
         let event = self
             .events
@@ -96,29 +96,26 @@ impl Processes {
     }
 
     fn note(&mut self, event: &Event) {
-        let find =
-            |processes: &mut Vec<Process>, id: u16| processes.iter().position(|p| p.id == id);
+        let (Event::Line(id, _) | Event::Ended(id, _)) = event else {
+            return;
+        };
+        let Some(process) = self.processes.iter_mut().find(|process| process.id == *id) else {
+            return;
+        };
+
         match event {
-            Event::Line(id, line) if line.contains(" is ready on ") => {
-                if let Some(at) = find(&mut self.processes, *id) {
-                    self.processes[at].is_ready = true;
-                }
-            }
-            Event::Ended(id, _) => {
-                if let Some(at) = find(&mut self.processes, *id) {
-                    self.processes[at].is_running = false;
-                }
-            }
+            Event::Line(_, line) if line.contains(" is ready on ") => process.is_ready = true,
+            Event::Ended(..) => process.is_running = false,
             Event::Line(..) | Event::AskedToStop => {}
         }
     }
 
-    /// Asks all to stop.
+    /// Asks all nodes to stop.
     pub(super) fn terminate(&self) {
         self.signal(Signal::TERM);
     }
 
-    /// Ends all at once.
+    /// Kills all nodes.
     pub(super) fn kill(&self) {
         self.signal(Signal::KILL);
     }
@@ -146,18 +143,20 @@ fn start(node: &Node, options: &[String], sender: &Sender<Event>) -> Result<Proc
         .arg("--config")
         .arg(&node.file)
         .args(options);
-    // The other end stays with the child's handle here: when this process ends, however it does, so do the
-    // nodes.
+    // This process holds the other end of the node's standard input. However it ends, that pipe
+    // closes and the node stops.
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     // Ctrl-C is for this process, which then stops the nodes.
     command.process_group(0);
+
     let mut child = command
         .spawn()
         .context(|| format!("cannot start node {}", node.id))?;
     let pid = Pid::from_child(&child);
+
     let outputs: [Option<Box<dyn Read + Send>>; 2] = [
         child.stdout.take().map(|stdout| Box::new(stdout) as _),
         child.stderr.take().map(|stderr| Box::new(stderr) as _),
@@ -167,6 +166,7 @@ fn start(node: &Node, options: &[String], sender: &Sender<Event>) -> Result<Proc
         .flatten()
         .map(|output| read_lines(node.id, output, sender.clone()));
     wait_for(node.id, child, readers.collect(), sender.clone());
+
     Ok(Process {
         id: node.id,
         pid,
@@ -190,7 +190,7 @@ fn read_lines(
     })
 }
 
-/// Tells of a process's end after its last line.
+/// Reports a process's end, after its last line.
 fn wait_for(
     id: u16,
     mut child: Child,
@@ -205,7 +205,7 @@ fn wait_for(
             let _ = reader.join();
         }
         if let Ok(status) = child.wait() {
-            // Nobody may be left who wants to know.
+            // The receiver may be gone.
             let _ = sender.send(Event::Ended(id, status));
         }
         drop(input);

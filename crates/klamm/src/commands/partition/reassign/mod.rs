@@ -97,12 +97,14 @@ impl Reassign {
     async fn reassign(&self, admin: &Admin) -> Result<(), Failure> {
         let directories = self.directories()?;
         let moves = self.moves(admin).await?;
+
         let mut output = Output::stdout();
         self.print(&mut output, &moves, &directories)?;
         output.flush()?;
         if !self.execute || (moves.is_empty() && directories.is_empty()) {
             return Ok(());
         }
+
         if self.no_wait {
             return Ok(moves::begin(admin, &moves).await?);
         }
@@ -112,18 +114,20 @@ impl Reassign {
         for (broker, places) in &directories {
             move_to(admin, *broker, places, moving::watcher()).await?;
         }
+
         if !self.json {
             output.line("moved")?;
         }
         output.flush()
     }
 
-    /// The log directories that the plan names. Replicas can go there only when they are on their brokers.
+    /// Returns the log directories that the plan names. A replica can move to one only once it is
+    /// on its broker, which `--no-wait` does not wait for.
     fn directories(&self) -> Result<Directories, Failure> {
         let Some(file) = &self.plan else {
             return Ok(Directories::new());
         };
-        let directories = read_plan(file)?.1;
+        let (_, directories) = read_plan(file)?;
         if self.no_wait && !directories.is_empty() {
             Err(Failure::usage(
                 "--no-wait does not go with a plan that names log_dirs",
@@ -148,11 +152,13 @@ impl Reassign {
             }
             return Ok(moves::between(&current, &planned));
         }
+
         if self.to.is_empty() {
             return Err(Failure::usage(
                 "where to? Name the brokers with --to, or give a --plan",
             ));
         }
+
         let current = current(admin, &self.topic).await?;
         let places = places_of(&admin.describe_cluster(true).await?, &self.to)?;
         let replicas = self.replication_factor.map(usize::from);
@@ -169,19 +175,27 @@ impl Reassign {
     ) -> Result<(), Failure> {
         if self.json {
             return output.json(&plan::as_json(
-                moves.iter().map(|(partition, m)| (partition, &m.after)),
+                moves
+                    .iter()
+                    .map(|(partition, planned)| (partition, &planned.after)),
             ));
         }
         if moves.is_empty() && directories.is_empty() {
             return output.line("every partition is where it shall be");
         }
+
         let mut table = Table::new(&["PARTITION", "BEFORE", "AFTER"]);
-        for (partition, m) in moves {
-            table.row([partition.to_string(), ids(&m.before), ids(&m.after)]);
+        for (partition, planned) in moves {
+            table.row([
+                partition.to_string(),
+                ids(&planned.before),
+                ids(&planned.after),
+            ]);
         }
         if !moves.is_empty() {
             output.bytes(table.render().as_bytes())?;
         }
+
         for (broker, places) in directories {
             for (partition, directory) in places {
                 output.line(format!(
@@ -218,15 +232,12 @@ impl Reassign {
             output.line("nothing is being moved")?;
         } else {
             let mut table = Table::new(&["PARTITION", "REPLICAS", "ADDING", "REMOVING"]);
-            for (
-                name,
-                Reassignment {
+            for (name, reassignment) in &under_way {
+                let Reassignment {
                     replicas,
                     adding,
                     removing,
-                },
-            ) in &under_way
-            {
+                } = reassignment;
                 table.row([name.to_string(), ids(replicas), ids(adding), ids(removing)]);
             }
             output.bytes(table.render().as_bytes())?;
@@ -243,17 +254,19 @@ impl Reassign {
             let chosen = current(admin, &self.topic).await?;
             under_way.retain(|partition, _| chosen.contains_key(partition));
         }
+
         let mut output = Output::stdout();
         if under_way.is_empty() {
             output.line("nothing of that is being moved")?;
             return output.flush();
         }
+
         let (done, refused) =
             sort_out(moves::cancel(admin, &under_way).await?, ToString::to_string);
         let cleared = moves::clear_throttles(admin, &under_way).await;
-        done.iter().try_for_each(|(partition, ())| {
-            output.line(format!("cancelled the move of {partition}"))
-        })?;
+        for (partition, ()) in &done {
+            output.line(format!("cancelled the move of {partition}"))?;
+        }
         output.flush()?;
         refused.and(cleared.map_err(Failure::from))
     }
@@ -265,7 +278,7 @@ fn read_plan(file: &Path) -> Result<(Assignment, Directories), Failure> {
     plan::parse(&text).context(|| format!("{shown} is no plan"))
 }
 
-/// All partitions of the topics that the plan names.
+/// Returns all partitions of the topics that the plan names.
 fn topics_of(planned: &Assignment) -> Vec<TopicPartitions> {
     let mut topics: Vec<&str> = planned.keys().map(|partition| &*partition.topic).collect();
     topics.dedup();
@@ -276,7 +289,7 @@ fn topics_of(planned: &Assignment) -> Vec<TopicPartitions> {
     topics.into_iter().map(whole).collect()
 }
 
-/// The replicas that partitions have, or will have when moves under way are done.
+/// Returns the replicas that partitions have, or will have when moves under way are done.
 async fn current(admin: &Admin, wanted: &[TopicPartitions]) -> Result<Assignment, Failure> {
     let partitions = partitions_of(admin, wanted).await?;
     let under_way = admin.list_partition_reassignments(None).await?;

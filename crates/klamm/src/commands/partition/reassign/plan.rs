@@ -10,15 +10,14 @@ use serde_json::{Value, json};
 /// Replicas that are to be in a certain log directory, by broker.
 pub(super) type Directories = BTreeMap<i32, Places>;
 
-/// What a plan's text says; the error says what is wrong with it.
+/// Parses a plan's text. The error says what is wrong with it.
 pub(super) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
     let plan: Value =
         serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
-    match plan.get("version") {
-        Some(version) if *version != json!(1) => {
-            return Err(format!("version {version} is not known"));
-        }
-        _ => {}
+    if let Some(version) = plan.get("version")
+        && *version != json!(1)
+    {
+        return Err(format!("version {version} is not known"));
     }
     let partitions = plan["partitions"]
         .as_array()
@@ -26,6 +25,7 @@ pub(super) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
     if partitions.is_empty() {
         return Err("its list \"partitions\" is empty".to_owned());
     }
+
     let mut assignment = Assignment::new();
     let mut directories = Directories::new();
     for (at, partition) in partitions.iter().enumerate() {
@@ -52,6 +52,7 @@ fn entry(partition: &Value) -> Result<(TopicPartition, Vec<i32>), String> {
         .ok_or("no list \"replicas\"")?;
     let replicas: Option<Vec<i32>> = replicas.iter().map(id).collect();
     let replicas = replicas.ok_or("\"replicas\" are ids of brokers")?;
+
     let mut distinct = replicas.clone();
     distinct.sort_unstable();
     distinct.dedup();
@@ -61,7 +62,8 @@ fn entry(partition: &Value) -> Result<(TopicPartition, Vec<i32>), String> {
     Ok((TopicPartition::new(topic, index), replicas))
 }
 
-/// The log directories of the replicas, as far as the plan names any: `any` leaves it to the broker.
+/// Returns the log directories of the replicas, as far as the plan names any: `any` leaves it to
+/// the broker.
 fn log_dirs(partition: &Value, replicas: &[i32]) -> Result<Vec<(i32, String)>, String> {
     let Some(log_dirs) = partition.get("log_dirs") else {
         return Ok(Vec::new());
@@ -72,6 +74,7 @@ fn log_dirs(partition: &Value, replicas: &[i32]) -> Result<Vec<(i32, String)>, S
     let texts = texts.filter(|texts| texts.len() == replicas.len());
     let texts =
         texts.ok_or("\"log_dirs\" has a directory, or \"any\", for each of \"replicas\"")?;
+
     let named = replicas
         .iter()
         .zip(texts)
@@ -88,7 +91,7 @@ fn id(value: &Value) -> Option<i32> {
         .filter(|id| *id >= 0)
 }
 
-/// The plan that has these replicas as its outcome.
+/// Returns the plan that has these replicas as its outcome.
 pub(super) fn as_json<'a>(
     replicas: impl IntoIterator<Item = (&'a TopicPartition, &'a Vec<i32>)>,
 ) -> Value {
