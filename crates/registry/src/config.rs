@@ -46,13 +46,13 @@ pub struct Config {
     pub(crate) is_mode_mutable: bool,
     pub(crate) validates_fields: bool,
     pub(crate) validates_new_schemas: bool,
-    /// Settings of the Kafka clients; the last of a name counts.
+    /// Settings of the Kafka clients; the last of a name wins.
     client: Vec<(String, String)>,
     /// Whether callers log in to the cluster, whose ACLs give them their rights.
     pub(crate) checks_rights: bool,
     /// The claim of a token that names its user in the audit log.
     pub(crate) name_claim: String,
-    /// Settings of the callers' clients, over those of the registry's own.
+    /// Settings of the callers' clients, which override those of the registry's own.
     callers: Vec<(String, String)>,
 }
 
@@ -118,6 +118,7 @@ impl Config {
         };
         let value = value.trim();
         let flag = || parsed(&value.to_lowercase(), "true or false").map_err(invalid);
+
         match name {
             "listeners" => self.listeners = listeners(value).map_err(invalid)?,
             "host.name" => self.host_name = Some(value.to_owned()),
@@ -168,7 +169,7 @@ impl Config {
             "klamm.callers.name.claim" => self.name_claim = value.to_owned(),
             _ if let Some(name) = name
                 .strip_prefix("klamm.callers.")
-                .filter(|it| AdminConfig::names().contains(it)) =>
+                .filter(|name| AdminConfig::names().contains(name)) =>
             {
                 self.callers.push((name.to_owned(), value.to_owned()));
             }

@@ -11,5 +11,5 @@ pub(crate) const REPLAYED_BATCH_BYTES_MAX: usize = 16 << 20;
 pub(crate) const QUOTED_CHARS_MAX: usize = 10 * 1024;
 /// Requests that are evaluated at the same time.
 pub(crate) const EVALUATIONS_MAX: usize = 8;
-/// Times that a request is decided anew because it needs more rights.
+/// Times that a request is decided again because it needs more rights.
 pub(crate) const RIGHTS_ROUNDS_MAX: usize = 16;

@@ -21,9 +21,11 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
         resource[name] = required(&body, name)?.into();
     }
     resource["resourceType"] = one_of(&body, "resourceType", &["topic"], "topic")?.into();
+
     // The serializers of that topic would use the subject.
     call.rights
         .require_on_topic(AclOperation::Write, text(&resource, "resourceName"))?;
+
     let wanted: Vec<Value> = member(&body, "associations")?.unwrap_or_default();
     let links = wanted
         .iter()
@@ -35,6 +37,7 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
         [one, other] if one["associationType"] != other["associationType"] => {}
         _ => return Err(invalid("associationType", "may only appear once")),
     }
+
     for link in &links {
         let association = joined(resource.clone(), link.clone());
         let guid = match existing(call, &association)? {
@@ -43,7 +46,9 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
             None => Guid(Md5::digest(association.to_string()).into()).to_string(),
         };
         let stored = joined(json!({"guid": guid, "tenant": "default"}), association);
-        records.extend((!call.flag("dryRun")).then(|| Record::association(&stored, true)));
+        if !call.flag("dryRun") {
+            records.push(Record::association(&stored, true));
+        }
     }
     Ok(joined(resource, json!({"associations": links})))
 }
@@ -56,9 +61,11 @@ fn link(call: &Call<'_>, wanted: &Value) -> Result<Value> {
             "must be registered first, and cannot be frozen",
         ));
     }
+
     let subject = call.qualified(&required(wanted, "subject")?);
     let part = one_of(wanted, "associationType", &["key", "value"], "value")?;
     let lifecycle = one_of(wanted, "lifecycle", &["STRONG", "WEAK"], "WEAK")?;
+
     call.rights.require(AclOperation::Write, &subject)?;
     call.check_writable(&subject)?;
     if !call.store.has_subject(&subject, false) {
@@ -121,13 +128,16 @@ pub(super) fn of_resource_name(call: &Call<'_>) -> Result<Value> {
     }
 }
 
-/// With `cascadeLifecycle` the subjects of strong associations go too, for good.
+/// With `cascadeLifecycle` the subjects of strong associations are deleted too, permanently.
 pub(super) fn delete(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let associations = matching(call, &[("resourceId", &call.path.parameters[0])]);
     call.rights.require_on_all(
         AclOperation::Write,
-        associations.iter().map(|it| text(it, "subject")),
+        associations
+            .iter()
+            .map(|association| text(association, "subject")),
     )?;
+
     for association in associations {
         let subject = text(association, "subject");
         call.rights
@@ -137,14 +147,13 @@ pub(super) fn delete(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value
         if call.flag("cascadeLifecycle") && association["lifecycle"] == "STRONG" {
             call.rights.require(AclOperation::Delete, subject)?;
             check_unreferenced(call, subject, true)?;
-            records.extend(
-                call.store
-                    .version(subject, LATEST, false)
-                    .map(|it| Record::delete_subject(subject, it.number)),
-            );
+            if let Some(latest) = call.store.version(subject, LATEST, false) {
+                records.push(Record::delete_subject(subject, latest.number));
+            }
             erase(call, subject, records);
         }
     }
+
     if call.flag("dryRun") {
         records.clear();
     }
@@ -154,22 +163,23 @@ pub(super) fn delete(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value
 fn list(call: &Call<'_>, wanted: &[(&str, &str)]) -> Result<Value> {
     let seen = matching(call, wanted)
         .into_iter()
-        .filter(|it| call.rights.sees(text(it, "subject")));
+        .filter(|association| call.rights.sees(text(association, "subject")));
     call.page(&mut seen.map(|association| without(association.clone(), &["tenant"])))
 }
 
 fn matching<'a>(call: &Call<'a>, wanted: &[(&str, &str)]) -> Vec<&'a Value> {
     let filters =
         ["resourceType", "associationType", "lifecycle"].map(|name| (name, call.all(name)));
-    let named = call
-        .store
-        .associations()
-        .filter(|it| wanted.iter().all(|(name, value)| it[name] == *value));
+    let named = call.store.associations().filter(|association| {
+        wanted
+            .iter()
+            .all(|(name, value)| association[name] == *value)
+    });
     named
-        .filter(|it| {
-            filters
-                .iter()
-                .all(|(name, values)| values.is_empty() || values.contains(&text(it, name)))
+        .filter(|association| {
+            filters.iter().all(|(name, values)| {
+                values.is_empty() || values.contains(&text(association, name))
+            })
         })
         .collect()
 }

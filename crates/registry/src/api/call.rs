@@ -12,6 +12,8 @@ use crate::limits::PARSED_BYTES_MAX;
 use crate::store::subject::{self, GLOBAL};
 use crate::store::{LATEST, Store};
 
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
 pub(super) struct Call<'a> {
     pub(super) registry: &'a Registry,
     pub(super) store: &'a Store,
@@ -28,7 +30,7 @@ impl<'a> Call<'a> {
         rights: &'a Rights,
         path: Path,
     ) -> Self {
-        let query = request.target.split_once('?').unwrap_or_default().1;
+        let (_, query) = request.target.split_once('?').unwrap_or_default();
         let query = url::form_urlencoded::parse(query.as_bytes())
             .into_owned()
             .collect();
@@ -61,8 +63,10 @@ impl<'a> Call<'a> {
     /// Returns the subjects that a read tries, and that the caller may see.
     pub(super) fn namesakes(&self, name: &str) -> Vec<String> {
         let all = self.store.namesakes(name).into_iter();
-        all.filter(|it| it == name || (self.store.has_subject(it, true) && self.rights.sees(it)))
-            .collect()
+        all.filter(|subject| {
+            subject == name || (self.store.has_subject(subject, true) && self.rights.sees(subject))
+        })
+        .collect()
     }
 
     pub(super) fn version_number(&self) -> Result<i32> {
@@ -116,10 +120,11 @@ impl<'a> Call<'a> {
         if !media::is_readable(self.request.content_type.as_deref()) {
             return Err(Refusal::http(StatusCode::UNSUPPORTED_MEDIA_TYPE));
         }
+
         let body = self
             .request
             .body
-            .strip_prefix(b"\xef\xbb\xbf")
+            .strip_prefix(BYTE_ORDER_MARK)
             .unwrap_or(&self.request.body);
         if matches!(body.trim_ascii(), b"" | b"null") {
             return Err(Refusal::new(
@@ -127,6 +132,7 @@ impl<'a> Call<'a> {
                 format!("{operation}.request must not be null (was null)"),
             ));
         }
+
         check_json(body, PARSED_BYTES_MAX)
             .map_err(|why| Refusal::new(413, format!("The body is refused; {why}")))?;
         let object = serde_json::from_slice::<Map<_, _>>(body).map(Value::from);

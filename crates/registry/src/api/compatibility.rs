@@ -20,7 +20,13 @@ pub(super) fn test(call: &Call<'_>) -> Result<Value> {
     } else {
         "testCompatibilityForSubject"
     })?;
-    let earlier = match names_version.then(|| call.version_number()).transpose()? {
+
+    let number = if names_version {
+        Some(call.version_number()?)
+    } else {
+        None
+    };
+    let earlier = match number {
         None => call.store.versions(&subject, false).collect(),
         Some(LATEST) => Vec::from_iter(call.store.version(&subject, LATEST, false)),
         Some(number) => vec![
@@ -29,6 +35,7 @@ pub(super) fn test(call: &Call<'_>) -> Result<Value> {
                 .ok_or(Refusal::no_version(number))?,
         ],
     };
+
     let new = schema_in(&body).and_then(|schema| call.canonical(&subject, &schema, true));
     let messages = match new.and_then(|new| call.incompatibilities(&subject, &new, &earlier)) {
         Err(Refusal {
@@ -37,6 +44,7 @@ pub(super) fn test(call: &Call<'_>) -> Result<Value> {
         }) if call.flag("verbose") => vec![message],
         result => result?,
     };
+
     let mut answer = json!({"is_compatible": messages.is_empty()});
     if call.flag("verbose") {
         answer["messages"] = messages.into();
@@ -62,7 +70,7 @@ impl Call<'_> {
         ))
     }
 
-    /// Goes from the newest version back, and reports the first that fails.
+    /// Compares from the newest version back, and reports the first that fails.
     fn incompatibilities(
         &self,
         subject: &str,
@@ -77,13 +85,17 @@ impl Call<'_> {
         } else {
             Vec::new()
         };
+
         let group = config["compatibilityGroup"].as_str();
         let in_group = earlier.iter().rev().filter(|old| {
             group.is_none_or(|name| old.schema.property(name) == new.schema.property(name))
         });
-        let (direction, count) = level
-            .split_once('_')
-            .map_or((level, 1), |(direction, _)| (direction, usize::MAX));
+        // A level such as `FULL_TRANSITIVE` is checked against all versions, any other against the
+        // latest.
+        let (direction, count) = match level.split_once('_') {
+            Some((direction, _)) => (direction, usize::MAX),
+            None => (level, 1),
+        };
         for old in in_group.take(count).filter(|_| direction != "NONE") {
             let faults = self.compare(
                 new,
@@ -96,6 +108,7 @@ impl Call<'_> {
                 break;
             }
         }
+
         if !messages.is_empty() {
             messages.push(format!(
                 "{{validateFields: '{validates_fields}', compatibility: '{level}'}}"
@@ -114,6 +127,7 @@ impl Call<'_> {
         if new.schema.schema_type != version.schema.schema_type {
             return Ok(vec![OTHER_TYPE.to_owned()]);
         }
+
         let old = self.parsed(&version.subject, &version.schema)?;
         let forward = || {
             old.faults_reading(
@@ -135,6 +149,7 @@ impl Call<'_> {
                 },
             )
         };
+
         // Under FULL only the backward faults are followed by the old schema.
         let (first, mut last) = match direction {
             "BACKWARD" => (Vec::new(), backward()),
@@ -159,6 +174,7 @@ fn reserved_field_faults(new: &Canonical, latest: Option<&Version>) -> Vec<Strin
     let before = latest
         .map(|latest| reserved(&latest.schema))
         .unwrap_or_default();
+
     let removed = before.difference(&now).map(|name| {
         format!(
             "The new schema has reserved field {name} removed from its metadata \

@@ -21,12 +21,14 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
     let version =
         version.ok_or_else(|| call.missing(subject, true, Refusal::no_version(number)))?;
     let number = version.number;
+
     if version.is_deleted && !is_permanent {
         return Err(Refusal::new(
             40406,
             format!("Subject '{subject}' Version {number} {ALREADY_DELETED}"),
         ));
     }
+
     call.check_writable(subject)?;
     let is_last = call.store.versions(subject, is_permanent).count() == 1;
     match (is_associated(call, subject), is_permanent) {
@@ -69,11 +71,13 @@ pub(super) fn subject(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
             Refusal::new(40404, format!("Subject '{subject}' {ALREADY_DELETED}")),
         ));
     };
+
     call.check_writable(subject)?;
     if is_associated(call, subject) {
         return Err(Refusal::associated(subject));
     }
     check_unreferenced(call, subject, is_permanent)?;
+
     match (is_permanent, call.store.has_subject(subject, false)) {
         (false, _) => records.push(Record::delete_subject(subject, last)),
         (true, false) => erase(call, subject, records),
@@ -100,6 +104,7 @@ pub(super) fn context(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
             format!("The specified context '{scope}' is not empty."),
         ));
     }
+
     records.push(Record::context(subject::context(&scope), false));
     Ok(Value::Null)
 }
@@ -118,20 +123,18 @@ pub(super) fn check_unreferenced(call: &Call<'_>, subject: &str, with_deleted: b
     Ok(())
 }
 
-/// Removes all versions of a subject for good, with its mode and config.
+/// Removes all versions of a subject permanently, with its mode and config.
 pub(super) fn erase(call: &Call<'_>, subject: &str, records: &mut Vec<Record>) {
     records.extend(
         call.store
             .versions(subject, true)
             .rev()
-            .map(|it| Record::no_version(subject, it.number)),
+            .map(|version| Record::no_version(subject, version.number)),
     );
     for setting in [Setting::Mode, Setting::Config] {
-        records.extend(
-            call.store
-                .setting(setting, subject)
-                .map(|_| Record::setting(setting, subject, None)),
-        );
+        if call.store.setting(setting, subject).is_some() {
+            records.push(Record::setting(setting, subject, None));
+        }
     }
 }
 

@@ -38,6 +38,7 @@ fn look_in(call: &Call<'_>, subject: &str, schema: &Schema) -> Result<Option<Val
         call.inherit(subject, &mut wanted.schema, Some(latest))?;
         found = call.find_among(&versions, &wanted)?;
     }
+
     let Some(found) = found else { return Ok(None) };
     let left_out: &[&str] = if found.schema == wanted.schema {
         &["ts", "deleted"]
@@ -76,6 +77,7 @@ impl Call<'_> {
         {
             return Ok(Some(same));
         }
+
         for version in versions
             .iter()
             .rev()

@@ -24,6 +24,7 @@ pub(super) fn subjects(call: &Call<'_>) -> Result<Value> {
     {
         *are_deleted.entry(version.subject.as_str()).or_insert(true) &= version.is_deleted;
     }
+
     call.page(
         &mut are_deleted
             .into_iter()
@@ -38,15 +39,16 @@ pub(super) fn versions(call: &Call<'_>) -> Result<Value> {
     if !call.store.has_subject(&subject, call.lists(true)) {
         return Err(Refusal::no_subject(&subject));
     }
+
     let listed = call
         .store
         .versions(&subject, true)
         .filter(|version| negates || call.lists(version.is_deleted));
-    call.page(&mut listed.map(|it| {
-        if negates && it.is_deleted {
-            -it.number
+    call.page(&mut listed.map(|version| {
+        if negates && version.is_deleted {
+            -version.number
         } else {
-            it.number
+            version.number
         }
         .into()
     }))
@@ -85,12 +87,15 @@ pub(super) fn schemas(call: &Call<'_>) -> Result<Value> {
             aliases.entry(subject).or_default().push(name);
         }
     }
+
     let visible = call
         .store
         .find(Index::Subject)
         .filter(|version| version.is_visible(call.flag("deleted")));
     let mut listed: Vec<_> = visible
-        .filter(|it| has_prefix(&it.subject, &prefix) || aliases.contains_key(&it.subject))
+        .filter(|version| {
+            has_prefix(&version.subject, &prefix) || aliases.contains_key(&version.subject)
+        })
         .collect();
     listed.retain(|version| call.rights.sees(&version.subject));
     if call.flag("latestOnly") {
@@ -99,6 +104,7 @@ pub(super) fn schemas(call: &Call<'_>) -> Result<Value> {
             .filter_map(|all| all.last().copied())
             .collect();
     }
+
     call.page(
         &mut listed
             .into_iter()
@@ -152,11 +158,12 @@ fn version_with_id<'a>(call: &Call<'a>) -> Result<Option<&'a Version>> {
     let named = call.qualified(call.text("subject").unwrap_or_default());
     let hint = call.store.aliased(&named).unwrap_or(named);
     let uses = |subject: &str| call.uses_of(context(subject), id).into_iter();
+
     let own = call
         .store
         .namesakes(&hint)
         .iter()
-        .find_map(|name| uses(name).find(|it| it.subject == *name));
+        .find_map(|name| uses(name).find(|version| version.subject == *name));
     let takes_any = matches!(subject::split(&hint), (DEFAULT_CONTEXT, _) | (_, ""));
     Ok(own.or_else(|| uses(&hint).next().filter(|_| takes_any)))
 }
@@ -170,7 +177,7 @@ pub(super) fn by_guid(call: &Call<'_>) -> Result<Value> {
 
 pub(super) fn ids_of_guid(call: &Call<'_>) -> Result<Value> {
     Ok(versions_with_guid(call)
-        .map(|it| json!({"context": context(&it.subject), "id": it.id}))
+        .map(|version| json!({"context": context(&version.subject), "id": version.id}))
         .collect())
 }
 
@@ -202,6 +209,7 @@ pub(super) fn contexts(call: &Call<'_>) -> Result<Value> {
         .map(|version| context(&version.subject))
         .chain([DEFAULT_CONTEXT])
         .collect();
+
     let is_listed = |name: &&str| {
         name.starts_with(prefix)
             && (seen.contains(name) || call.rights.sees(&subject::join(name, "")))
@@ -232,6 +240,7 @@ impl<'a> Call<'a> {
         let Version {
             subject, schema, ..
         } = version;
+
         if let Some(format) = self.text("format").filter(|format| !format.is_empty()) {
             json["schema"] = self
                 .parsed(subject, schema)?
@@ -245,6 +254,7 @@ impl<'a> Call<'a> {
                     subject::beside(subject, &reference.subject).into();
             }
         }
+
         let tagged = tags::find(self, version, &self.all("findTags"))?;
         if !tagged.is_empty() {
             json["schemaTags"] = json!(tagged);
@@ -257,10 +267,11 @@ impl<'a> Call<'a> {
         self.store
             .uses_of(context, id)
             .into_iter()
-            .filter(|it| self.rights.sees(&it.subject))
+            .filter(|version| self.rights.sees(&version.subject))
             .collect()
     }
 
+    /// Whether a list has an entry in this state, by the parameters `deleted` and `deletedOnly`.
     fn lists(&self, is_deleted: bool) -> bool {
         if self.flag("deletedOnly") {
             is_deleted

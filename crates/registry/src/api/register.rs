@@ -30,11 +30,13 @@ pub(super) fn register(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Val
     let subject = call.subject();
     let body = call.body("register")?;
     check_name(&subject, true)?;
+
     let id = member::<i32>(&body, "id")?.filter(|id| *id >= 0);
     if id.is_some() {
         // A chosen id could take the place of another subject's, or use up the context's.
         call.rights.require(AclOperation::Write, &scope(&subject))?;
     }
+
     let number = member::<i32>(&body, "version")?.filter(|number| *number != 0);
     let mut registration = Registration {
         subject,
@@ -72,6 +74,7 @@ impl Registration {
         {
             return Ok(None);
         }
+
         let live: Vec<_> = call.store.versions(&self.subject, false).collect();
         let wanted = call.canonical(&self.subject, &self.schema, false)?;
         Ok(self.known(call, &live, &wanted)?.map(|known| {
@@ -80,6 +83,7 @@ impl Registration {
         }))
     }
 
+    /// Checks the schema, chooses its version and its id, and adds the records that store it.
     fn decide(mut self, call: &Call<'_>, records: &mut Vec<Record>) -> Result<Version> {
         let live: Vec<_> = call.store.versions(&self.subject, false).collect();
         self.check_mode(call)?;
@@ -89,6 +93,7 @@ impl Registration {
                 .next_back()
                 .map_or(0, |last| last.number),
         )?;
+
         let is_import = self.id.is_some();
         if !is_import {
             self.complete(call, live.last().copied(), next)?;
@@ -97,6 +102,7 @@ impl Registration {
         if let Some(known) = self.known(call, &live, &new)? {
             return Ok(known);
         }
+
         let number = self.number.filter(|number| *number > 0).unwrap_or(next);
         if !is_import {
             call.check_compatible(&self.subject, &new, &live)?;
@@ -106,6 +112,7 @@ impl Registration {
                 ));
             }
         }
+
         let id = self.id_for(call, &new.schema)?;
         let guid = new.schema.guid();
         let version = Version {
@@ -158,6 +165,7 @@ impl Registration {
             };
         }
         call.inherit(&self.subject, &mut self.schema, latest)?;
+
         if self.number.is_some() || self.schema.property(VERSION_PROPERTY).is_some() {
             let metadata = self.schema.metadata.get_or_insert_default();
             metadata
@@ -177,6 +185,7 @@ impl Registration {
         let Some(id) = self.id.or(same.map(|version| version.id)) else {
             return successor(call.store.id_max(context));
         };
+
         if call
             .store
             .uses_of(context, id)
@@ -200,6 +209,7 @@ fn write(call: &Call<'_>, new: &Version, records: &mut Vec<Record>) {
     {
         records.push(Record::context(context(&new.subject), true));
     }
+
     // A soft-deleted version of the same schema is replaced, unless something refers to it.
     for old in call.store.versions(&new.subject, true).rev() {
         if old.is_deleted

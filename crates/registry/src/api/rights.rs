@@ -54,19 +54,23 @@ impl Rights {
         self.require_on_topic(operation, &resource(subject))
     }
 
-    /// For a subject whose name the caller has not given, and must not learn from the refusal.
+    /// Requires a right on subjects whose names the caller has not given, and must not learn from
+    /// the refusal.
     pub(super) fn require_on_all<'s>(
         &self,
         operation: AclOperation,
         subjects: impl Iterator<Item = &'s str>,
     ) -> Result<()> {
-        match subjects
-            .filter(|subject| self.require(operation, subject).is_err())
-            .count()
-        {
-            0 => Ok(()),
-            _ => Err(denied(operation, "every subject that the request concerns")),
+        // Every subject is checked, so that one round notes all the rights that are missing.
+        let mut is_denied = false;
+        for subject in subjects {
+            is_denied |= self.require(operation, subject).is_err();
         }
+
+        if is_denied {
+            return Err(denied(operation, "every subject that the request concerns"));
+        }
+        Ok(())
     }
 
     pub(super) fn require_on_topic(&self, operation: AclOperation, name: &str) -> Result<()> {

@@ -26,11 +26,12 @@ enum Handler {
 /// The right that a route needs.
 #[derive(Clone, Copy)]
 enum Need {
-    /// The answer tells nothing of any subject.
+    /// The answer reveals nothing about any subject.
     Nothing,
-    /// This one on the subject in the path, and on the one that it is an alias of.
+    /// This operation on the subject in the path, and on the subject that it is an alias of.
     Subject(AclOperation),
-    /// This one on the subject or context in the path. Everybody may read the defaults, which apply to them.
+    /// This operation on the subject or context in the path. Every caller may read the defaults,
+    /// since they apply to it.
     Settings(AclOperation),
     /// The handler finds the subjects: a read leaves out those that the caller may not see, and a change fails.
     ByHandler,
@@ -268,12 +269,14 @@ pub(super) fn dispatch(registry: &Registry, request: &Request, rights: &Rights) 
         Ok(found) => found,
         Err(status) => return unrouted(status),
     };
+
     let call = Call::new(registry, request, rights, path);
     let mut records = Vec::new();
     let result = check(&call, need).and_then(|()| match handler {
         Read(handler) => handler(&call),
         Change(handler) => handler(&call, &mut records),
     });
+
     match result {
         Ok(Value::Null) => Response {
             status: 204,
@@ -324,6 +327,7 @@ fn route(request: &Request) -> std::result::Result<(Need, Handler, Path), Status
     } else {
         &request.method
     };
+
     let mut status = StatusCode::NOT_FOUND;
     for (method, pattern, need, handler) in ROUTES {
         let pairs = || pattern.split('/').zip(segments);

@@ -67,6 +67,7 @@ pub(super) fn set_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<V
     } else {
         "updateSubjectLevelConfig"
     })?;
+
     let mut config = call
         .store
         .setting(Setting::Config, &subject)
@@ -86,6 +87,7 @@ pub(super) fn set_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<V
             answer[name] = config[field].clone();
         }
     }
+
     check_name(&subject, false)?;
     call.check_writable(&subject)?;
     records.push(Record::setting(
@@ -144,12 +146,14 @@ pub(super) fn set_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Val
             "Invalid mode. Valid values are READWRITE, READONLY, IMPORT and FORWARD.",
         ));
     }
+
     if mode.as_deref() == Some("FORWARD") && subject != GLOBAL {
         return Err(Refusal::new(
             42204,
             "Forward mode only supported on global level",
         ));
     }
+
     check_mutable(call)?;
     if mode.as_deref() == Some("IMPORT")
         && call.mode_of(&subject) != "IMPORT"
@@ -165,18 +169,20 @@ pub(super) fn set_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Val
     Ok(json!({"mode": body["mode"]}))
 }
 
-/// An import begins empty, so that its ids meet no others. Soft-deleted versions go for good.
+/// An import begins empty, so that its ids collide with no others. Soft-deleted versions are
+/// removed permanently.
 fn clear_for_import(call: &Call<'_>, scope: &str, records: &mut Vec<Record>) -> Result<()> {
     let versions = || {
         call.store
             .find(Index::Subject)
-            .filter(|it| subject::is_within(&it.subject, scope))
+            .filter(|version| subject::is_within(&version.subject, scope))
     };
     if versions().any(|version| !version.is_deleted) {
         return Err(Refusal::not_permitted(
             "Cannot import since found existing subjects",
         ));
     }
+
     call.rights.require_on_all(
         AclOperation::Delete,
         versions().map(|version| version.subject.as_str()),
@@ -186,6 +192,7 @@ fn clear_for_import(call: &Call<'_>, scope: &str, records: &mut Vec<Record>) -> 
     {
         return Err(Refusal::referenced(version));
     }
+
     records.extend(versions().map(|version| Record::no_version(&version.subject, version.number)));
     records.push(Record::clear_subject(scope));
     Ok(())
@@ -199,12 +206,14 @@ pub(super) fn delete_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<
         .or(is_recursive.then(|| json!({})));
     let deleted = deleted.ok_or(Refusal::no_subject(&scope))?;
     check_mutable(call)?;
+
     let all = call.store.settings(Setting::Mode).map(|(name, _)| name);
     let below: Vec<_> = all
         .filter(|name| is_recursive && *name != scope && subject::scope(name) == scope)
         .collect();
     call.rights
         .require_on_all(AclOperation::AlterConfigs, below.iter().copied())?;
+
     records.extend(
         [scope.as_str()]
             .into_iter()
@@ -215,11 +224,10 @@ pub(super) fn delete_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<
 }
 
 fn check_mutable(call: &Call<'_>) -> Result<()> {
-    call.registry
-        .config
-        .is_mode_mutable
-        .then_some(())
-        .ok_or(Refusal::not_permitted("Mode changes are not allowed"))
+    if !call.registry.config.is_mode_mutable {
+        return Err(Refusal::not_permitted("Mode changes are not allowed"));
+    }
+    Ok(())
 }
 
 impl Call<'_> {
@@ -253,7 +261,7 @@ impl Call<'_> {
     fn effective(&self, setting: Setting, subject: &str) -> Value {
         let stored = [subject, &subject::scope(subject), GLOBAL]
             .iter()
-            .find_map(|it| self.store.setting(setting, it));
+            .find_map(|name| self.store.setting(setting, name));
         self.with_defaults(setting, stored)
     }
 

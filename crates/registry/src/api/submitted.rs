@@ -1,5 +1,5 @@
-//! From the schema in a request to the one that the registry keeps: references are resolved, and the text is
-//! printed anew.
+//! From the schema in a request to the one that the registry keeps: references are resolved, and
+//! the text is printed again.
 
 use std::collections::HashSet;
 
@@ -71,12 +71,14 @@ impl Call<'_> {
             && config["validateNewSchemas"]
                 .as_bool()
                 .unwrap_or(self.registry.config.validates_new_schemas);
+
         let resolver = Resolver::new(self, !is_strict);
         for reference in &mut schema.references {
             reference.version = resolver.target(subject, reference)?.number;
         }
         let imports = resolver.imports(subject, &schema.references)?;
         let parsed = Parsed::new(&schema, &imports)?;
+
         let is_validated = if schema.schema_type == SchemaType::Avro {
             is_strict
         } else {
@@ -93,6 +95,7 @@ impl Call<'_> {
         {
             return Err("field names cannot start with $$".to_owned());
         }
+
         if self.flag("normalize") || config["normalize"] == true {
             schema.text = parsed.normalized()?;
             schema.references.sort();
@@ -100,6 +103,7 @@ impl Call<'_> {
         } else {
             schema.text = parsed.text();
         }
+
         // The kept text is parsed too, so that nothing is stored that cannot be read back.
         Ok(Canonical {
             parsed: Parsed::new(&schema, &imports)?,
@@ -145,6 +149,7 @@ impl<'a> Resolver<'a> {
         if reference.name.is_empty() || number == 0 {
             return Err("a reference needs a name, a subject and a version".to_owned());
         }
+
         // A reference would show a schema that the caller may not see, so such a one counts as missing.
         let found = self
             .store
@@ -166,6 +171,7 @@ impl<'a> Resolver<'a> {
                 "it has more than {IMPORTS_MAX} references, or a chain of more than {NESTING_MAX}"
             ));
         }
+
         for reference in references {
             let target = self.target(parent, reference)?;
             if self.seen.insert(reference.name.clone()) {

@@ -40,6 +40,7 @@ pub(super) fn modify(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value
     let subject = call.subject();
     let body = call.body("modifyTags")?;
     check_name(&subject, true)?;
+
     let base = call.version(false)?.schema.clone();
     let schema = Schema {
         metadata: member(&body, "metadata")?.or(base.metadata),
@@ -52,6 +53,7 @@ pub(super) fn modify(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value
         id: None,
         number,
     };
+
     edit(
         call,
         &mut registration,
@@ -126,6 +128,7 @@ fn edit(
     if unmatched.is_empty() {
         return Ok(());
     }
+
     let Parsed::Avro(mut avro) = call.parsed(&new.subject, &new.schema)? else {
         return Err(Refusal::invalid_schema(
             "Only the tags of Avro schemas can be edited; put them into the text",
@@ -135,14 +138,16 @@ fn edit(
         let entity = Entity::new(path, entity_type);
         let [added, removed] = [added, removed].map(|list| {
             list.iter()
-                .filter(|it| it.schema_entity == entity)
-                .flat_map(|it| it.tags.clone())
+                .filter(|tagged| tagged.schema_entity == entity)
+                .flat_map(|tagged| tagged.tags.clone())
         });
+        // A tag stays unless it is removed or is a repeat.
         let mut excluded: HashSet<_> = removed.collect();
         tags.extend(added);
         tags.retain(|tag| excluded.insert(tag.clone()));
         unmatched.retain(|named| **named != entity);
     });
+
     if let Some(Entity {
         entity_path,
         entity_type,
@@ -152,6 +157,7 @@ fn edit(
             "The schema has no {entity_type} at the path '{entity_path}'"
         )));
     }
+
     new.schema.text = avro.text();
     Ok(())
 }

@@ -96,11 +96,13 @@ impl Election {
             .member
             .join(&protocols, session_timeout_ms, REBALANCE_TIMEOUT_MS)
             .await?;
+
         let assignment = self
             .member
             .sync(&generation, assignments(&generation))
             .await?;
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
+
         loop {
             // The lease counts from before the heartbeat, so it ends before the coordinator expires the
             // session.
@@ -130,13 +132,16 @@ fn assignments(generation: &Generation) -> Vec<(String, Vec<u8>)> {
         .iter()
         .filter_map(|(id, metadata)| Some((id, identity(metadata)?)))
         .collect();
-    let has_duplicates =
-        BTreeSet::from_iter(members.iter().map(|(_, it)| it.url())).len() < members.len();
+    let has_duplicates = BTreeSet::from_iter(members.iter().map(|(_, identity)| identity.url()))
+        .len()
+        < members.len();
+
     let eligible = members
         .into_iter()
         .filter(|(_, identity)| identity.master_eligibility);
     let (id, identity) = eligible.min_by_key(|(_, identity)| identity.url()).unzip();
     let assignment = json!({"error": u8::from(has_duplicates), "master": id, "master_identity": identity, "version": 1});
+
     generation
         .members
         .iter()

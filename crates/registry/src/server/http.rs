@@ -24,7 +24,8 @@ use klamm_callers::Remembered;
 use klamm_callers::{Audit, Deed};
 use klamm_callers::{Callers, NoCaller, challenge, host_of};
 
-/// The handler of all listeners. Requests that are under way outlive the server, so they hold the node weakly.
+/// The handler of all listeners. Requests in flight outlive the server, so they hold the node
+/// weakly.
 pub(super) struct Api {
     node: Weak<Node>,
     login: Option<Login>,
@@ -50,6 +51,7 @@ impl Api {
                 .map(|(_, address)| address.host.clone()),
         );
         hosts.extend(config.host_name.clone());
+
         Self {
             node,
             login,
@@ -87,7 +89,9 @@ impl Api {
     pub(super) async fn keep_forgetting_callers(self: Arc<Self>) -> ServerError {
         loop {
             tokio::time::sleep(LOGIN_AGE_MAX).await;
-            self.callers.iter().for_each(Callers::forget_idle);
+            if let Some(callers) = &self.callers {
+                callers.forget_idle();
+            }
         }
     }
 
@@ -99,7 +103,7 @@ impl Api {
             (Some(_), _) if is_open && header.is_none() => Ok((None, Access::Nobody)),
             (Some(callers), _) => {
                 match callers
-                    .identify(header.and_then(|it| it.to_str().ok()), host)
+                    .identify(header.and_then(|header| header.to_str().ok()), host)
                     .await
                 {
                     Ok(caller) => Ok((
@@ -127,6 +131,7 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
     api.guard
         .check_head(&head)
         .map_err(|foreign| Refusal::new(403, format!("{foreign}; {advice}")))?;
+
     let host = host_of(&head);
     let (user, access) = api.admit(&head, host).await?;
     let charged = match (&access, &user) {
@@ -135,11 +140,13 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         (_, None) => Ok(()),
     };
     charged.map_err(|spent| Refusal::new(429, spent.to_string()))?;
+
     let (body, _turn) = api
         .bodies
         .read(body, REQUEST_BYTES_MAX)
         .await
         .map_err(Refusal::http)?;
+
     let header =
         |name| Some(String::from_utf8_lossy(head.headers.get(name)?.as_bytes()).into_owned());
     let target = head
@@ -154,6 +161,7 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         accept: header(ACCEPT),
         body,
     };
+
     let node = api
         .node
         .upgrade()
@@ -162,11 +170,13 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
     let is_forwarded = head.headers.contains_key("X-Forward");
     let api = api.clone();
     let authorization = head.headers.get(AUTHORIZATION).cloned();
+
     // A task of its own, so that a caller cannot keep its change out of the audit log by hanging up.
     let answering = tokio::spawn(async move {
         let (response, is_change) = node
             .answer(&request, &access, is_forwarded, authorization.as_ref())
             .await?;
+
         let deed = Deed {
             user: user.as_deref(),
             host,

@@ -44,6 +44,7 @@ impl Login {
             (Some(path), true) => read_users(path, &config.roles)
                 .map_err(|problem| format!("{}: {problem}", path.display())),
         };
+
         let challenge = HeaderValue::try_from(format!("Basic realm={:?}", config.realm));
         Ok(Some(Self {
             users: users.map_err(|problem| SettingError::new(USERS_FILE, problem))?,
@@ -70,6 +71,7 @@ impl Login {
             .decode(encoded.trim())
             .ok()
             .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+
         // A properties file is ISO 8859-1, and clients send that or UTF-8.
         let latin_1: String = bytes.iter().copied().map(char::from).collect();
         [str::from_utf8(&bytes).ok(), Some(&latin_1)]

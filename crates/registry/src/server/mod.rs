@@ -79,9 +79,14 @@ impl Server {
     /// Starts a node on the current runtime, and returns when it has read the topic to its end.
     pub async fn start(config: Config) -> Result<Self, ServerError> {
         let login = Login::load(&config.login)?;
-        let callers = config.checks_rights.then(|| callers(&config)).transpose()?;
+        let callers = if config.checks_rights {
+            Some(callers(&config)?)
+        } else {
+            None
+        };
         let sockets = Socket::bind_all(&config).await?;
         let forwarding_tls = forwarding_tls(&config)?;
+
         let mut tasks = JoinSet::new();
         let topic = Topic::open(&config, &mut tasks).await?;
         tokio::select! {
@@ -89,6 +94,7 @@ impl Server {
             error = first_error(&mut tasks) => return Err(error),
             caught_up = topic.catch_up() => caught_up?,
         }
+
         let node = Arc::new(Node::new(topic, forwarding_tls.as_ref()));
         let advertised = sockets
             .iter()
@@ -105,6 +111,7 @@ impl Server {
         };
         let (stop, stopped) = oneshot::channel();
         tasks.spawn(election.run(stopped));
+
         let listeners = sockets
             .iter()
             .map(|socket| (socket.scheme, socket.address))
@@ -115,6 +122,7 @@ impl Server {
             tasks.spawn(socket.serve(Arc::clone(&api)));
         }
         tasks.spawn(node.clone().keep_repairing());
+
         Ok(Self {
             listeners,
             tasks,
@@ -195,6 +203,7 @@ fn callers(config: &Config) -> Result<Callers<Remembered>, ServerError> {
         let problem = "callers log in with the cluster's users; remove authentication.method=BASIC";
         return Err(SettingError::new(AUTHORIZATION, problem).into());
     }
+
     let client = AdminConfig::from_properties(config.client_of_callers())?.client;
     let needs = |error: SettingError| {
         SettingError::new(

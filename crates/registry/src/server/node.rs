@@ -1,4 +1,4 @@
-//! Carries a request out: reads from the node's state, changes through the leader.
+//! Executes a request: reads from the node's state, changes through the leader.
 //!
 //! A change is acknowledged only if it was decided on the whole topic. The leader catches up, decides,
 //! appends, reads its records back, and checks that no other writer's came between.
@@ -40,8 +40,8 @@ pub(super) enum Leader {
 pub(super) struct Node {
     topic: Topic,
     leader: watch::Sender<Leader>,
-    /// Held during a change. False if a record may still be on its way: after an election, and after a write
-    /// that did not finish.
+    /// Held during a change. False if a record may still be in flight: after an election, and after
+    /// a write that did not finish.
     is_settled: Mutex<bool>,
     evaluations: Arc<Semaphore>,
     forwarding: Requester,
@@ -93,17 +93,14 @@ impl Node {
             if response.status != 404 {
                 return Ok((response, false));
             }
+
             // A consumer may ask for an id that another node has only just given out.
-            if matches!(
-                timeout(CATCH_UP_TIMEOUT, self.topic.catch_up()).await,
-                Ok(Ok(()))
-            ) {
-                return Ok((
-                    self.evaluate(self.topic.snapshot().registry, request, access)
-                        .await?,
-                    false,
-                ));
+            let caught_up = timeout(CATCH_UP_TIMEOUT, self.topic.catch_up()).await;
+            if matches!(caught_up, Ok(Ok(()))) {
+                let registry = self.topic.snapshot().registry;
+                return Ok((self.evaluate(registry, request, access).await?, false));
             }
+
             // Consumers may skip a record whose schema does not exist, so a node that lags must not say that.
             if is_schema_not_found(&response) {
                 let cause = "This node does not have the schema, and cannot read the newest ones";
@@ -111,6 +108,7 @@ impl Node {
             }
             return Ok((response, false));
         }
+
         // Producers register their schema at every start. That works without a leader.
         if response.status == 403 || (response.status == 200 && response.records.is_empty()) {
             return Ok((response, false));
@@ -181,24 +179,30 @@ impl Node {
             });
             let response;
             (response, rights) = evaluation.await.map_err(|_| failed())?;
-            match rights.take_missed() {
-                missed if missed.is_empty() => return Ok(response),
-                missed => access.fetch(missed, &mut rights).await?,
+
+            let missed = rights.take_missed();
+            if missed.is_empty() {
+                return Ok(response);
             }
+            access.fetch(missed, &mut rights).await?;
         }
         Err(failed())
     }
 
     async fn change(&self, request: &Arc<Request>, access: &Access) -> Result<Response, Refusal> {
         let mut is_settled = self.is_settled.lock().await;
+        // The flag stays false until the end, so a change that fails or is dropped leaves the node
+        // unsettled.
         if !std::mem::take(&mut *is_settled) {
             self.topic.append(&[Record::noop()]).await?;
         }
+
         let before = self.topic.snapshot();
         let response = self.evaluate(before.registry, request, access).await?;
         if !self.leads() {
             return Err(no_leader("this node has just lost the lead; try again"));
         }
+
         self.topic.append(&response.records).await?;
         if self.topic.snapshot().changes != before.changes + response.records.len() {
             let advice =
@@ -252,6 +256,7 @@ impl Node {
             .method
             .parse()
             .map_err(|_| "the method is unknown")?;
+
         // A URL would lose the dot, the name of the default context, as a step of a relative path.
         let target = request.target.replacen("/contexts/./", "/contexts/:.:/", 1);
         let url =
@@ -266,6 +271,7 @@ impl Node {
                 "the path has a part that a URL cannot carry; send it to the leader".to_owned(),
             );
         }
+
         let content_type =
             HeaderValue::try_from(request.content_type.as_deref().unwrap_or(MEDIA_TYPE));
         let mut forwarded = requester::Request::new(method, url);
@@ -277,14 +283,18 @@ impl Node {
             CONTENT_TYPE,
             content_type.map_err(|error| error.to_string())?,
         );
-        forwarded
-            .headers
-            .extend(authorization.map(|value| (AUTHORIZATION, value.clone())));
+        if let Some(authorization) = authorization {
+            forwarded
+                .headers
+                .insert(AUTHORIZATION, authorization.clone());
+        }
+
         let answer = self
             .forwarding
             .send(forwarded)
             .await
             .map_err(|error| format!("{leader}: {error}"))?;
+
         let status = answer.status.as_u16();
         let body = String::from_utf8(answer.body).map_err(|_| "the answer is not UTF-8")?;
         let json: Value = serde_json::from_str(&body).unwrap_or_default();
@@ -295,6 +305,7 @@ impl Node {
                 ..Refusal::new(code as u32, format!("{message}; error code: {code}")).into()
             });
         }
+
         // The client's next read of this node sees its change, unless the brokers are too slow to say.
         let _ = timeout(CATCH_UP_TIMEOUT, self.topic.catch_up()).await;
         Ok(Response {

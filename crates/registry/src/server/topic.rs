@@ -37,6 +37,7 @@ impl Topic {
         let producer = Producer::new(ProducerConfig::from_properties(
             config.client().chain(writing),
         )?)?;
+
         let admin = producer.admin();
         let cluster = admin.describe_cluster(false).await?;
         let layout = NewTopic {
@@ -45,6 +46,7 @@ impl Topic {
             ..NewTopic::new(&name)
         };
         prepare(&admin, &layout).await?;
+
         let reading = ConsumerConfig::from_properties(
             config.client().chain([("auto.offset.reset", "none")]),
         )?;
@@ -54,20 +56,22 @@ impl Topic {
             registry: Registry::new(config.clone(), cluster.cluster_id),
             changes: 0,
         };
+
         let (sender, replayed) = watch::channel(state.clone());
         let topic = name.clone();
         let progress = log.progress();
         tasks.spawn(async move {
             let mut replay = |_: &TopicPartition, records: &[klamm_client::Record<'_>]| {
-                state
-                    .apply(records)
-                    .map(|()| drop(sender.send_replace(state.clone())))
+                state.apply(records)?;
+                sender.send_replace(state.clone());
+                Ok::<(), String>(())
             };
             ServerError::Topic {
                 topic,
                 problem: log.follow(1, &mut replay).await.to_string(),
             }
         });
+
         Ok(Self {
             name,
             producer,
@@ -107,6 +111,7 @@ impl Topic {
                 format!("Error while writing to the topic {}: {error}", self.name),
             )
         };
+
         let mut deliveries = Vec::new();
         for Record { key, value } in records {
             let record = ProducerRecord::new(&self.name).partition(0).key(key);
@@ -124,6 +129,7 @@ impl Topic {
                     })?,
             );
         }
+
         for delivery in deliveries {
             match delivery.await.map(|delivered| delivered.offset) {
                 Ok(Some(offset)) => self.reach(offset + 1).await.map_err(failed)?,
@@ -167,6 +173,7 @@ async fn prepare(admin: &Admin, topic: &NewTopic) -> Result<(), ServerError> {
         }
         Err(error) => Err(error),
     };
+
     checked.map_err(|error| match error {
         CompactedLogError::Admin(error) => error.into(),
         CompactedLogError::NotCreated(refusal) => AdminError::Refused {

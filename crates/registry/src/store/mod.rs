@@ -74,8 +74,12 @@ impl Version {
             Index::Guid(context.to_owned(), self.guid),
         ];
         let references = self.schema.references.iter();
-        let refers = references
-            .map(|it| Index::Refers(subject::beside(&self.subject, &it.subject), it.version));
+        let refers = references.map(|reference| {
+            Index::Refers(
+                subject::beside(&self.subject, &reference.subject),
+                reference.version,
+            )
+        });
         own.into_iter()
             .chain(refers)
             .map(|index| (index, self.subject.clone(), self.number))

@@ -32,6 +32,7 @@ impl Store {
             (Ok(key), Ok(value)) => self.apply_parsed(&key, value, timestamp_ms)?,
             (Err(problem), _) | (_, Err(problem)) => Err(problem),
         };
+
         if let Err(problem) = applied {
             tracing::warn!(
                 "skipping the schema record with key {:?}: {problem}",
@@ -52,6 +53,7 @@ impl Store {
         let Some(keytype) = key["keytype"].as_str() else {
             return Ok(Err("it has no keytype"));
         };
+
         match (keytype, value) {
             ("SCHEMA", value) => return Ok(self.apply_version(subject, key, value, timestamp_ms)),
             ("CONFIG", value) => self.set(Setting::Config, subject, value),
@@ -78,10 +80,9 @@ impl Store {
                 let is_cleared = |version: &&Version| {
                     version.is_deleted && subject::is_within(&version.subject, subject)
                 };
-                self.clone()
-                    .find(Index::Subject)
-                    .filter(is_cleared)
-                    .for_each(|it| self.remove(&it.subject, it.number));
+                for version in self.clone().find(Index::Subject).filter(is_cleared) {
+                    self.remove(&version.subject, version.number);
+                }
             }
             ("NOOP" | "DELETE_SUBJECT" | "CLEAR_SUBJECT", _) => {}
             _ => return Err(UnknownRecord(keytype.to_owned())),
@@ -100,27 +101,31 @@ impl Store {
         if !matches!(key["magic"].as_i64(), None | Some(0 | 1)) {
             return Err("its magic byte is unknown");
         }
-        let place = (subject.to_owned(), number);
-        if self.late.contains_key(&place) {
-            Arc::make_mut(&mut self.late).remove(&place);
+
+        let late_key = (subject.to_owned(), number);
+        if self.late.contains_key(&late_key) {
+            Arc::make_mut(&mut self.late).remove(&late_key);
         }
         let Some(value) = value else {
             self.remove(subject, number);
             return Ok(());
         };
+
         let id = integer(&value["id"]).ok_or("it has no id")?;
         let context = subject::context(subject);
         // Also the id of a schema that is skipped below is never given out again.
         self.context_mut(context).id_max = id.max(self.id_max(context));
+
         let schema = Schema::deserialize(&value).map_err(|_| "its schema has an unknown form")?;
         if self
             .find(Index::Id(context.to_owned(), id))
             .next()
             .is_some_and(|first| first.schema.text != schema.text)
         {
-            Arc::make_mut(&mut self.late).insert(place, timestamp_ms);
+            Arc::make_mut(&mut self.late).insert(late_key, timestamp_ms);
             return Err("its id belongs to another schema");
         }
+
         let subject = subject.to_owned();
         let guid = schema.guid();
         let is_deleted = value["deleted"] == true;
@@ -173,9 +178,9 @@ impl Store {
             .versions
             .remove(&(Index::Subject, subject.to_owned(), number))
         {
-            version
-                .indexes()
-                .for_each(|key| _ = self.versions.remove(&key));
+            for key in version.indexes() {
+                self.versions.remove(&key);
+            }
         }
     }
 
@@ -194,8 +199,8 @@ impl Store {
             .remove(&key)
             .map(|earlier| earlier["createTs"].clone());
         if let Some(mut value) = value {
-            (value["createTs"], value["updateTs"]) =
-                (created.unwrap_or(timestamp_ms.into()), timestamp_ms.into());
+            value["createTs"] = created.unwrap_or(timestamp_ms.into());
+            value["updateTs"] = timestamp_ms.into();
             self.associations.insert(key, value);
         }
     }
