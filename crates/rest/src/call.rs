@@ -19,6 +19,7 @@ use crate::users::User;
 
 pub(crate) const V2: &str = "application/vnd.kafka.v2+json";
 pub(crate) const V3: &str = "application/json";
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 pub(crate) struct Call {
     pub(crate) proxy: Arc<Proxy>,
@@ -84,11 +85,12 @@ impl Call {
                     }
                     status => status.into(),
                 })?;
+
         self.proxy
             .rates
             .count_bytes(&self.user.account, bytes.len());
-        if bytes.starts_with(b"\xef\xbb\xbf") {
-            bytes.drain(..3);
+        if bytes.starts_with(BYTE_ORDER_MARK) {
+            bytes.drain(..BYTE_ORDER_MARK.len());
         }
         Ok((bytes, turn))
     }

@@ -40,7 +40,7 @@ pub struct Config {
     consumer: Vec<(String, String)>,
 }
 
-/// Why a setting is not taken.
+/// Why a setting is refused.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
@@ -127,12 +127,13 @@ impl Config {
                 .ok_or(format!("{value} is not a positive number"))
         };
         let time = || count().map(|ms: usize| Duration::from_millis(ms as u64));
+
         match (name, value.to_ascii_lowercase().as_str()) {
             ("listeners", _) => {
                 self.listeners = value.split(',').map(listener).collect::<Result<_, _>>()?
             }
             ("advertised.listeners", _) => {
-                self.advertised_url = items().next().map(|it| it.trim_end_matches('/').into())
+                self.advertised_url = items().next().map(|url| url.trim_end_matches('/').into())
             }
             ("klamm.allowed.hosts", _) => self.allowed_hosts = items().map(str::to_owned).collect(),
             ("klamm.allowed.origins", _) => {
@@ -180,7 +181,7 @@ impl Config {
             ("consumer.instance.timeout.ms", _) => self.instance_timeout = time()?,
             ("bootstrap.servers", _) => {
                 let servers: Vec<_> = items()
-                    .map(|it| it.split_once("://").map_or(it, |(_, rest)| rest))
+                    .map(|server| server.split_once("://").map_or(server, |(_, rest)| rest))
                     .collect();
                 self.client
                     .set(name, &servers.join(","))
@@ -198,9 +199,10 @@ impl Config {
         let is_shared = |own: &str| {
             ["sasl.", "ssl.", "security.", "bootstrap."]
                 .iter()
-                .any(|it| own.starts_with(it))
+                .any(|prefix| own.starts_with(prefix))
         };
         let shown = |error: klamm_client::ConfigError| error.to_string();
+
         match name.split_once('.').unwrap_or_default() {
             ("ssl", _) if AdminConfig::names().contains(&name) => self.tls.set(name, value),
             ("client", own) if AdminConfig::names().contains(&own) => {
@@ -233,9 +235,9 @@ impl Config {
             client: client.clone(),
             ..ProducerConfig::default()
         };
-        self.producer
-            .iter()
-            .try_for_each(|(name, value)| config.set(name, value))?;
+        for (name, value) in &self.producer {
+            config.set(name, value)?;
+        }
         config.validate().map(|()| config)
     }
 
@@ -247,10 +249,10 @@ impl Config {
             client: client.clone(),
             ..ConsumerConfig::default()
         };
-        self.consumer
-            .iter()
-            .try_for_each(|(name, value)| config.set(name, value))
-            .map(|()| config)
+        for (name, value) in &self.consumer {
+            config.set(name, value)?;
+        }
+        Ok(config)
     }
 }
 

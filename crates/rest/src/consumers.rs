@@ -41,7 +41,8 @@ struct Places {
     timestamps: Option<Vec<Place>>,
 }
 
-/// Clients send back whole records here, so other members are ignored.
+/// A partition in a request's body, with or without a position in it. Clients send back whole
+/// records here, so other members are ignored.
 #[derive(Deserialize)]
 struct Place {
     topic: String,
@@ -64,6 +65,7 @@ pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
     let mut format = Format::Binary;
     let mut read_timeout = proxy.config.read_timeout;
     let mut bytes_min = 0;
+
     for (setting, value) in call
         .optional::<Map<String, Value>>(body)
         .await?
@@ -94,6 +96,7 @@ pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
             }
         }
     }
+
     let name = match name {
         Some(name) if name.len() > 255 || name.contains(char::is_control) => {
             return Err(invalid("name".to_owned()));
@@ -104,23 +107,27 @@ pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
             getrandom::u64().map_err(|error| Problem::new(500, error))?
         ),
     };
+
     config.set("group.id", group)?;
     let token = config
         .client
         .security
         .held_token()
         .map(|token| HeldToken::new(&token.get()));
-    token
-        .iter()
-        .for_each(|token| config.client.security.hold_token(token.clone()));
+    if let Some(token) = &token {
+        config.client.security.hold_token(token.clone());
+    }
+
     proxy
         .instances
         .add(&call.user, &call.parameters[0], &name, || {
             let schemas = Deserializer::new(proxy.registry.clone());
             let mut instance = Instance::new(Consumer::new(config)?, format, schemas, read_timeout);
-            (instance.token, instance.bytes_min) = (token, bytes_min);
+            instance.token = token;
+            instance.bytes_min = bytes_min;
             Ok(instance)
         })?;
+
     let [group, escaped] = [group, &name].map(|part| utf8_percent_encode(part, ESCAPED));
     ok(
         &json!({"instance_id": name, "base_uri": format!("{}/consumers/{group}/instances/{escaped}", call.base_url())}),
@@ -147,6 +154,7 @@ pub(crate) async fn subscribe(call: Call, body: Body) -> Result<Response> {
     if matches!(instance.source, Source::Assigned) {
         return Err(exclusive());
     }
+
     match (wanted.topics, wanted.topic_pattern) {
         (Some(topics), None) if topics.is_empty() => end_source(&mut instance),
         (Some(topics), None) => {
@@ -186,7 +194,7 @@ pub(crate) async fn subscription(call: Call, _: Body) -> Result<Response> {
             .consumer
             .assignment()
             .iter()
-            .map(|it| it.topic.to_string())
+            .map(|partition| partition.topic.to_string())
             .collect(),
         Source::Nothing | Source::Assigned => BTreeSet::new(),
     };
@@ -205,17 +213,19 @@ pub(crate) async fn assign(call: Call, body: Body) -> Result<Response> {
         Source::Topics(_) | Source::Pattern(_) => return Err(exclusive()),
         _ if partitions.is_empty() => end_source(&mut instance),
         _ => {
-            check_visible(&call, partitions.iter().map(|it| &*it.topic)).await?;
+            check_visible(&call, partitions.iter().map(|partition| &*partition.topic)).await?;
             let positions = instance.change_source(Source::Assigned);
-            let start = |it: &TopicPartition| {
+            let start = |partition: &TopicPartition| {
                 positions
-                    .get(it)
+                    .get(partition)
                     .copied()
                     .map_or(StartAt::Committed, StartAt::Offset)
             };
-            instance
-                .consumer
-                .assign(partitions.iter().map(|it| (it.clone(), start(it))))?;
+            instance.consumer.assign(
+                partitions
+                    .iter()
+                    .map(|partition| (partition.clone(), start(partition))),
+            )?;
         }
     }
     no_content()
@@ -225,7 +235,7 @@ pub(crate) async fn assignment(call: Call, _: Body) -> Result<Response> {
     let assigned = named_instance(&call).await?.consumer.assignment();
     let assigned = assigned
         .iter()
-        .map(|it| json!({"topic": &*it.topic, "partition": it.partition}));
+        .map(|name| json!({"topic": &*name.topic, "partition": name.partition}));
     ok(&json!({"partitions": Value::from_iter(assigned)}))
 }
 
@@ -237,13 +247,15 @@ pub(crate) async fn read(call: Call, _: Body) -> Result<Response> {
     let bytes_max = call
         .query::<i64>("max_bytes")?
         .filter(|bytes| *bytes > 0)
-        .map_or(usize::MAX, |it| it as usize);
+        .map_or(usize::MAX, |bytes| bytes as usize);
+
     let mut instance = named_instance(&call).await?;
     let accepted = Format::named_in(call.header("accept").unwrap_or_default());
     if !accepted.is_empty() && !accepted.contains(&instance.format) {
         let problem = "The requested embedded data format does not match the deserializer for this consumer instance";
         return Err(Problem::new(40601, problem));
     }
+
     let deadline = Instant::now() + timeout.unwrap_or(instance.read_timeout).min(READ_TIME_MAX);
     let list = instance
         .read(
@@ -255,7 +267,8 @@ pub(crate) async fn read(call: Call, _: Body) -> Result<Response> {
     Ok(reply(StatusCode::OK, instance.format.media_type(), list))
 }
 
-/// An offset in the body is that of the last record that is done, so the one behind it is committed.
+/// An offset in the body is that of the last record that is done, so the offset after it is
+/// committed.
 pub(crate) async fn commit(call: Call, body: Body) -> Result<Response> {
     let places = call.optional::<Places>(body).await?.unwrap_or(Places {
         partitions: None,
@@ -263,6 +276,7 @@ pub(crate) async fn commit(call: Call, body: Body) -> Result<Response> {
         timestamps: None,
     });
     let mut instance = named_instance(&call).await?;
+
     match places {
         Places {
             offsets: Some(places),
@@ -302,8 +316,8 @@ pub(crate) async fn committed(call: Call, body: Body) -> Result<Response> {
         .consumer
         .committed(&partitions)
         .await?;
-    let offsets = committed.iter().map(|(at, it)| {
-        json!({"topic": &*at.topic, "partition": at.partition, "offset": it.offset, "metadata": it.metadata})
+    let offsets = committed.iter().map(|(at, offset)| {
+        json!({"topic": &*at.topic, "partition": at.partition, "offset": offset.offset, "metadata": offset.metadata})
     });
     ok(&json!({"offsets": Value::from_iter(offsets)}))
 }
@@ -317,6 +331,7 @@ pub(crate) async fn seek(call: Call, body: Body) -> Result<Response> {
     else {
         return Err(Problem::new(422, "A seek has offsets or timestamps"));
     };
+
     let mut starts = Vec::new();
     for place in offsets.unwrap_or_default() {
         starts.push((place.partition()?, StartAt::Offset(place.offset(0)?)));
@@ -339,7 +354,7 @@ pub(crate) async fn seek_to_beginning(call: Call, body: Body) -> Result<Response
         partitions(&call, body)
             .await?
             .into_iter()
-            .map(|it| (it, StartAt::Earliest))
+            .map(|partition| (partition, StartAt::Earliest))
             .collect(),
     )
     .await
@@ -351,7 +366,7 @@ pub(crate) async fn seek_to_end(call: Call, body: Body) -> Result<Response> {
         partitions(&call, body)
             .await?
             .into_iter()
-            .map(|it| (it, StartAt::Latest))
+            .map(|partition| (partition, StartAt::Latest))
             .collect(),
     )
     .await
@@ -359,9 +374,9 @@ pub(crate) async fn seek_to_end(call: Call, body: Body) -> Result<Response> {
 
 async fn seek_all(call: &Call, starts: Vec<(TopicPartition, StartAt)>) -> Result<Response> {
     let mut instance = named_instance(call).await?;
-    starts
-        .iter()
-        .try_for_each(|(partition, start)| instance.seek(partition, *start))?;
+    for (partition, start) in &starts {
+        instance.seek(partition, *start)?;
+    }
     no_content()
 }
 
@@ -374,7 +389,8 @@ async fn partitions(call: &Call, body: Body) -> Result<Vec<TopicPartition>> {
         .collect()
 }
 
-/// A consumer would wait in silence for a topic that it may not see. One that does not exist yet may come.
+/// Fails for a topic that the caller may not see, since a consumer would wait for it without an
+/// error. A topic that does not exist yet is accepted.
 async fn check_visible(call: &Call, topics: impl Iterator<Item = &str>) -> Result<()> {
     let topics: BTreeSet<_> = topics.map(str::to_owned).collect();
     for (name, topic) in call.admin().describe_topics(topics).await? {

@@ -1,7 +1,8 @@
 //! A topic as a stream of server-sent events.
 //!
-//! An event's id is the topic's id and the next offset of each partition. A client that reconnects sends it as
-//! `Last-Event-ID`, and goes on without a gap. If that is impossible, it is told so.
+//! An event's id is the topic's id and the next offset of each partition. A client that reconnects
+//! sends it as `Last-Event-ID`, and continues without a gap. If that is impossible, it gets an
+//! error.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -50,6 +51,7 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
             Format::String
         });
     let only = call.query::<i32>("partition")?;
+
     let name = &call.parameters[0];
     let topic = call.topic(name).await?;
     if !call
@@ -63,14 +65,22 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
             format!("Not authorized to read the topic {name}"),
         ));
     }
-    if only.is_some_and(|index| !topic.partitions.iter().any(|it| it.index == index)) {
+    if only.is_some_and(|index| {
+        !topic
+            .partitions
+            .iter()
+            .any(|partition| partition.index == index)
+    }) {
         return Err(no_partition());
     }
+
     let mut config = call.proxy.config.consumer(&call.user.caller.client)?;
-    (config.auto_offset_reset, config.allow_auto_create_topics) = (AutoOffsetReset::None, false);
+    config.auto_offset_reset = AutoOffsetReset::None;
+    config.allow_auto_create_topics = false;
     let isolation = config.isolation_level;
     let consumer = Consumer::new(config)?;
     consumer.limit_decompressed_bytes(DECODED_BYTES_MAX);
+
     let mut events = Events {
         _share: call.user.take(&call.proxy.streams, STREAMS)?,
         schemas: Deserializer::new(call.user.registry(&call.proxy.registry))
@@ -84,7 +94,8 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
         call,
     };
     events.begin(&topic, isolation).await?;
-    // A client that loses the stream before its first record still goes on from here.
+
+    // A client that loses the stream before its first record still continues from here.
     let opening = format!("id: {}\n\n", events.id());
     let rest = stream::unfold(Some(events), |events| async move {
         let mut events = events?;
@@ -106,6 +117,8 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
 }
 
 impl Events {
+    /// Chooses the first offset of each partition, from `Last-Event-ID` or else from the parameter
+    /// `from`.
     async fn begin(&mut self, topic: &Topic, isolation: IsolationLevel) -> Result<()> {
         let from = self
             .call
@@ -130,6 +143,7 @@ impl Events {
                 OffsetSpec::Earliest
             }
         };
+
         let ends = self.list(topic, OffsetSpec::Latest, isolation).await?;
         let starts = self.list(topic, spec, isolation).await?;
         let firsts = self.offsets.clone();
@@ -139,6 +153,7 @@ impl Events {
                 .entry(index)
                 .or_insert(start.ok_or_else(|| Problem::new(RETRIABLE, "A partition has no end"))?);
         }
+
         if firsts.keys().any(|index| !starts.contains_key(index)) {
             return Err(no_partition());
         }
@@ -171,6 +186,7 @@ impl Events {
             .map(entry)
             .collect::<Option<_>>()
             .ok_or_else(unknown)?;
+
         if topic_id == self.topic_id {
             Ok(offsets)
         } else {
@@ -190,9 +206,9 @@ impl Events {
         let wanted = topic
             .partitions
             .iter()
-            .filter(|it| self.only.is_none_or(|only| only == it.index));
+            .filter(|partition| self.only.is_none_or(|only| only == partition.index));
         let specs = wanted
-            .map(|it| (TopicPartition::new(&topic.name, it.index), spec))
+            .map(|partition| (TopicPartition::new(&topic.name, partition.index), spec))
             .collect();
         let listed = self.call.admin().list_offsets(&specs, isolation).await?;
         listed
@@ -210,13 +226,14 @@ impl Events {
         )?)
     }
 
-    /// Waits for events, and adds all that are there. It adds a comment at each tick, which finds a client that
-    /// has gone.
+    /// Waits for events, and adds all that are ready. It adds a comment at each tick, which detects
+    /// a client that has gone.
     async fn fill(&mut self, chunk: &mut String) -> Result<()> {
         if Instant::now() >= self.tick {
             self.look_again().await?;
             self.tick = Instant::now() + EVENTS_TICK;
         }
+
         let Ok(first) = timeout_at(self.tick, self.consumer.recv()).await else {
             chunk.push_str(":\n\n");
             return Ok(());
@@ -234,6 +251,7 @@ impl Events {
             }
             chunk.push_str(&event);
         }
+
         let pause = self
             .call
             .proxy
@@ -252,13 +270,14 @@ impl Events {
         if topic.id.to_string() != self.topic_id {
             return Err(Problem::new(410, "The topic was deleted and created again"));
         }
+
         if self.only.is_some() || topic.partitions.len() <= self.offsets.len() {
             return Ok(());
         }
-        topic
-            .partitions
-            .iter()
-            .for_each(|partition| _ = self.offsets.entry(partition.index).or_insert(0));
+
+        for partition in &topic.partitions {
+            self.offsets.entry(partition.index).or_insert(0);
+        }
         self.assign()
     }
 
@@ -266,20 +285,20 @@ impl Events {
         let whole = record.as_record();
         let headers = whole
             .headers
-            .map(|it| json!({"name": it.key_str(), "value": it.value.map(to_base64)}));
+            .map(|header| json!({"name": header.key_str(), "value": header.value.map(to_base64)}));
         let mut json = json!({
             "topic": record.topic(), "partition": record.partition(), "offset": whole.offset,
             "timestamp": whole.timestamp, "headers": Value::from_iter(headers),
         });
+
         let key = self.formats[0]
             .decode(Payload::key_of(&whole), &mut self.schemas)
             .await;
-        match (
-            key,
-            self.formats[1]
-                .decode(Payload::value_of(&whole), &mut self.schemas)
-                .await,
-        ) {
+        let value = self.formats[1]
+            .decode(Payload::value_of(&whole), &mut self.schemas)
+            .await;
+
+        match (key, value) {
             (Ok(key), Ok(value)) => {
                 let members = json.to_string();
                 Ok(format!(
@@ -289,10 +308,8 @@ impl Events {
             }
             (Err(problem), _) | (_, Err(problem)) if problem.code == RETRIABLE => Err(problem),
             (Err(problem), _) | (_, Err(problem)) => {
-                (json["key"], json["value"]) = (
-                    whole.key.map(to_base64).into(),
-                    whole.value.map(to_base64).into(),
-                );
+                json["key"] = whole.key.map(to_base64).into();
+                json["value"] = whole.value.map(to_base64).into();
                 json["error"] = problem.message.into();
                 Ok(format!("event: undecodable\ndata: {json}\n\n"))
             }

@@ -59,10 +59,10 @@ impl FromStr for Format {
         let found = FORMATS
             .iter()
             .find(|(_, own, _)| own.eq_ignore_ascii_case(name));
-        found.map(|it| it.0).ok_or_else(|| {
+        found.map(|(format, ..)| *format).ok_or_else(|| {
             format!(
                 "{name:.100} is not one of {}",
-                FORMATS.map(|it| it.1).join(", ")
+                FORMATS.map(|(_, own, _)| own).join(", ")
             )
         })
     }
@@ -75,23 +75,25 @@ impl Format {
         FORMATS
             .iter()
             .filter(|(.., media_type)| header.contains(media_type))
-            .map(|it| it.0)
+            .map(|(format, ..)| *format)
             .collect()
     }
 
     pub(crate) fn of_schema(schema_type: &SchemaType) -> Option<Self> {
         FORMATS
             .iter()
-            .map(|it| it.0)
+            .map(|(format, ..)| *format)
             .find(|format| format.schema_type().as_ref() == Some(schema_type))
     }
 
     pub(crate) fn name(self) -> &'static str {
-        FORMATS[self as usize].1
+        let (_, name, _) = FORMATS[self as usize];
+        name
     }
 
     pub(crate) fn media_type(self) -> &'static str {
-        FORMATS[self as usize].2
+        let (.., media_type) = FORMATS[self as usize];
+        media_type
     }
 
     pub(crate) fn schema_type(self) -> Option<SchemaType> {
@@ -111,7 +113,7 @@ impl Format {
         match self {
             Self::Binary => text()
                 .ok()
-                .and_then(|it| BASE64.decode(it).ok())
+                .and_then(|encoded| BASE64.decode(encoded).ok())
                 .ok_or_else(|| unfit("a valid base64 string")),
             Self::String => text()
                 .map(String::into_bytes)

@@ -113,10 +113,11 @@ impl Rest<'_> {
     }
 
     fn skip(&mut self, expected: char) -> bool {
-        self.0
-            .strip_prefix(expected)
-            .map(|rest| self.0 = rest)
-            .is_some()
+        let Some(rest) = self.0.strip_prefix(expected) else {
+            return false;
+        };
+        self.0 = rest;
+        true
     }
 }
 
@@ -152,6 +153,7 @@ fn double(number: f64) -> String {
         }
         .to_owned();
     }
+
     let is_plain = number == 0.0 || (1e-3..1e7).contains(&number.abs());
     let shortest = if is_plain {
         format!("{number:?}")
@@ -163,6 +165,7 @@ fn double(number: f64) -> String {
         .nth(1)
         .filter(|_| shortest.contains('.'));
     let places = fraction.map_or(1, str::len);
+
     // Between two such numbers Java takes the nearer one, and at a tie the even one. Rust's shortest form rounds up.
     let nearest = if is_plain {
         format!("{number:.places$}")

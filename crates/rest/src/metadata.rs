@@ -42,6 +42,7 @@ pub(crate) async fn topic(call: Call, _: Body) -> Result<Response> {
                 .map(|entry| (entry.name, entry.value.into())),
         );
     }
+
     let partitions: Value = topic.partitions.iter().map(described).collect();
     ok(&json!({"name": &*topic.name, "configs": configs, "partitions": partitions}))
 }

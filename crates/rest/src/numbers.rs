@@ -50,6 +50,7 @@ fn since_1970(text: &str) -> Option<Timestamp> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
+
     let shift = i64::from(exponent.parse::<i8>().ok()?) + 9 - fraction.len() as i64;
     let factor = 10_i128.checked_pow(shift.unsigned_abs().try_into().ok()?)?;
     let nanoseconds = if shift < 0 {
@@ -57,6 +58,7 @@ fn since_1970(text: &str) -> Option<Timestamp> {
     } else {
         digits.checked_mul(factor)?
     };
+
     let second = i64::try_from(nanoseconds.div_euclid(1_000_000_000)).ok()?;
     Timestamp::new(second, nanoseconds.rem_euclid(1_000_000_000) as i32).ok()
 }

@@ -61,6 +61,7 @@ pub(crate) fn find(head: &Parts) -> Result<(Handler, Vec<String>)> {
         .strip_prefix("/kafka")
         .filter(|rest| rest.starts_with("/v3/"))
         .unwrap_or(path);
+
     let decoded = |segment| {
         let text = percent_decode_str(segment).decode_utf8().ok()?;
         (!text.is_empty() && !text.contains(char::is_control)).then(|| text.into_owned())
@@ -71,6 +72,7 @@ pub(crate) fn find(head: &Parts) -> Result<(Handler, Vec<String>)> {
         .map(decoded)
         .collect();
     let segments = segments.ok_or(StatusCode::BAD_REQUEST)?;
+
     let mut status = StatusCode::NOT_FOUND;
     for (method, pattern, handler) in ROUTES {
         let pairs = || pattern.split('/').zip(&segments);
@@ -84,7 +86,7 @@ pub(crate) fn find(head: &Parts) -> Result<(Handler, Vec<String>)> {
                 *handler,
                 pairs()
                     .filter(|(part, _)| *part == "*")
-                    .map(|(_, it)| it.clone())
+                    .map(|(_, given)| given.clone())
                     .collect(),
             ));
         }

@@ -20,7 +20,7 @@ pub(crate) struct Serializers(pub(crate) Mutex<HashMap<Wanted, (Arc<Found>, Inst
 pub(crate) struct Wanted {
     pub(crate) topic: String,
     pub(crate) is_key: bool,
-    /// Counts over the strategy.
+    /// Overrides the strategy.
     pub(crate) subject: Option<String>,
     pub(crate) strategy: SubjectStrategy,
     pub(crate) schema: Named,

@@ -65,6 +65,7 @@ impl Server {
             .iter()
             .map(|(_, address)| address.host.clone());
         let hosts: Vec<_> = hosts.chain(config.allowed_hosts.iter().cloned()).collect();
+
         let registry = config
             .registry
             .iter()
@@ -81,6 +82,7 @@ impl Server {
             guard: Guard::new(&hosts, &config.allowed_origins),
             config,
         });
+
         let mut listeners = Vec::new();
         let mut tasks = JoinSet::new();
         for (has_tls, wanted) in &proxy.config.listeners {
@@ -99,6 +101,7 @@ impl Server {
             let serving = klamm_http::server::serve(socket, tls.as_ref(), handler);
             tasks.spawn(async move { match serving.await {} });
         }
+
         tasks.spawn(proxy.clone().keep_sweeping());
         Ok(Self {
             listeners,
@@ -132,16 +135,22 @@ impl Server {
 impl Proxy {
     async fn serve(self: Arc<Self>, scheme: &'static str, request: Request) -> Response {
         let origin = request.headers().get(header::ORIGIN).cloned();
-        let origin = origin.filter(|it| it.to_str().is_ok_and(|it| self.guard.allows_origin(it)));
+        let origin = origin.filter(|origin| {
+            origin
+                .to_str()
+                .is_ok_and(|text| self.guard.allows_origin(text))
+        });
         let challenge = challenge(
             request
                 .headers()
                 .get(header::AUTHORIZATION)
                 .map(HeaderValue::as_bytes),
         );
+
         let answer = self.answer(scheme, request, origin.is_some()).await;
         let mut response = answer
             .unwrap_or_else(|problem| reply(problem.status(), V2, problem.to_json().to_string()));
+
         let status = response.status();
         let mut set = |name, value| {
             response
@@ -179,16 +188,18 @@ impl Proxy {
         if head.method == Method::OPTIONS && is_listed {
             return Ok(Response::new(Body::empty()));
         }
+
         let authorization = head
             .headers
             .get(header::AUTHORIZATION)
-            .and_then(|it| it.to_str().ok());
+            .and_then(|header| header.to_str().ok());
         let user = self.users.identify(authorization, host_of(&head)).await?;
         if matches!(self.users, Users::Callers(_)) {
             user.caller
                 .charge(&head)
                 .map_err(|spent| Problem::new(429, spent))?;
         }
+
         if let Err(wait) = self.rates.admit(&user.account, Instant::now()) {
             let problem = Problem::new(
                 429,
@@ -200,6 +211,7 @@ impl Proxy {
                 .insert(header::RETRY_AFTER, (wait.as_secs() + 1).into());
             return Ok(response);
         }
+
         let (handler, parameters) = routes::find(&head)?;
         let caller = user.caller.clone();
         match handler(
@@ -222,7 +234,8 @@ impl Proxy {
         }
     }
 
-    /// Reading moves a consumer on and holds a stream's place, so other pages may not even send a GET.
+    /// Reading advances a consumer and uses up a stream of the budget, so pages of other sites may
+    /// not even send a GET.
     fn check_page(&self, head: &Parts, is_listed: bool) -> std::result::Result<(), Foreign> {
         let header = |name: &str| Some(head.headers.get(name)?.as_bytes());
         self.guard.check("POST", &header)?;

@@ -46,7 +46,7 @@ impl Users {
         let is_set = |name: &&str| security.get(name).is_some();
         let has_sasl = security
             .get("security.protocol")
-            .is_some_and(|it| it.starts_with("SASL_"));
+            .is_some_and(|protocol| protocol.starts_with("SASL_"));
         let logins = [
             "sasl.jaas.config",
             "sasl.username",
@@ -57,6 +57,7 @@ impl Users {
             .iter()
             .copied()
             .find(is_set);
+
         match (config.has_logins, own) {
             (None, Some(name)) => {
                 let choice = "set it to none to give its rights to everybody, or to callers";
@@ -69,8 +70,8 @@ impl Users {
                 let callers = Callers::new(client.clone(), &config.name_claim, "rest");
                 let needs =
                     |error: SettingError| format!("{}; set client.{}", error.reason, error.name);
-                Ok(Self::Callers(Box::new(callers.map_err(|it| {
-                    SettingError::new(AUTHENTICATION, needs(it))
+                Ok(Self::Callers(Box::new(callers.map_err(|error| {
+                    SettingError::new(AUTHENTICATION, needs(error))
                 })?)))
             }
             _ => {
@@ -102,6 +103,7 @@ impl Users {
                 });
             }
         };
+
         let caller = callers.identify(authorization, host).await?;
         let owner = caller.account();
         Ok(User {
@@ -133,6 +135,7 @@ impl User {
         if let Some(producer) = &*kept {
             return Ok(producer.clone());
         }
+
         let producer = config.producer(&self.caller.client).and_then(Producer::new);
         Ok(kept
             .insert(Arc::new(
@@ -147,9 +150,10 @@ impl User {
     }
 
     pub(crate) fn registry(&self, registry: &klamm_serdes::Client) -> klamm_serdes::Client {
-        self.authorization
-            .as_ref()
-            .map_or_else(|| registry.clone(), |it| registry.with_authorization(it))
+        self.authorization.as_ref().map_or_else(
+            || registry.clone(),
+            |header| registry.with_authorization(header),
+        )
     }
 
     /// Takes a share of a budget, whose size is this setting.

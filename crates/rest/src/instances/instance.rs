@@ -28,7 +28,7 @@ pub(crate) struct Instance {
     /// The consumer's own token, which each request renews.
     pub(crate) token: Option<HeldToken>,
     pub(crate) read_timeout: Duration,
-    /// A read waits for so many bytes, if it has time.
+    /// A read waits for this many bytes, if it has time.
     pub(crate) bytes_min: usize,
     pub(crate) source: Source,
     /// Taken from the consumer and not decoded yet.
@@ -74,21 +74,22 @@ impl Instance {
         }
     }
 
-    /// Counts all that was in an answer as done.
+    /// Marks every record that was in an answer as done.
     pub(crate) fn acknowledge(&mut self) {
         for record in std::mem::take(&mut self.delivered).values() {
             self.consumer.store_offset(record);
         }
     }
 
-    /// Prepares another subscription or assignment. A partition that stays goes on at its first record that
-    /// was in no answer.
+    /// Prepares another subscription or assignment. A partition that stays continues at its first
+    /// record that was in no answer. Returns these positions.
     pub(crate) fn change_source(&mut self, source: Source) -> BTreeMap<TopicPartition, i64> {
         self.acknowledge();
         let positions = self.consumer.assignment().into_iter();
         let mut positions: BTreeMap<_, _> = positions
-            .filter_map(|it| Some((it.clone(), self.consumer.position(&it)?)))
+            .filter_map(|partition| Some((partition.clone(), self.consumer.position(&partition)?)))
             .collect();
+
         let unanswered = self
             .ready
             .drain(..)
@@ -100,8 +101,10 @@ impl Instance {
                 .consumer
                 .seek(record.topic_partition(), StartAt::Offset(record.offset()));
         }
+
         self.failures.clear();
-        (self.source, self.is_second_attempt) = (source, false);
+        self.source = source;
+        self.is_second_attempt = false;
         positions
     }
 
@@ -136,6 +139,7 @@ impl Instance {
             let problem = "Illegal state: Consumer is not subscribed to any topics or assigned any partitions";
             return Err(Problem::new(ILLEGAL_STATE, problem));
         }
+
         self.acknowledge();
         self.drop_revoked();
         self.check_group(deadline).await?;
@@ -144,6 +148,7 @@ impl Instance {
         if self.ready.is_empty() {
             filled?;
         }
+
         let mut list = Vec::new();
         let mut bytes = 0;
         let fits =
@@ -164,21 +169,23 @@ impl Instance {
         if !assigned.is_empty()
             && assigned
                 .iter()
-                .all(|it| self.consumer.position(it).is_some())
+                .all(|partition| self.consumer.position(partition).is_some())
         {
             return Ok(());
         }
+
         let deadline = deadline.max(Instant::now() + GROUP_CHECK_TIME_MIN);
         match timeout_at(deadline, self.consumer.committed(&assigned))
             .await
-            .map(|it| it.map_err(Problem::from))
+            .map(|committed| committed.map_err(Problem::from))
         {
             Ok(Err(problem)) if problem.code == FORBIDDEN => Err(problem),
             _ => Ok(()),
         }
     }
 
-    /// Another member reads on from the committed offsets of these.
+    /// Drops the records and failures of revoked partitions. Another member continues from their
+    /// committed offsets.
     fn drop_revoked(&mut self) {
         let assigned = self.consumer.assignment();
         self.taken
@@ -192,7 +199,10 @@ impl Instance {
     }
 
     async fn fill(&mut self, deadline: Instant, bytes_max: usize) -> Result<()> {
-        self.failures.values().next().cloned().map_or(Ok(()), Err)?;
+        if let Some(problem) = self.failures.values().next() {
+            return Err(problem.clone());
+        }
+
         let mut bytes: usize = self.ready.iter().map(|(record, _)| size(record)).sum();
         // A value can be far larger as JSON.
         let mut json_bytes: usize = self.ready.iter().map(|(_, json)| json.len()).sum();
@@ -211,16 +221,19 @@ impl Instance {
                     Err(_) => break,
                 }
             }
+
             let Some(record) = &self.taken else { continue };
             let json = to_json(record, self.format, &mut self.schemas).await?;
-            (bytes, json_bytes) = (bytes + size(record), json_bytes + json.len());
+            bytes += size(record);
+            json_bytes += json.len();
             self.ready
                 .extend(self.taken.take().map(|record| (record, json)));
         }
         Ok(())
     }
 
-    /// The consumer reports a failure once, and would then seem to have no records.
+    /// Remembers a failure. The consumer reports it only once, and would then seem to have no
+    /// records.
     fn note(&mut self, error: ConsumeError) -> Result<()> {
         let place = match &error {
             ConsumeError::PollTimeout { .. } => return Ok(()),
@@ -270,14 +283,16 @@ async fn to_json(
             ),
         )
     };
+
     let key = format
         .decode(Payload::key_of(&whole), schemas)
         .await
-        .map_err(|it| unreadable("key", it))?;
+        .map_err(|problem| unreadable("key", problem))?;
     let value = format
         .decode(Payload::value_of(&whole), schemas)
         .await
-        .map_err(|it| unreadable("value", it))?;
+        .map_err(|problem| unreadable("value", problem))?;
+
     let topic = Value::from(record.topic());
     let partition = record.partition();
     Ok(format!(

@@ -29,14 +29,14 @@ type Slot = Arc<tokio::sync::Mutex<Option<Instance>>>;
 /// A consumer during the turn of one request.
 pub(crate) type Held = OwnedMappedMutexGuard<Option<Instance>, Instance>;
 
-struct Entry {
+struct KeptInstance {
     slot: Slot,
     used: Instant,
     _share: Share,
 }
 
 pub(crate) struct Instances {
-    all: Mutex<HashMap<Key, Entry>>,
+    all: Mutex<HashMap<Key, KeptInstance>>,
     budget: Budget,
 }
 
@@ -61,10 +61,11 @@ impl Instances {
             let problem = "Consumer with specified consumer ID already exists in the specified consumer group.";
             return Err(Problem::new(40902, problem));
         }
+
         let _share = user.take(&self.budget, CONSUMERS)?;
         all.insert(
             key,
-            Entry {
+            KeptInstance {
                 slot: Arc::new(Some(make()?).into()),
                 used: Instant::now(),
                 _share,
@@ -75,16 +76,15 @@ impl Instances {
 
     /// Waits for the turn of a request with the consumer that it names.
     pub(crate) async fn get(&self, user: &User, group: &str, name: &str) -> Result<Held> {
-        let slot =
-            self.all
-                .lock()
-                .get_mut(&key(user, group, name))
-                .map(|Entry { slot, used, .. }| {
-                    *used = Instant::now();
-                    slot.clone()
-                });
+        let slot = self.all.lock().get_mut(&key(user, group, name)).map(
+            |KeptInstance { slot, used, .. }| {
+                *used = Instant::now();
+                slot.clone()
+            },
+        );
         let turn = slot.ok_or_else(missing)?.lock_owned().await;
         let instance = OwnedMutexGuard::try_map(turn, Option::as_mut).map_err(|_| missing())?;
+
         // A consumer outlives the token with which it was made.
         if let (Some(own), Some(latest)) =
             (&instance.token, user.caller.client.security.held_token())
@@ -96,7 +96,7 @@ impl Instances {
 
     pub(crate) async fn remove(&self, user: &User, group: &str, name: &str) -> Result<Instance> {
         drop(self.get(user, group, name).await?);
-        let Entry { slot, .. } = self
+        let KeptInstance { slot, .. } = self
             .all
             .lock()
             .remove(&key(user, group, name))
@@ -107,7 +107,7 @@ impl Instances {
     pub(crate) fn close_idle(&self, idle_max: Duration) {
         self.all
             .lock()
-            .retain(|Key { group, name, .. }, Entry { slot, used, .. }| {
+            .retain(|Key { group, name, .. }, KeptInstance { slot, used, .. }| {
                 if slot.try_lock().is_err() {
                     *used = Instant::now();
                 }

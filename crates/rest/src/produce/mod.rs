@@ -13,8 +13,9 @@ use crate::format::Format;
 use crate::json_key;
 use crate::problem::Result;
 
-/// Makes sure that the caller's producer knows a partition. Its picture of the topic may be older than the
-/// partition, and then it is replaced. No record passes another by that, since a wave is settled before the next.
+/// Makes sure that the caller's producer knows a partition. If its metadata is older than the
+/// partition, the producer is replaced. That reorders no records, since a wave is settled before
+/// the next.
 async fn reach(call: &Call, topic: &str, index: i32) -> Result<()> {
     let index = usize::try_from(index).map_err(|_| no_partition())?;
     if index
@@ -28,6 +29,7 @@ async fn reach(call: &Call, topic: &str, index: i32) -> Result<()> {
     {
         return Ok(());
     }
+
     if index >= call.topic(topic).await?.partitions.len() {
         return Err(no_partition());
     }

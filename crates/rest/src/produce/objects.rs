@@ -35,6 +35,7 @@ impl Objects {
                 b'}' if !self.is_quoted => self.depth -= 1,
                 _ => {}
             }
+
             self.current.push(byte);
             if self.depth == 0 {
                 return Ok(Some(std::mem::take(&mut self.current)));

@@ -24,12 +24,14 @@ impl Wanted {
         {
             return Ok(found.clone());
         }
+
         let registry = call.user.registry(&call.proxy.registry);
         let asked = Instant::now();
         let version = self.version(call, &registry).await?;
         let serializer = Serializer::new(&registry, &version)
             .await?
             .with_standard_json();
+
         let Registered {
             subject,
             id,
@@ -46,6 +48,7 @@ impl Wanted {
             version,
             serializer,
         });
+
         let mut kept = kept.lock();
         if kept.len() >= SERIALIZERS_MAX {
             kept.clear();
@@ -107,6 +110,7 @@ impl Wanted {
             .admin
             .authorized_operations_on_names(topic)
             .await?;
+
         if rights.concat().contains(&AclOperation::Write) {
             Ok(())
         } else {
@@ -121,6 +125,7 @@ impl Wanted {
         if let Some(subject) = &self.subject {
             return Ok(subject.clone());
         }
+
         let record = match schema {
             Some(schema) if self.strategy != SubjectStrategy::TopicName => {
                 registry.record_name(schema).await?

@@ -55,6 +55,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         .get(1)
         .map(|index| index.parse::<i32>().map_err(|_| no_partition()))
         .transpose()?;
+
     let (bytes, _turn) = call
         .bytes(body, call.proxy.config.request_bytes_max)
         .await?;
@@ -65,6 +66,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
             format!("A request has from 1 to {RECORDS_MAX} records"),
         ));
     }
+
     let keys = schema(
         &call,
         format,
@@ -81,10 +83,15 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         request.value_schema,
     )
     .await?;
+
     let mut encoded = Vec::with_capacity(request.records.len());
     for (index, record) in request.records.iter().enumerate() {
-        let placed =
-            |it: Problem| Problem::new(it.code, format!("{} (record {index})", it.message));
+        let placed = |problem: Problem| {
+            Problem::new(
+                problem.code,
+                format!("{} (record {index})", problem.message),
+            )
+        };
         let respelled = respelled(&call, format, record.key).map_err(placed)?;
         let key = encode(
             format,
@@ -102,18 +109,20 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         });
         tokio::task::consume_budget().await;
     }
+
     let topic = &call.parameters[0];
     call.user.producer(&call.proxy.config)?.topic(topic).await?;
     let indexes = || encoded.iter().filter_map(|record| record.partition);
     for index in [indexes().min(), indexes().max()].into_iter().flatten() {
         reach(&call, topic, index).await?;
     }
+
     let mut offsets = Vec::with_capacity(encoded.len());
     let mut status = StatusCode::OK;
     for result in waves::write(&call, topic, &encoded).await {
         offsets.push(match result {
-            Ok(it) => {
-                json!({"partition": it.partition, "offset": it.offset, "error_code": null, "error": null})
+            Ok(delivered) => {
+                json!({"partition": delivered.partition, "offset": delivered.offset, "error_code": null, "error": null})
             }
             Err(problem) => {
                 let is_denied = matches!(problem.code, UNAUTHENTICATED | FORBIDDEN);
@@ -123,6 +132,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
             }
         });
     }
+
     let [key_id, value_id] = [keys, values].map(|found| found.map(|found| found.id));
     let answer = json!({"offsets": offsets, "key_schema_id": key_id, "value_schema_id": value_id});
     Ok(reply(status, V2, answer.to_string()))
@@ -150,25 +160,25 @@ async fn schema(
             ),
         ));
     }
+
     let topic = call.parameters[0].clone();
     let strategy = SubjectStrategy::TopicName;
-    match (Wanted {
+    let wanted = Wanted {
         topic,
         is_key,
         subject: None,
         strategy,
         schema,
-    })
-    .find(call)
-    .await?
-    {
-        found if found.format == format => Ok(Some(found)),
-        found => Err(invalid(&format!(
+    };
+    let found = wanted.find(call).await?;
+    if found.format != format {
+        return Err(invalid(&format!(
             "schema {} has the format {}",
             found.id,
             found.format.name()
-        ))),
+        )));
     }
+    Ok(Some(found))
 }
 
 fn encode(

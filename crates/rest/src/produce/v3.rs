@@ -77,19 +77,24 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE.into());
     }
     call.check_cluster().await?;
+
     let is_small = body
         .size_hint()
         .upper()
         .is_some_and(|size| size <= SMALL_BODY_BYTES_MAX as u64);
-    let share = (!is_small)
-        .then(|| call.user.take(&call.proxy.streams, STREAMS))
-        .transpose()?;
+    let share = if is_small {
+        None
+    } else {
+        Some(call.user.take(&call.proxy.streams, STREAMS)?)
+    };
+
     // Reading before answering sends `100 Continue` to a client that waits for it.
     let mut body = body.into_data_stream();
     let first = timeout(STEP_TIMEOUT, body.next())
         .await
         .map_err(|_| StatusCode::REQUEST_TIMEOUT)?;
     let first = first.ok_or_else(|| Problem::new(400, "Null input provided. Data is required."))?;
+
     let (sender, receiver) = mpsc::channel(STREAMED_RECORDS_MAX);
     tokio::spawn(async move {
         let _share = share;
@@ -107,6 +112,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         };
         tokio::join!(reading, write_all(&call, waiting, &sender));
     });
+
     let results = stream::unfold(receiver, |mut receiver| async move {
         let result: Value = receiver.recv().await?;
         Some((Ok::<_, Infallible>(format!("{result}\r\n")), receiver))
@@ -128,6 +134,7 @@ async fn read_all<'r>(
     {
         let piece = piece.map_err(|_| Problem::new(400, "The body has broken off"))?;
         call.proxy.users.confirm(&call.user).await?;
+
         let mut input = &piece[..];
         while let Some(object) = objects.take(&mut input, STREAMED_RECORD_BYTES_MAX)? {
             let encoded = read(call, &object).await;
@@ -142,6 +149,7 @@ async fn read_all<'r>(
                 return Ok(());
             }
         }
+
         let pause = call
             .proxy
             .rates
@@ -153,8 +161,8 @@ async fn read_all<'r>(
     objects.finish()
 }
 
-/// Writes all records that have come while the ones before them were written. It goes on when the client has hung
-/// up, until the records that were read are written.
+/// Writes all records that have arrived while the ones before them were written. It continues after
+/// the client has hung up, until the records that were read are written.
 async fn write_all(
     call: &Call,
     mut waiting: mpsc::Receiver<Waiting<'_>>,
@@ -169,6 +177,7 @@ async fn write_all(
         let mut written = waves::write(call, &call.parameters[1], &records)
             .await
             .into_iter();
+
         for (encoded, _room) in taken.drain(..) {
             let result = encoded.and_then(|(_, parts)| {
                 Ok(result_of(
@@ -203,19 +212,21 @@ fn result_of(call: &Call, delivered: Delivered, parts: [Value; 2]) -> Value {
 
 async fn read(call: &Call, object: &[u8]) -> Encoded {
     let bad = |message: String| Problem::new(400, message);
-    let record: Record<'_> =
-        serde_json::from_slice(object).map_err(|it| bad(format!("Error processing JSON: {it}")))?;
+    let record: Record<'_> = serde_json::from_slice(object)
+        .map_err(|error| bad(format!("Error processing JSON: {error}")))?;
     if let Some(index) = record.partition_id {
         reach(call, &call.parameters[1], index).await?;
     }
+
     let mut headers = Vec::new();
     for NamedValue { name, value } in record.headers.unwrap_or_default() {
-        let value = value.map(|it| {
-            from_base64(&it).ok_or_else(|| bad(format!("Header {name:.100} is not base64")))
+        let value = value.map(|encoded| {
+            from_base64(&encoded).ok_or_else(|| bad(format!("Header {name:.100} is not base64")))
         });
         let value = value.transpose()?;
         headers.push((name, value));
     }
+
     let (key, of_key) = encode(call, record.key, true).await?;
     let (value, of_value) = encode(call, record.value, false).await?;
     let timestamp_ms = record.timestamp.map(jiff::Timestamp::as_millisecond);
@@ -246,9 +257,10 @@ async fn encode(
         .as_deref()
         .map(str::parse::<Format>)
         .transpose()
-        .map_err(|it| bad(&it))?;
+        .map_err(|problem| bad(&problem))?;
     let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
     let names_subject = data.subject.is_some() || data.subject_name_strategy.is_some();
+
     let schema = match (format, data.schema_id, data.schema_version, data.schema) {
         (Some(format), None, None, None) if format.schema_type().is_none() && !names_subject => {
             let respelled = respelled(call, format, data.data.filter(|_| is_key))?;
@@ -278,6 +290,7 @@ async fn encode(
             ));
         }
     };
+
     let strategy = match (&data.subject, data.subject_name_strategy.as_deref()) {
         (Some(_), Some(_)) => {
             return Err(bad(
@@ -293,6 +306,7 @@ async fn encode(
             ));
         }
     };
+
     let wanted = Wanted {
         topic: call.parameters[1].clone(),
         is_key,
@@ -301,6 +315,7 @@ async fn encode(
         schema,
     };
     let found = wanted.find(call).await?;
+
     let respelled = respelled(call, found.format, data.data.filter(|_| is_key))?;
     let bytes = respelled
         .as_deref()

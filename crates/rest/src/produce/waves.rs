@@ -3,9 +3,10 @@
 //! A broker refuses a batch as a whole, and the producer mixes the requests of a caller in its batches. So the
 //! records of a refused batch are sent again by a second producer, in ever smaller parts that hold nothing else.
 //!
-//! A record that is sent again must not land behind a later one of its key, or of the partition that it names. So
-//! such records leave in waves that fit into one batch, and a wave is settled before the next leaves. Other requests
-//! can still split a wave between two batches. A record that has been passed then fails, and says so.
+//! A record that is sent again must not land after a later one of its key, or of the partition that
+//! it names. So such records leave in waves that fit into one batch, and a wave is settled before
+//! the next leaves. Other requests can still split a wave between two batches. A record that a
+//! later one has overtaken then fails, and says so.
 
 use std::collections::{HashMap, HashSet};
 
@@ -61,6 +62,7 @@ pub(super) async fn write(
             Ok(producer) => write_wave(call, &producer, topic, wave).await,
             Err(problem) => vec![Err(problem); wave.len()],
         };
+
         let jam = settled.iter().find_map(|result| jam_of(result).cloned());
         results.extend(settled);
         if let Some(problem) = jam {
@@ -93,7 +95,8 @@ fn wave_length(records: &[Outgoing]) -> usize {
     let mut bytes = 0;
     for (index, record) in records.iter().enumerate() {
         bytes += record.bytes();
-        if record.lane().is_some_and(|lane| !lanes.insert(lane)) && bytes > WAVE_BYTES_MAX {
+        let repeats_lane = record.lane().is_some_and(|lane| !lanes.insert(lane));
+        if repeats_lane && bytes > WAVE_BYTES_MAX {
             return index;
         }
     }
@@ -114,10 +117,13 @@ async fn write_wave(
     if has_failed {
         call.user.drop_producer();
     }
+
     let mut last_written = HashMap::new();
     for (index, (record, outcome)) in wave.iter().zip(&outcomes).enumerate() {
-        if matches!(outcome, Outcome::Settled(Ok(_))) {
-            last_written.extend(record.lane().map(|lane| (lane, index)));
+        if matches!(outcome, Outcome::Settled(Ok(_)))
+            && let Some(lane) = record.lane()
+        {
+            last_written.insert(lane, index);
         }
     }
     let is_passed = |index: usize| {
@@ -125,6 +131,7 @@ async fn write_wave(
             .lane()
             .is_some_and(|lane| last_written.get(&lane) > Some(&index))
     };
+
     let mut results = Vec::with_capacity(wave.len());
     let mut suspects = Vec::new();
     for (index, outcome) in outcomes.into_iter().enumerate() {
@@ -137,8 +144,9 @@ async fn write_wave(
             }
         });
     }
+
     suspects.sort_unstable();
-    for of_partition in suspects.chunk_by(|left, right| left.0 == right.0) {
+    for of_partition in suspects.chunk_by(|(left, _), (right, _)| left == right) {
         let records: Vec<_> = of_partition
             .iter()
             .map(|&(partition, index)| (&wave[index], Some(partition)))
@@ -170,6 +178,7 @@ async fn send_again(
             bytes <= WAVE_BYTES_MAX
         });
         let part = &rest[..fitting.count().max(1)];
+
         let outcomes = match attempt_alone(call, topic, part).await {
             Ok(outcomes) => outcomes,
             Err(problem) => part
@@ -177,6 +186,7 @@ async fn send_again(
                 .map(|_| Outcome::Settled(Err(problem.clone())))
                 .collect(),
         };
+
         let is_refused = outcomes
             .iter()
             .all(|outcome| matches!(outcome, Outcome::Suspect { .. }));
@@ -188,6 +198,7 @@ async fn send_again(
         if is_refused && part.len() > 1 {
             continue;
         }
+
         results.extend(outcomes.into_iter().map(|outcome| match outcome {
             Outcome::Settled(result) => result,
             Outcome::Suspect { problem, .. } => Err(problem),
@@ -222,12 +233,13 @@ async fn attempt_alone(
                 .map_err(|error| Problem::new(KAFKA_ERROR, error))?
         }
     };
+
     let (outcomes, has_failed) = attempt(&producer, topic, part, true).await;
     *kept = (!has_failed).then_some(producer);
     Ok(outcomes)
 }
 
-/// A producer's picture of the topic may be older than the partition.
+/// Whether a producer knows the part's partitions. Its metadata may be older than they are.
 async fn knows(producer: &Producer, topic: &str, part: &[(&Outgoing, Option<i32>)]) -> bool {
     let count = producer
         .topic(topic)
@@ -237,7 +249,7 @@ async fn knows(producer: &Producer, topic: &str, part: &[(&Outgoing, Option<i32>
         .all(|(_, partition)| partition.is_none_or(|index| (index as usize) < count))
 }
 
-/// Sends records to these partitions. Also returns whether the producer has failed for good.
+/// Sends records to these partitions. Also returns whether the producer has failed permanently.
 async fn attempt(
     producer: &Producer,
     topic: &str,
@@ -275,6 +287,7 @@ async fn attempt(
             value,
             headers: &headers,
         };
+
         let delivery = match &jam {
             Some(problem) => Err(problem.clone()),
             // `send` yields now and then, which would let the wave leave in several batches.
@@ -286,9 +299,11 @@ async fn attempt(
         jam = jam_of(&delivery).cloned();
         deliveries.push(delivery);
     }
+
     if flushes {
         producer.flush().await;
     }
+
     let mut outcomes = Vec::with_capacity(records.len());
     let mut has_failed = false;
     for delivery in deliveries {
