@@ -20,7 +20,8 @@ struct Free {
 }
 
 impl BufferPool {
-    /// A pool that keeps at most `bytes_max` bytes of free buffers; what comes back beyond that is freed.
+    /// Returns a pool that keeps at most `bytes_max` bytes of free buffers. Buffers beyond that are
+    /// freed.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             free: Rc::new(RefCell::new(Free {
@@ -31,8 +32,8 @@ impl BufferPool {
         }
     }
 
-    /// The buffer that was given back last, or an empty one. Its length is its usable size; its content is
-    /// stale.
+    /// Returns the buffer that was given back last, or an empty one. Its length is its usable size,
+    /// and its content is stale.
     pub fn take(&self) -> Vec<u8> {
         let mut free = self.free.borrow_mut();
         let buffer = free.buffers.pop().unwrap_or_default();

@@ -7,15 +7,15 @@ use rustix::fd::BorrowedFd;
 
 /// A file that parts of answers are sent from.
 pub trait FileSource: Send + Sync {
-    /// The file's descriptor where it has one, so that the kernel can send from it.
+    /// Returns the file's descriptor if it has one, so that the kernel can send from it.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
     /// Returns bytes from `position` on if the process has them in memory, so that they are sent without a copy.
     fn in_memory(&self, _position: u64) -> Option<&[u8]> {
         None
     }
-    /// Whether the range can be read without waiting for the device, as far as can be told.
+    /// Returns whether the range can be read without waiting for the device, as far as can be told.
     fn is_cached(&self, position: u64, length: usize) -> bool;
-    /// Has the device begin to read the range, without waiting for it.
+    /// Makes the device begin to read the range, without waiting for it.
     fn prefetch(&self, position: u64, length: usize);
     /// Reads at a position, for small slices and for connections that cannot send from a descriptor.
     ///
@@ -36,7 +36,7 @@ pub struct FileSlice {
 }
 
 impl FileSlice {
-    /// Whether sending it would not wait for the device.
+    /// Returns whether it can be sent without waiting for the device.
     pub fn is_cached(&self) -> bool {
         self.source.is_cached(self.position, self.length)
     }
@@ -51,7 +51,8 @@ impl FileSlice {
         let steps = (0..self.length)
             .step_by(STEP_BYTES)
             .map(|from| (from, STEP_BYTES.min(self.length - from)));
-        // The device works at all of them together. Nothing is copied: a byte of each step is waited for.
+
+        // The device reads all steps at once. Waiting for the last byte of each avoids a copy.
         for (from, length) in steps.clone() {
             self.source.prefetch(self.position + from as u64, length);
         }
@@ -59,7 +60,9 @@ impl FileSlice {
             self.source
                 .read_at(&mut [0], self.position + (from + length - 1) as u64)?;
         }
-        // Whoever reads a log reads on: while this is on its way, the device has the next piece to read.
+
+        // A reader of a log continues behind this slice, so the device reads the next piece while
+        // this one is sent.
         let end = self.position + self.length as u64;
         for (from, length) in steps {
             self.source.prefetch(end + from as u64, length);

@@ -1,8 +1,8 @@
 //! Received bytes, cut into frames.
 //!
-//! A frame is an int32 size and that many bytes. The buffer grows only with what has arrived, so that a peer
-//! which announces 100 MiB and sends ten bytes costs ten bytes; and it reads a large frame up to little past
-//! its end, so that hardly any bytes are moved when the next frame starts.
+//! A frame is an int32 size and that many bytes. The buffer grows only with what has arrived, so a
+//! peer that announces 100 MiB and sends ten bytes costs ten bytes. A read goes only a little past
+//! the end of a large frame, so that hardly any bytes are moved when the next frame starts.
 
 use std::ops::Range;
 
@@ -35,8 +35,8 @@ pub enum FrameError {
     },
 }
 
-/// What the sender speaks, where it is plainly not Kafka's protocol: the first bytes of others read as huge
-/// sizes.
+/// Returns a hint if the sender plainly speaks another protocol. The first bytes of those read as
+/// huge sizes.
 fn other_protocol(size: usize) -> &'static str {
     match &u32::try_from(size).unwrap_or(0).to_be_bytes() {
         b"GET " | b"HEAD" | b"POST" | b"PUT " | b"OPTI" => "; the client speaks HTTP",
@@ -49,7 +49,7 @@ fn other_protocol(size: usize) -> &'static str {
 pub struct Inbound {
     pool: BufferPool,
     buffer: Vec<u8>,
-    /// Where the first byte that belongs to no handled frame lies.
+    /// The index of the first byte that belongs to no handled frame.
     start: usize,
     /// The end of what was received.
     end: usize,
@@ -57,7 +57,7 @@ pub struct Inbound {
 }
 
 impl Inbound {
-    /// An empty buffer that refuses frames of more than `frame_bytes_max` bytes.
+    /// Returns an empty buffer that refuses frames of more than `frame_bytes_max` bytes.
     pub fn new(pool: BufferPool, frame_bytes_max: usize) -> Self {
         Self {
             pool,
@@ -68,7 +68,8 @@ impl Inbound {
         }
     }
 
-    /// The same for a connection that has come from another thread with these [pending](Inbound::pending) bytes.
+    /// Returns the buffer of a connection that has come from another thread with these
+    /// [pending](Inbound::pending) bytes.
     pub fn resume(pool: BufferPool, frame_bytes_max: usize, mut pending: Vec<u8>) -> Self {
         let end = pending.len();
         if end > 0 {
@@ -93,7 +94,8 @@ impl Inbound {
         self.frame_bytes_max = frame_bytes_max;
     }
 
-    /// Where the next bytes received go. Never empty. Call [`Inbound::filled`] afterwards.
+    /// Returns the room for the next received bytes. It is never empty. Call [`Inbound::filled`]
+    /// afterwards.
     ///
     /// # Errors
     /// As [`Inbound::next_frame`].
@@ -109,7 +111,7 @@ impl Inbound {
         Ok(&mut self.buffer[self.end..end])
     }
 
-    /// The first `count` bytes of [`Inbound::spare`] now hold received bytes.
+    /// Notes that the first `count` bytes of [`Inbound::spare`] hold received bytes.
     pub fn filled(&mut self, count: usize) {
         self.end += count;
         debug_assert!(self.end <= self.buffer.len());
@@ -132,12 +134,13 @@ impl Inbound {
         Ok(Some(from..from + size))
     }
 
-    /// The bytes of a frame. Valid until the next [`Inbound::spare`] or [`Inbound::release`].
+    /// Returns the bytes of a frame. They are valid until the next [`Inbound::spare`] or
+    /// [`Inbound::release`].
     pub fn frame(&self, range: Range<usize>) -> &[u8] {
         &self.buffer[range]
     }
 
-    /// Bytes received that belong to no handled frame.
+    /// Returns the number of received bytes that belong to no handled frame.
     pub fn pending_bytes(&self) -> usize {
         self.end - self.start
     }
@@ -151,11 +154,12 @@ impl Inbound {
         }
     }
 
-    /// The size in the next frame's prefix, once the prefix is there.
+    /// Returns the size in the next frame's prefix, once the prefix has arrived.
     fn announced_size(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.buffer[self.start..self.end].first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
+
         let size = i32::from_be_bytes(*prefix);
         let size = usize::try_from(size).map_err(|_| FrameError::NegativeSize(size))?;
         if size > self.frame_bytes_max {
@@ -167,8 +171,8 @@ impl Inbound {
         Ok(Some(size))
     }
 
-    /// How far the next read should go: as far as the buffer reaches, or little past the end of a large
-    /// frame.
+    /// Returns how far the next read should go: `READ_BYTES_MIN` from the frame's start, or a
+    /// little past the end of a large frame.
     fn wanted_end(&self) -> Result<usize, FrameError> {
         let plain = self.start + READ_BYTES_MIN;
         let Some(size) = self.announced_size()? else {
@@ -178,11 +182,13 @@ impl Inbound {
         Ok(plain.max(frame_end + READ_PAST_FRAME_BYTES))
     }
 
-    /// Moves what is pending to the front and, when that is not enough, grows by no more than has arrived.
+    /// Moves the pending bytes to the front. A buffer that is at least half full also grows, in
+    /// proportion to the bytes that have arrived.
     fn make_room(&mut self) {
         self.buffer.copy_within(self.start..self.end, 0);
         self.end -= self.start;
         self.start = 0;
+
         let wanted = self.wanted_end().unwrap_or(READ_BYTES_MIN);
         if self.end * 2 >= self.buffer.len() {
             let affordable = READ_BYTES_MIN.max(self.end * 4);

@@ -31,7 +31,7 @@ pub trait Network: Send + Sync {
         backlog: u32,
     ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
 
-    /// A host's addresses.
+    /// Returns a host's addresses.
     ///
     /// # Errors
     /// When the name is not known, or cannot be looked up.
@@ -52,7 +52,7 @@ pub trait Network: Send + Sync {
         false
     }
 
-    /// The name that this machine has among others; none where it has no name of its own.
+    /// Returns this machine's host name; `None` if it has none of its own.
     fn host_name(&self) -> Option<String> {
         None
     }
@@ -63,10 +63,10 @@ pub trait Listener: Send {
     /// Waits for the next connection.
     ///
     /// # Errors
-    /// Those of the socket; some of them (no descriptors left) pass.
+    /// Those of the socket. Some are transient, such as a lack of descriptors.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Accepted>>;
 
-    /// The address it listens on.
+    /// Returns the address that it listens on.
     ///
     /// # Errors
     /// Those of the socket.
@@ -86,7 +86,7 @@ enum Unattached {
 }
 
 impl Accepted {
-    /// A connection that any thread can serve.
+    /// Returns a connection that any thread can serve.
     pub fn new(peer: SocketAddr, stream: Stream) -> Self {
         Self {
             peer,
@@ -94,7 +94,7 @@ impl Accepted {
         }
     }
 
-    /// The same for one that another thread can end.
+    /// Returns a connection that any thread can serve, and that another thread can end.
     pub fn with_cutter(peer: SocketAddr, stream: Stream, cutter: Cutter) -> Self {
         Self {
             peer,
@@ -126,13 +126,13 @@ impl Accepted {
     }
 }
 
-/// Sizes of a socket's kernel buffers in bytes; none leaves it to the kernel, which adapts them to the
-/// connection.
+/// Sizes of a socket's kernel buffers in bytes. `None` leaves a size to the kernel, which adapts it
+/// to the connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SocketBuffers {
-    /// What may be sent and not yet acknowledged.
+    /// The bytes that may be sent and not yet acknowledged.
     pub send: Option<usize>,
-    /// What may be received and not yet read.
+    /// The bytes that may be received and not yet read.
     pub receive: Option<usize>,
 }
 
@@ -156,7 +156,7 @@ pub fn limit_blocked_writes(socket: &TcpStream, limit: Duration) -> io::Result<(
     klamm_system::limit_blocked_writes(rustix::fd::AsFd::as_fd(socket), limit)
 }
 
-/// What Linux calls a machine that nobody has named.
+/// The host name that Linux gives a machine without one.
 #[cfg(unix)]
 const UNNAMED: &str = "(none)";
 
@@ -210,18 +210,21 @@ impl Network for TcpNetwork {
     }
 }
 
+/// Returns the first connection that opens. Each address is tried when those before it have failed
+/// or been silent for [`NEXT_ADDRESS_AFTER`].
 async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     if let [only] = addresses[..] {
         return TcpStream::connect(only).await;
     }
+
     let mut addresses = addresses.into_iter();
     let mut attempts = Vec::new();
     loop {
-        attempts.extend(
-            addresses
-                .next()
-                .map(|address| Box::pin(TcpStream::connect(address))),
-        );
+        if let Some(address) = addresses.next() {
+            attempts.push(Box::pin(TcpStream::connect(address)));
+        }
+
+        // The result is `None` if the pause ends before any attempt.
         let mut pause = pin!(tokio::time::sleep(NEXT_ADDRESS_AFTER));
         let ended = poll_fn(|cx| {
             for at in 0..attempts.len() {
@@ -236,6 +239,7 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
                 Poll::Pending
             }
         });
+
         match ended.await {
             Some(Err(_)) if !attempts.is_empty() || addresses.len() > 0 => {}
             Some(outcome) => return outcome,

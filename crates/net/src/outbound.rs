@@ -44,22 +44,23 @@ impl Outbound {
         }
     }
 
-    /// How much is waiting to be sent.
+    /// Returns the number of bytes that wait to be sent.
     pub fn pending_bytes(&self) -> usize {
         self.pending_memory_bytes() + self.slice_bytes
     }
 
-    /// The part of [`Outbound::pending_bytes`] that is held in memory.
+    /// Returns the part of [`Outbound::pending_bytes`] that is held in memory.
     pub fn pending_memory_bytes(&self) -> usize {
         self.bytes.len() - self.sent
     }
 
-    /// True when nothing is waiting to be sent.
+    /// Returns whether nothing is waiting to be sent.
     pub fn is_empty(&self) -> bool {
         self.pending_bytes() == 0
     }
 
-    /// Sends until everything is sent, with a break after every so many bytes of files.
+    /// Sends until everything is sent. It yields to other tasks after each turn of bytes from
+    /// files.
     ///
     /// # Errors
     /// Those of the socket or the file; `UnexpectedEof` when a file is shorter than its slice. The connection
@@ -68,6 +69,7 @@ impl Outbound {
         if self.slices.is_empty() {
             return self.poll_turn(stream, cx);
         }
+
         // Every `sendfile` would end with a packet of its own. The cork never stays while the task waits: a
         // small send buffer could fill with less than a packet.
         stream.set_corked(true);
@@ -82,6 +84,7 @@ impl Outbound {
         if slice.length > COPIED_SLICE_BYTES_MAX || start + slice.length > COPIED_BYTES_MAX {
             return false;
         }
+
         self.bytes.resize(start + slice.length, 0);
         let read = slice
             .source
@@ -93,6 +96,8 @@ impl Outbound {
         is_whole
     }
 
+    /// Sends bytes and slices in their order, until all are sent or the turn's bytes of files are
+    /// used up.
     fn poll_turn(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let has_descriptor = self
             .slices
@@ -104,6 +109,7 @@ impl Outbound {
         } else {
             TURN_BYTES
         };
+
         loop {
             let boundary = self.slices.front().map_or(self.bytes.len(), |(at, _)| *at);
             if self.sent < boundary {
@@ -111,13 +117,14 @@ impl Outbound {
                 self.sent += ready!(stream.poll_write(cx, &self.bytes[self.sent..boundary], more))?;
             } else if let Some((_, slice)) = self.slices.front_mut() {
                 if turn_bytes == 0 {
-                    return give_way(cx);
+                    return yield_turn(cx);
                 }
                 let count = ready!(stream.poll_write_file(cx, slice, turn_bytes))?;
                 turn_bytes -= count;
                 if count == 0 {
                     return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
                 }
+
                 slice.position += count as u64;
                 slice.length -= count;
                 self.slice_bytes -= count;
@@ -128,6 +135,7 @@ impl Outbound {
                 break;
             }
         }
+
         self.reset();
         stream.poll_flush(cx)
     }
@@ -140,9 +148,10 @@ impl Outbound {
     }
 }
 
-/// Comes back when the thread has looked at its other connections.
-fn give_way<T>(cx: &mut Context<'_>) -> Poll<T> {
-    // The runtime wakes whoever yields once it has looked at the sockets, also when what yielded is gone.
+/// Yields, and has the task woken when the thread has looked at its other connections.
+fn yield_turn<T>(cx: &mut Context<'_>) -> Poll<T> {
+    // The runtime wakes a task that yields once it has polled the sockets, even if the yielding
+    // future is dropped.
     let _ = pin!(tokio::task::yield_now()).poll(cx);
     Poll::Pending
 }

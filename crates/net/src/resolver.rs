@@ -93,9 +93,9 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
     let mut addresses = SYSTEM.addresses(host).await?;
-    addresses
-        .iter_mut()
-        .for_each(|address| address.set_port(port));
+    for address in &mut addresses {
+        address.set_port(port);
+    }
     Ok(addresses)
 }
 
@@ -136,6 +136,7 @@ impl Resolver {
                 None => drop(ended.await),
             }
         }
+
         match self.names().get(host) {
             Some(name) if !name.addresses.is_empty() => Ok(name.addresses.clone()),
             Some(Name {
@@ -165,6 +166,7 @@ impl Resolver {
                 unanswered.map(|waited| format!("has had no answer for {} ms", waited.as_millis()))
             )
         };
+
         let names = self.names();
         names
             .iter()
@@ -191,6 +193,7 @@ impl Resolver {
         if known.is_none_or(|name| name.running.is_none()) {
             self.start(&mut names, host);
         }
+
         let name = names.get(host)?;
         let look_up = name.running.clone()?;
         if name.addresses.is_empty() {
@@ -199,36 +202,46 @@ impl Resolver {
                 limit: None,
             });
         }
+
         let left = self
             .limits
             .patience
             .checked_sub(look_up.started_at.elapsed())?;
+        // A name whose last look-up had trouble gets its old addresses at once.
         name.trouble.is_none().then_some(Wait {
             look_up,
             limit: Some(left),
         })
     }
 
+    /// Starts a look-up, unless `look_ups_max` are running. A full table first loses the idle name
+    /// with the oldest answer.
     fn start(self: &Arc<Self>, names: &mut BTreeMap<String, Name>, host: &str) {
         if names.values().filter(|name| name.running.is_some()).count() >= self.limits.look_ups_max
         {
             return;
         }
+
         if names.len() >= self.limits.names_max && !names.contains_key(host) {
             let resting = names.iter().filter(|(_, name)| name.running.is_none());
             let oldest = resting
                 .min_by_key(|(_, name)| name.answered_at)
                 .map(|(oldest, _)| oldest.clone());
-            oldest.and_then(|oldest| names.remove(&oldest));
+            if let Some(oldest) = oldest {
+                names.remove(&oldest);
+            }
         }
+
         let (end, ended) = watch::channel(());
         let resolver = self.clone();
         let asked = host.to_owned();
         let started_at = Instant::now();
         let store = move |answer| {
             resolver.store(&asked, answer, started_at.elapsed());
+            // The answer is stored first, since this wakes the callers that read it.
             drop(end);
         };
+
         let begun = (self.ask)(host, Box::new(store));
         let name = names.entry(host.to_owned()).or_default();
         match begun {
@@ -260,10 +273,13 @@ impl Resolver {
                 name.failure = Some(Arc::new(error));
             }
         }
+
         let was_troubled = std::mem::replace(&mut name.trouble, trouble.clone()).is_some();
-        (name.running, name.answered_at) = (None, Some(Instant::now()));
+        name.running = None;
+        name.answered_at = Some(Instant::now());
         drop(names);
-        if let Some(trouble) = trouble.filter(|_| !was_troubled) {
+
+        if !was_troubled && let Some(trouble) = trouble {
             tracing::warn!("the look-up of {host} {trouble}; check the name servers");
         }
     }

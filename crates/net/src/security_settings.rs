@@ -131,9 +131,9 @@ impl SecuritySettings {
 impl<N: AsRef<str>, V: AsRef<str>> FromIterator<(N, V)> for SecuritySettings {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(pairs: I) -> Self {
         let mut settings = Self::default();
-        pairs
-            .into_iter()
-            .for_each(|(name, value)| settings.set(name.as_ref(), value.as_ref()));
+        for (name, value) in pairs {
+            settings.set(name.as_ref(), value.as_ref());
+        }
         settings
     }
 }

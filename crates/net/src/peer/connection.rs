@@ -12,7 +12,7 @@ use super::error::{PeerAddress, PeerError};
 use super::link::{Link, decode};
 use crate::{BufferPool, Inbound, Outbound, Stream};
 
-/// A connection to a node, in the hands of one task.
+/// A connection to a node that one task owns.
 pub struct PeerConnection {
     inbound: Inbound,
     link: Link,
@@ -28,7 +28,7 @@ pub struct Answer<'c> {
 }
 
 impl PeerConnection {
-    /// Takes up a connection that rested. Answers of more than `frame_bytes_max` bytes are refused.
+    /// Takes up an idle connection. Answers of more than `frame_bytes_max` bytes are refused.
     pub fn resume(link: Link, buffers: BufferPool, frame_bytes_max: usize) -> Self {
         Self {
             inbound: Inbound::new(buffers, frame_bytes_max),
@@ -36,7 +36,7 @@ impl PeerConnection {
         }
     }
 
-    /// Lays the connection down. `None` if the node has sent bytes that no request asked for.
+    /// Returns the idle connection. `None` if the node has sent bytes that no request asked for.
     pub fn rest(self) -> Option<Link> {
         (self.inbound.pending_bytes() == 0).then_some(self.link)
     }
@@ -44,7 +44,7 @@ impl PeerConnection {
     /// Sends a request at the newest version both know, and waits for its response.
     ///
     /// # Errors
-    /// The connection is of no more use after any of them but `Unsupported` and `Encode`.
+    /// The connection is unusable after any error but `Unsupported` and `Encode`.
     pub async fn call<R: Request>(
         &mut self,
         request: &R,
@@ -54,7 +54,8 @@ impl PeerConnection {
         Ok(answer.decode::<R>()?.into_static())
     }
 
-    /// The same; the answer stays where it was received, and what is decoded from it borrows from there.
+    /// Sends a request as [`PeerConnection::call`] does. The answer stays in the receive buffer,
+    /// and what is decoded from it borrows from there.
     ///
     /// # Errors
     /// As [`PeerConnection::call`].
@@ -85,6 +86,7 @@ impl PeerConnection {
         let (writer, correlation_id) = self.link.encode(request, version)?;
         let mut outbound = Outbound::default();
         outbound.push_bytes(writer.as_bytes());
+
         let answered = tokio::time::timeout(timeout, async {
             poll_fn(|cx| outbound.poll_send(&mut self.link.stream, cx)).await?;
             self.inbound.release();
@@ -103,6 +105,7 @@ impl PeerConnection {
             }
             Err(_) => return Err(PeerError::timed_out(&self.link.peer, timeout)),
         };
+
         self.link
             .check_answer(R::KEY, self.inbound.frame(range.clone()), correlation_id)?;
         Ok(range)

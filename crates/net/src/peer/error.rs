@@ -31,7 +31,7 @@ impl fmt::Display for PeerAddress {
 /// Why a request to another node has no usable answer.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
-    /// Nobody listens there: the process is gone, or not there yet.
+    /// Nothing listens at the address: the process has ended, or has not started yet.
     #[error("{peer} refuses connections")]
     Refused {
         /// The node.
@@ -47,7 +47,7 @@ pub enum PeerError {
         /// How it ended.
         source: io::Error,
     },
-    /// There is no way to it: its name is not known, or the network does not lead there.
+    /// The node's name is unknown, or the network has no route to it.
     #[error("{peer} cannot be reached: {source}")]
     Unreachable {
         /// The node.
@@ -78,7 +78,7 @@ pub enum PeerError {
     TimedOut {
         /// The node.
         peer: PeerAddress,
-        /// The patience there was.
+        /// The time limit in milliseconds.
         after_ms: u64,
     },
     /// The two have no version of this request in common.
@@ -99,7 +99,7 @@ pub enum PeerError {
         /// Why.
         source: EncodeError,
     },
-    /// What came back is no answer to this request.
+    /// The bytes that came back are no answer to this request.
     #[error("{peer} answered {api} with something unreadable: {reason}")]
     Unreadable {
         /// The node.

@@ -21,7 +21,7 @@ const SETUP_FRAME_BYTES_MAX: usize = 1024 * 1024;
 /// The first bytes of the alert with which a TLS listener answers plaintext.
 const TLS_ALERT: [u8; 2] = [0x15, 3];
 
-/// A connection that rests between two requests. Any thread can take it up.
+/// A connection that is idle between two requests. Any thread can take it up.
 pub struct Link {
     pub(super) stream: Stream,
     pub(super) peer: PeerAddress,
@@ -33,10 +33,10 @@ pub struct Link {
 }
 
 impl Link {
-    /// The same as [`Stream::move_to_this_thread`].
+    /// Moves the stream, as [`Stream::move_to_this_thread`] does.
     ///
     /// # Errors
-    /// The connection is of no more use after one.
+    /// The connection is unusable after any error.
     pub fn move_to_this_thread(&mut self) -> io::Result<()> {
         self.stream.move_to_this_thread()
     }
@@ -65,6 +65,7 @@ impl Link {
                 let secured = Box::pin(tls.connect(stream, host)).await;
                 stream = secured.map_err(|source| PeerError::broken(&peer, source))?;
             }
+
             let versions = Versions::only_negotiation();
             let peer = peer.clone();
             let client_id = client_id.into();
@@ -82,6 +83,7 @@ impl Link {
             link.log_in(timeout).await?;
             Ok(link)
         };
+
         match tokio::time::timeout(timeout, opening).await {
             Ok(opened) => opened,
             Err(_) if network.is_looking_up(host) => {
@@ -108,7 +110,8 @@ impl Link {
         &self.versions
     }
 
-    /// True if the node has closed the connection, or has sent bytes that no request asked for.
+    /// Returns whether the node has closed the connection, or has sent bytes that no request asked
+    /// for.
     pub fn is_stale(&mut self) -> bool {
         let mut byte = [0];
         self.stream
@@ -116,7 +119,7 @@ impl Link {
             .is_ready()
     }
 
-    /// A request's frame, and the correlation id that its answer has to have.
+    /// Returns a request's frame, and the correlation id that its answer must have.
     pub(super) fn encode<R: Request>(
         &mut self,
         request: &R,
@@ -174,8 +177,8 @@ impl Link {
         }
     }
 
-    /// One exchange of the set-up. The caller limits its time. The answer may come in version 0 whatever was
-    /// asked for, as that to ApiVersions does.
+    /// Runs one exchange of the set-up. The caller limits its time. The answer may come in version
+    /// 0 whatever was asked for, as that to ApiVersions does.
     pub(super) async fn set_up<R: Request>(
         &mut self,
         request: &R,
@@ -190,6 +193,7 @@ impl Link {
             self.read(1).await?;
             return Err(PeerError::broken(&self.peer, source));
         }
+
         let frame = self.read_frame(R::KEY).await?;
         self.check_answer(R::KEY, &frame, id)?;
         let decoded =
@@ -206,6 +210,7 @@ impl Link {
                 "the server speaks TLS; set security.protocol to SSL or SASL_SSL".to_owned(),
             ));
         }
+
         let size = prefix
             .first_chunk()
             .map_or(-1, |prefix| i32::from_be_bytes(*prefix));

@@ -50,7 +50,7 @@ pub trait Exchange: Send {
     fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, LoginError>;
 }
 
-/// Why a login cannot go on at the client's side.
+/// Why a login cannot continue at the client's side.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LoginError {
     /// Another attempt with the same credentials would fail too.
@@ -70,7 +70,7 @@ impl Link {
     /// Logs in, if the connection uses SASL. No request may be in flight.
     ///
     /// # Errors
-    /// When either side refuses, or the connection fails. It is of no more use then.
+    /// When either side refuses, or the connection fails. It is unusable then.
     pub async fn log_in(&mut self, timeout: Duration) -> Result<(), PeerError> {
         let Some(sasl) = self.sasl.clone() else {
             return Ok(());
@@ -84,6 +84,7 @@ impl Link {
         let (mut exchange, first) = begun.map_err(|error| self.login_failed(error))?;
         self.choose_mechanism(sasl.mechanism()).await?;
         let version = self.version_of(ApiKey::SaslAuthenticate)?;
+
         let mut next = Some(first);
         while let Some(message) = next {
             let sent_at = Instant::now();
@@ -109,6 +110,7 @@ impl Link {
                     sasl_message,
                 });
             }
+
             self.login_due = renewal(sent_at, response.session_lifetime_ms);
             next = exchange
                 .respond(&response.auth_bytes)
@@ -127,6 +129,7 @@ impl Link {
                 version,
             )
             .await?;
+
         let offered = response.mechanisms.join(", ");
         let reason = match response.error_code {
             ErrorCode::NONE => return Ok(()),
@@ -154,6 +157,8 @@ impl Link {
     }
 }
 
+/// Returns when a session that began at `start` is to be renewed; `None` if its life is not
+/// limited.
 fn renewal(start: Instant, lifetime_ms: i64) -> Option<Instant> {
     let lifetime = Duration::from_millis(u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0)?);
     start.checked_add(lifetime.mul_f64(RENEWAL_FACTOR).max(RENEWAL_INTERVAL_MIN))

@@ -1,12 +1,13 @@
 //! Outgoing connections to Kafka nodes: dialling, TLS, agreeing on versions, logging in, one request at a
 //! time.
 //!
-//! [`Link::dial`] gives a connection that is ready for use. Brokers call each other over it one request at a
-//! time ([`PeerConnection`]); a client that has many requests on their way at once uses [`Link::stream`].
+//! [`Link::dial`] gives a connection that is ready for use. Brokers call each other over it one
+//! request at a time ([`PeerConnection`]); a client that has many requests in flight at once uses
+//! [`Link::stream`].
 //!
 //! Invariants:
-//! - A connection carries one request at a time. After an error it is of no more use: a late answer could be
-//!   taken for that of the next request.
+//! - A connection carries one request at a time. After an error it is unusable: a late answer
+//!   could be taken for that of the next request.
 //! - Every wait has an end.
 
 mod connection;

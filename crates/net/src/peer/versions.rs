@@ -22,7 +22,7 @@ pub struct Features {
     pub finalized_epoch: i64,
 }
 
-/// What a node supports.
+/// The request versions and the features that a node supports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Versions {
     newest: BTreeMap<ApiKey, i16>,
@@ -30,7 +30,7 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// Before anything is known there is one request to send.
+    /// Returns the versions before the negotiation, which allow only ApiVersions.
     pub(super) fn only_negotiation() -> Self {
         let newest = [(ApiKey::ApiVersions, ApiKey::ApiVersions.versions().max)];
         Self {
@@ -39,7 +39,7 @@ impl Versions {
         }
     }
 
-    /// The common versions of both sides. Requests that are unknown here are left out.
+    /// Returns the common versions of both sides. Requests that are unknown here are left out.
     pub fn from_response(response: &ApiVersionsResponse<'_>) -> Self {
         let common = response.api_keys.iter().filter_map(|api| {
             let key = ApiKey::from_i16(api.api_key)?;
@@ -59,12 +59,12 @@ impl Versions {
         }
     }
 
-    /// The newest common version of a request. `None` if there is none.
+    /// Returns the newest common version of a request; `None` if there is none.
     pub fn newest(&self, api: ApiKey) -> Option<i16> {
         self.newest.get(&api).copied()
     }
 
-    /// The cluster's features as the node knew them.
+    /// Returns the cluster's features as the node knew them.
     pub fn features(&self) -> &Features {
         &self.features
     }
@@ -75,18 +75,18 @@ fn features(response: &ApiVersionsResponse<'_>) -> Features {
     let finalized = response.finalized_features.iter();
     Features {
         supported: supported
-            .map(|f| {
+            .map(|feature| {
                 (
-                    f.name.to_string(),
+                    feature.name.to_string(),
                     VersionRange {
-                        min: f.min_version,
-                        max: f.max_version,
+                        min: feature.min_version,
+                        max: feature.max_version,
                     },
                 )
             })
             .collect(),
         finalized: finalized
-            .map(|f| (f.name.to_string(), f.max_version_level))
+            .map(|feature| (feature.name.to_string(), feature.max_version_level))
             .collect(),
         finalized_epoch: response.finalized_features_epoch,
     }
@@ -105,13 +105,14 @@ pub(super) async fn negotiate(link: &mut Link) -> Result<Versions, PeerError> {
         let version = named.map_or(0, |api| api.max_version.clamp(0, newest));
         response = link.set_up(&request, version).await?;
     }
+
     match response.error_code.check() {
         Ok(()) => Ok(Versions::from_response(&response)),
         Err(code) => Err(link.unreadable(ApiKey::ApiVersions, Unreadable::Refusal(code))),
     }
 }
 
-/// The question for a node's versions, and who asks it.
+/// Returns the ApiVersions request, which also names this software.
 pub fn api_versions_request() -> ApiVersionsRequest<'static> {
     ApiVersionsRequest {
         client_software_name: "klamm".into(),

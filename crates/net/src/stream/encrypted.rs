@@ -63,8 +63,8 @@ impl TlsStream {
         self.session.wants_write()
     }
 
-    /// An end without `close_notify` reads as an ordinary end: frames carry their length, so a cut cannot go
-    /// unnoticed.
+    /// Reads plaintext. An end without `close_notify` reads as an ordinary end: frames carry their
+    /// length, so a cut cannot go unnoticed.
     pub(crate) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -72,10 +72,11 @@ impl TlsStream {
     ) -> Poll<io::Result<usize>> {
         let unread = std::mem::take(&mut self.unread);
         let mut filled = self.decrypt(&unread, buffer)?;
+
         // With no plaintext left, rustls stops wanting to read only after `close_notify`.
         while filled == 0 && self.session.wants_read() {
-            // Alerts and queued writes leave meanwhile. A broken socket shows in the read, after the peer's
-            // last words.
+            // Alerts and queued writes leave meanwhile. A broken socket shows in the read, after
+            // the last bytes that the peer has sent.
             let _ = self.poll_flush(cx);
             match ready!(self.poll_receive(cx, buffer))? {
                 Some(count) => filled = count,
@@ -179,6 +180,7 @@ impl TlsStream {
                 .reader()
                 .read(&mut buffer[filled..])
                 .unwrap_or(0);
+
             let has_room = filled < buffer.len() || self.session.is_handshaking();
             if ciphertext.is_empty() || !has_room || self.session.read_tls(&mut ciphertext)? == 0 {
                 self.unread = ciphertext.to_vec();

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 pub use self::encrypted::TlsStream;
 use crate::FileSlice;
 
-/// What any other kind of connection (a simulated one) must be able to do.
+/// The traits that any other kind of connection, such as a simulated one, must have.
 pub trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> AsyncStream for T {}
 
@@ -68,7 +68,8 @@ impl Stream {
             .map(|socket| Cutter::of_socket(Arc::downgrade(socket)))
     }
 
-    /// Has the current thread's runtime watch the socket, in place of the one that has done so until now.
+    /// Makes the current thread's runtime watch the socket, in place of the one that has done so
+    /// until now.
     ///
     /// # Errors
     /// A runtime's poller may fail, or a cut may be under way. The connection is closed then.
@@ -183,7 +184,7 @@ impl Stream {
         }
     }
 
-    /// Where no `sendfile` is possible: one bounded copy through memory.
+    /// Sends a part of a file by one bounded copy through memory, for streams without `sendfile`.
     fn poll_write_copied(
         &mut self,
         cx: &mut Context<'_>,
@@ -214,6 +215,7 @@ fn poll_receive(
                 Ok(())
             }
         });
+
         match (received, tried) {
             (Some(count), _) => return Poll::Ready(Ok(count)),
             (None, Err(error)) if error.kind() != io::ErrorKind::WouldBlock => {

@@ -21,7 +21,7 @@ pub struct TlsAcceptor {
     names: CertificateNames,
     trust: Option<Arc<Trust>>,
     pub(super) settings: Arc<SecuritySettings>,
-    /// Of the files just before they were read.
+    /// The digest of the files just before they were read.
     pub(super) digest: StoreDigest,
 }
 
@@ -39,6 +39,8 @@ impl TlsAcceptor {
             SettingError::new("ssl.keystore.location", reason)
         })?;
         let builder = suites::choose(settings, ServerConfig::builder_with_provider)?;
+
+        // `None` if clients are not asked for a certificate.
         let is_required = match settings.get("ssl.client.auth").unwrap_or("none") {
             "none" => None,
             "requested" => Some(false),
@@ -50,16 +52,20 @@ impl TlsAcceptor {
                 ));
             }
         };
-        let trust = is_required
-            .map(|_| Trust::load(settings).map(Arc::new))
-            .transpose()?;
+        let trust = match is_required {
+            Some(_) => Some(Arc::new(Trust::load(settings)?)),
+            None => None,
+        };
         let builder = match trust.clone().zip(is_required) {
             Some((trust, is_required)) => {
                 builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(trust, is_required)))
             }
             None => builder.with_no_client_auth(),
         };
+
         let mut config = builder.with_cert_resolver(identity.resolver);
+        // Without resumption, every connection's certificate is checked against the present trust
+        // store.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         config.ignore_client_order = true;
@@ -77,9 +83,10 @@ impl TlsAcceptor {
     /// # Errors
     /// When the lists or the trust store cannot be used. The lists from before then stay.
     pub fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
-        self.trust
-            .as_ref()
-            .map_or(Ok(()), |trust| trust.reload_revocations(settings))
+        match &self.trust {
+            Some(trust) => trust.reload_revocations(settings),
+            None => Ok(()),
+        }
     }
 
     /// Returns the names in the server's own certificate.
@@ -114,6 +121,7 @@ impl TlsAcceptor {
             Ipv4Addr::LOCALHOST.into(),
         )?);
         let mut receiver = Connection::from(ServerConnection::new(self.config())?);
+
         while sender.wants_write() {
             let mut flight = Vec::new();
             sender.write_tls(&mut flight)?;
@@ -137,6 +145,7 @@ impl TlsAcceptor {
     pub async fn accept(&self, stream: Stream) -> io::Result<(Stream, Option<String>)> {
         let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other)?;
         let stream = TlsStream::handshake(stream, session.into()).await?;
+
         let shown = stream
             .peer_certificate()
             .map(|der| Certificate::parse(der))

@@ -10,7 +10,7 @@ const CONSTRUCTED: u8 = 0x20;
 pub(super) struct Element<'b> {
     tag: u8,
     pub(super) content: &'b [u8],
-    /// With its tag and length.
+    /// The content with its tag and length.
     pub(super) whole: &'b [u8],
 }
 
@@ -54,7 +54,9 @@ impl<'b> Element<'b> {
     fn first(bytes: &'b [u8], depth: usize) -> Option<Self> {
         let (&[tag, length], rest) = bytes.split_first_chunk()?;
         let (content, rest) = match length {
+            // A short length is the size itself.
             ..0x80 => rest.split_at_checked(length.into())?,
+            // An open length: the values inside end with two zero bytes.
             0x80 if depth < DEPTH_MAX => {
                 let mut end = 0;
                 while !rest[end..].starts_with(&[0, 0]) {
@@ -62,6 +64,7 @@ impl<'b> Element<'b> {
                 }
                 (&rest[..end], &rest[end + 2..])
             }
+            // A long length: the low bits count the bytes of the size.
             0x81..=0x84 => {
                 let (digits, rest) = rest.split_at_checked(usize::from(length - 0x80))?;
                 rest.split_at_checked(
@@ -72,6 +75,7 @@ impl<'b> Element<'b> {
             }
             _ => return None,
         };
+
         Some(Self {
             tag,
             content,

@@ -37,7 +37,7 @@ impl Chain {
             .map_err(|error| error.to_string())
     }
 
-    /// Checks that the certificate is made for servers and for clients, whoever trusts it.
+    /// Checks that the certificate is made for servers and for clients, regardless of its issuer.
     ///
     /// # Errors
     /// With the use that it lacks.

@@ -31,6 +31,7 @@ impl TlsConnector {
             trust: trust.clone(),
             checks_name: checks_name(settings)?,
         };
+
         let builder = suites::choose(settings, ClientConfig::builder_with_provider)?;
         let builder = builder
             .dangerous()
@@ -40,6 +41,7 @@ impl TlsConnector {
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
+
         Ok(Self {
             config: Arc::new(config),
             trust,

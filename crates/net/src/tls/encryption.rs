@@ -17,6 +17,7 @@ use super::x509::asn1::{self, is_id};
 /// As in Java.
 const ITERATIONS_MAX: usize = 5_000_000;
 const SCRYPT_BYTES_MAX: u64 = 1 << 30;
+const SEQUENCE_TAG: u8 = 0x30;
 
 const MALFORMED: StoreError = StoreError::Malformed("PKCS#8");
 const UNSUPPORTED: StoreError = StoreError::Unusable(
@@ -64,16 +65,18 @@ pub(super) fn decrypt(
     };
     // A wrong password often leaves a valid padding, and a stream cipher has none.
     let is_sequence = |plain: &Vec<u8>| {
-        plain.starts_with(&[0x30])
+        plain.starts_with(&[SEQUENCE_TAG])
             && Element::parse(plain)
                 .is_some_and(|value| value.whole.len() == plain.len() && value.items().is_some())
     };
+
     if is_id(id.content, PBES2) {
         return Ok(pbes2_parameters(parameters)?
             .decrypt(password, data)
             .ok()
             .filter(is_sequence));
     }
+
     let [salt, count] = parameters.items().unwrap_or_default()[..] else {
         return Err(UNSUPPORTED);
     };
@@ -90,6 +93,7 @@ pub(super) fn decrypt(
         let derived = [half(&salt[..4]), half(&salt[4..])].concat();
         return Ok(cbc::<des::TdesEde3>(&derived[..24], &derived[24..], data).filter(is_sequence));
     }
+
     let known = PKCS12_SCHEMES
         .into_iter()
         .find(|(known, ..)| is_id(id.content, known));

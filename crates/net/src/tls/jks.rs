@@ -32,10 +32,12 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     {
         return Err(StoreError::StorePassword);
     }
+
     let mut fields = Fields(body);
     let (_magic, VERSION) = (fields.take(4)?, fields.number(4)?) else {
         return Err(MALFORMED);
     };
+
     let mut trusted = Vec::new();
     for _ in 0..fields.number(4)? {
         let tag = fields.number(4)?;
@@ -66,6 +68,7 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
             _ => return Err(MALFORMED),
         }
     }
+
     Ok(Store {
         certificates: trusted,
         ..Store::default()
@@ -82,6 +85,7 @@ fn unprotect(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, Store
     if !algorithm.value().starts_with(JKS_PROTECTION) {
         return Ok(PrivateKeyDer::Pkcs8(decrypt_key(der, password)?.into()));
     }
+
     let (salt, rest) = data
         .value()
         .split_first_chunk::<SHA1_OUTPUT_LEN>()
@@ -97,6 +101,7 @@ fn unprotect(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, Store
         .zip(masks.flatten())
         .map(|(byte, mask)| byte ^ mask)
         .collect();
+
     if sha1(password, &key) == expected {
         Ok(PrivateKeyDer::Pkcs8(key.into()))
     } else {

@@ -23,6 +23,7 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     let (_, blocks) = text
         .split_once("-----BEGIN")
         .ok_or(StoreError::Malformed("PEM, PKCS#12 or JKS"))?;
+
     let mut store = Store::default();
     for block in blocks.split("-----BEGIN") {
         let (label, rest) = block.split_once("-----").ok_or(MALFORMED)?;
@@ -48,6 +49,7 @@ fn key(
             "the key has OpenSSL's old encryption; convert it with `openssl pkcs8 -topk8`",
         ));
     }
+
     let der = decode(body)?;
     Ok(match label {
         "RSAPRIVATEKEY" => PrivateKeyDer::Pkcs1(der.into()),

@@ -51,7 +51,7 @@ struct Bag {
     value: Vec<u8>,
     is_encrypted: bool,
     alias: Option<Vec<u8>>,
-    /// A key and its certificate have the same.
+    /// A key and its certificate have the same id.
     key_id: Option<Vec<u8>>,
     is_trusted: bool,
 }
@@ -65,6 +65,7 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     if let (Some(mac), Some(password)) = (store.item(2), opening.store_password) {
         check_mac(mac, &safes, password)?;
     }
+
     let mut bags = Bags::default();
     for safe in Element::parse(&safes)
         .and_then(Element::items)
@@ -76,6 +77,7 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
             None => return Err(StoreError::StorePassword),
         }
     }
+
     if bags.is_partial && (opening.wants_key || bags.certificates.is_empty()) {
         return Err(StoreError::StorePassword);
     }
@@ -96,6 +98,7 @@ fn check_mac(mac: Element<'_>, data: &[u8], password: &str) -> Result<(), StoreE
     };
     let (hash, expected, salt) = parts().ok_or(MALFORMED)?;
     let rounds = mac.item(2).map_or(Ok(1), encryption::iterations)?;
+
     let (_, has_mac) = MACS
         .into_iter()
         .find(|(id, _)| is_id(hash.content, id))
@@ -158,11 +161,12 @@ impl Bags {
             let value = bag.item(1)?.item(0)?;
             let attributes = bag.item(2).and_then(Element::items).unwrap_or_default();
             let attribute = |id: &str| {
-                let is_it = |attribute: &&Element<'_>| {
+                let has_id = |attribute: &&Element<'_>| {
                     attribute.item(0).is_some_and(|own| is_id(own.content, id))
                 };
-                attributes.iter().find(is_it)?.item(1)?.item(0)?.octets()
+                attributes.iter().find(has_id)?.item(1)?.item(0)?.octets()
             };
+
             let alias = attribute(ALIAS);
             let key_id = attribute(KEY_ID);
             let is_trusted = attribute(TRUSTED).is_some();
@@ -215,6 +219,7 @@ impl Bags {
         } else {
             bag.value.clone()
         };
+
         let own = self
             .certificates
             .iter()
@@ -234,12 +239,15 @@ impl Bags {
         })
     }
 
+    /// Returns the certificate at index `own`, followed by its issuers as far as the store has
+    /// them.
     fn chain(&self, own: usize) -> Vec<CertificateDer<'static>> {
         let parsed: Vec<_> = self
             .certificates
             .iter()
             .map(|bag| Certificate::parse(&bag.value).ok())
             .collect();
+
         let mut chain = vec![own];
         while let Some(last) = parsed[chain[chain.len() - 1]]
             .as_ref()
@@ -256,6 +264,7 @@ impl Bags {
                 None => break,
             }
         }
+
         chain
             .into_iter()
             .map(|at| self.certificates[at].value.clone().into())

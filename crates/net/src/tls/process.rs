@@ -1,4 +1,5 @@
-//! What libraries that run TLS themselves, such as HTTP clients, need from the process and the machine.
+//! The provider and the root certificates for libraries that run TLS themselves, such as HTTP
+//! clients.
 
 use std::sync::Arc;
 

@@ -44,6 +44,7 @@ pub(super) fn verify_ecdsa(
             })
         };
     }
+
     let verified = match curve {
         Curve::P256 => verify!(p256),
         Curve::P384 => verify!(p384),
@@ -62,6 +63,7 @@ pub(super) fn verify_pss(
     let Ok(key) = rsa::PublicKey::from_pkcs1_der(key) else {
         return Ok(false);
     };
+
     let hashed = hashed(hash, message);
     let hashed = hashed.as_ref();
     let verified = match hash {

@@ -21,7 +21,7 @@ struct Stores {
     current: TlsAcceptor,
     /// Loaded, but perhaps not valid yet.
     next: Option<TlsAcceptor>,
-    /// Of the files that were last tried.
+    /// The digest of the files that were last tried.
     tried: StoreDigest,
     /// When they could not be used.
     failed_at: Option<Instant>,
@@ -46,6 +46,7 @@ impl RenewingAcceptor {
         let retries = stores
             .failed_at
             .is_some_and(|at| at.elapsed() >= RETRY_AFTER);
+
         let changed = tokio::task::spawn_blocking(move || {
             let settings = &*current.settings;
             let digest = StoreDigest::read(&current.settings);
@@ -54,7 +55,11 @@ impl RenewingAcceptor {
                     .reload_revocations(settings)
                     .and_then(|()| TlsAcceptor::new(settings))
             };
-            (retries || digest != tried).then(|| (digest, load()))
+            if retries || digest != tried {
+                Some((digest, load()))
+            } else {
+                None
+            }
         });
         if let Ok(Some((digest, loaded))) = changed.await {
             stores.tried = digest;
@@ -65,6 +70,7 @@ impl RenewingAcceptor {
                 })
                 .ok();
         }
+
         let now_ms = UnixTime::now().as_secs() as i64 * 1000;
         let is_due = |next: &mut TlsAcceptor| {
             (next.names().begins_ms..=next.names().expires_ms).contains(&now_ms)

@@ -97,6 +97,7 @@ impl Identity {
             store_password,
             key_password,
         };
+
         match (
             settings.get(KEY_STORE),
             settings.get(KEY),
@@ -139,6 +140,7 @@ impl Identity {
         } else {
             "the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"
         }))?;
+
         let public = key
             .public_key()
             .and_then(|info| AnyRef::from_der(&info).and_then(PublicKey::parse).ok());
@@ -160,6 +162,8 @@ impl Identity {
         } else {
             StoreError::Malformed("X.509")
         })?;
+
+        // TLS wants the key's own certificate first, and a store may have it anywhere.
         certificates[..=at].rotate_right(1);
         let resolver = Arc::new(CertifiedKey::new(certificates.clone(), key).into());
         Ok(Self {
@@ -185,6 +189,7 @@ pub(super) fn trusted(settings: &SecuritySettings) -> Result<Store, SettingError
             Ok(store)
         }
     };
+
     match (settings.get(TRUST_STORE), settings.get(TRUSTED)) {
         (None, None) => Ok(Store {
             certificates: rustls_native_certs::load_native_certs().certs,
@@ -221,6 +226,7 @@ pub(super) fn revocation_lists(
     else {
         return Ok((REVOKED[0], Vec::new()));
     };
+
     let refused =
         |reason: &dyn std::fmt::Display| SettingError::new(name, format!("{path}: {reason}"));
     let bytes = read_file(path).map_err(|error| refused(&error))?;
@@ -261,6 +267,7 @@ pub(super) fn chain(
         Ok(store) => store,
         Err(_) => parse(&bytes, opening)?,
     };
+
     if store.certificates.is_empty() {
         Err(StoreError::Unusable(
             "it holds neither a key with its certificates, nor certificates in PEM",
@@ -276,6 +283,7 @@ fn open(path: &str, opening: Opening<'_>) -> Result<Store, StoreError> {
 
 pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
     match bytes {
+        // The magic numbers of JKS and JCEKS.
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::parse(bytes, opening),
         // An ASN.1 sequence with a long length, which no text begins with.
         [0x30, 0x80..=0x84, ..] if Certificate::parse(bytes).is_ok() => Ok(Store {
@@ -289,11 +297,10 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
 
 fn read_file(path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if File::open(path)?
+    let size = File::open(path)?
         .take(STORE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)? as u64
-        > STORE_BYTES_MAX
-    {
+        .read_to_end(&mut bytes)?;
+    if size as u64 > STORE_BYTES_MAX {
         return Err(io::Error::other(format!(
             "a store has at most {STORE_BYTES_MAX} bytes"
         )));

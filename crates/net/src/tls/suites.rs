@@ -33,6 +33,7 @@ pub(super) fn choose<S: ConfigSide>(
         };
         provider.cipher_suites = wanted.iter().filter_map(find).copied().collect();
     }
+
     builder(Arc::new(provider))
         .with_protocol_versions(&versions(settings)?)
         .map_err(|_| {
@@ -59,6 +60,7 @@ fn versions(
     let versions: Vec<_> = known
         .filter_map(|(name, version)| enabled.contains(&name).then_some(version))
         .collect();
+
     if versions.is_empty() {
         return Err(SettingError::new(
             PROTOCOLS,

@@ -46,6 +46,7 @@ impl Trust {
                 "name a store with at least one valid certificate",
             ));
         }
+
         let mut revocations = Revocations::new(settings.is_true(CHECK_REVOCATION));
         for (name, lists) in [
             (store::TRUST_STORE, store.revocation_lists),
@@ -57,6 +58,7 @@ impl Trust {
             }
         }
         revocations.follow_into(&certificates);
+
         Ok(Self::new(
             certificates,
             revocations,
@@ -108,6 +110,7 @@ impl Trust {
     ) -> Result<CertificateNames, CertificateError> {
         let own = Certificate::parse(der).map_err(|_| refusal("it is not valid X.509"))?;
         own.key.check_for_handshakes().map_err(refusal)?;
+
         let shown: Vec<_> = others
             .iter()
             .filter_map(|der| Certificate::parse(der).ok())
@@ -118,6 +121,7 @@ impl Trust {
             }
             path => path,
         }?;
+
         // As in Java, a certificate that is itself trusted is trusted for every use.
         if path.len() > 1 {
             java::check_usage(&own, role).map_err(refusal)?;
@@ -128,6 +132,7 @@ impl Trust {
                 "its chain breaks the rules for public authorities; name a private one in ssl.truststore.location",
             ));
         }
+
         let names = CertificateNames::of(&own);
         match host {
             Some(host) if !stands_for(&path, host) => {
@@ -169,6 +174,7 @@ impl Trust {
             java::check_dates(&[own], 0, now.as_secs())?;
             return java::check_rules(&[own], &revocations).map(|()| vec![own]);
         }
+
         if let Some(path) = self.path_by_webpki(own, shown, now) {
             return Ok(path);
         }

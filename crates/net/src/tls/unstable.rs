@@ -30,6 +30,7 @@ pub fn examine_der(bytes: &[u8]) -> bool {
         .iter()
         .filter_map(|der| Certificate::parse(der).ok())
         .collect();
+
     let mut revocations = Revocations::new(false);
     for list in &values {
         let _ = revocations.add(list, &certificates, NOW.as_secs());

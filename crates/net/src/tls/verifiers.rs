@@ -34,6 +34,7 @@ fn check_signature(
     ) {
         return by_webpki;
     }
+
     // webpki cannot read the certificate, or lacks its kind of key.
     let certificate = Certificate::parse(der).map_err(|_| CertificateError::BadEncoding)?;
     if certificate

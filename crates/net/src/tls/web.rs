@@ -1,5 +1,5 @@
-//! What webpki decides: the paths of ordinary chains, with their signatures, dates, `CA:TRUE` and path lengths,
-//! and plain host names.
+//! The checks that webpki makes: the paths of ordinary chains, with their signatures, dates,
+//! `CA:TRUE` and path lengths, and plain host names.
 
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use webpki::{
@@ -61,6 +61,7 @@ impl Anchors {
         {
             return None;
         }
+
         let certificates_of = |verified: &VerifiedPath<'_>| {
             let mut path = vec![own];
             for intermediate in verified.intermediate_certificates() {
@@ -82,6 +83,7 @@ impl Anchors {
             Some(path) if is_acceptable(&path) => Ok(()),
             _ => Err(Error::UnknownIssuer),
         };
+
         let end = EndEntityCert::try_from(&own.der).ok()?;
         let others = encodings(shown);
         let verified = end.verify_for_usage(
@@ -108,6 +110,7 @@ impl Anchors {
             Role::Client => KeyUsage::client_auth(),
             Role::Server => KeyUsage::server_auth(),
         };
+
         let Ok(end) = EndEntityCert::try_from(own) else {
             return false;
         };
@@ -148,6 +151,7 @@ pub(super) fn objection(path: &[&Certificate], now: UnixTime) -> Option<Error> {
     {
         return None;
     }
+
     let anchors = [webpki::anchor_from_trusted_cert(&anchor.der).ok()?];
     let end = EndEntityCert::try_from(&own.der).ok()?;
     let others = encodings(intermediates.iter().copied());
@@ -162,6 +166,7 @@ pub(super) fn objection(path: &[&Certificate], now: UnixTime) -> Option<Error> {
             None,
         )
         .err()?;
+
     let is_fault = matches!(
         error,
         Error::InvalidSignatureForPublicKey
@@ -185,6 +190,7 @@ pub(super) fn is_for_host(own: &Certificate, host: &ServerName<'_>) -> Option<bo
     if stated == 0 || end.valid_dns_names().count() < stated {
         return None;
     }
+
     match end.verify_is_valid_for_subject_name(host) {
         Ok(()) => Some(true),
         Err(Error::CertNotValidForName(_)) => Some(false),

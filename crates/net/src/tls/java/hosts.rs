@@ -36,13 +36,15 @@ pub(crate) fn is_for_host(certificate: &Certificate, host: &GeneralName) -> bool
     }
 }
 
-/// A star stands for any part of the first label, if another label follows.
+/// Returns whether a pattern matches a host. A star stands for any part of the first label, if
+/// another label follows.
 fn covers(pattern: &str, host: &str) -> bool {
     let (Some((first, domain)), Some((label, parent))) =
         (pattern.split_once('.'), host.split_once('.'))
     else {
         return pattern == host;
     };
+
     let is_label = match first.split_once('*') {
         Some((start, end)) => label
             .strip_prefix(start)

@@ -46,6 +46,7 @@ impl NameConstraints {
                 .map(base)
                 .collect::<der::Result<Vec<_>>>()
         };
+
         Ok(Self {
             permitted: bases(0)?,
             excluded: bases(1)?,
@@ -90,6 +91,7 @@ pub(super) fn implied_names(certificate: &Certificate) -> Vec<GeneralName> {
     } else {
         Vec::new()
     };
+
     let is_label = |label: &str| {
         label.starts_with(|c: char| c.is_ascii_alphanumeric())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
@@ -106,6 +108,7 @@ pub(super) fn implied_names(certificate: &Certificate) -> Vec<GeneralName> {
                     .iter()
                     .any(|name| std::mem::discriminant(name) == std::mem::discriminant(host))
         });
+
     emails
         .into_iter()
         .map(|email| GeneralName::Email(email.to_ascii_lowercase()))
@@ -124,20 +127,23 @@ fn relation(name: &GeneralName, base: &GeneralName) -> Relation {
         (Email(name), Email(base)) => name.split_once('@').map(|(_, host)| is_at(host, base)),
         (Uri(name), Uri(base)) => host_of(name).map(|host| is_at(host, base)),
         (Address(address), Address(base)) => Some(is_in_network(address, base)),
-        (Directory(name), Directory(base)) => match name.canonical.starts_with(&base.canonical) {
-            false if is_ambiguous(&name.canonical, &base.canonical) => None,
-            is_inside => Some(is_inside),
-        },
+        (Directory(name), Directory(base)) => {
+            let is_below = name.canonical.starts_with(&base.canonical);
+            if !is_below && is_ambiguous(&name.canonical, &base.canonical) {
+                None
+            } else {
+                Some(is_below)
+            }
+        }
         (Other(kind), Other(constrained)) if kind == constrained => None,
         _ => return Relation::OtherKind,
     };
-    is_inside.map_or(Relation::Unknown, |is_inside| {
-        if is_inside {
-            Relation::Inside
-        } else {
-            Relation::Outside
-        }
-    })
+
+    match is_inside {
+        Some(true) => Relation::Inside,
+        Some(false) => Relation::Outside,
+        None => Relation::Unknown,
+    }
 }
 
 /// Returns whether two names could differ only in spelling: beyond ASCII, or by the kind of string.

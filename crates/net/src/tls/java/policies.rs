@@ -54,6 +54,7 @@ impl<'c> Policies<'c> {
                 "its certificate policies are critical and have qualifiers, which Java refuses too",
             );
         }
+
         let was_required = self.until_required == 0;
         let has_policy = !self.expected.is_empty();
         self.prepare(certificate, is_last).map_err(|_| UNREADABLE)?;
@@ -71,6 +72,7 @@ impl<'c> Policies<'c> {
         if before.is_empty() {
             return Ok(false);
         }
+
         for policy in certificate.sequence(POLICIES)?.unwrap_or_default() {
             let fields = asn1::items(policy)?;
             let id = asn1::content(
@@ -89,10 +91,12 @@ impl<'c> Policies<'c> {
         Ok(has_qualifiers)
     }
 
+    /// Applies the certificate's mappings and constraints, for the certificates below it.
     fn prepare(&mut self, certificate: &'c Certificate, is_last: bool) -> der::Result<()> {
         if !is_last {
             self.map(certificate)?;
         }
+
         let constraints = certificate
             .sequence(POLICY_CONSTRAINTS)?
             .unwrap_or_default();
@@ -112,6 +116,7 @@ impl<'c> Policies<'c> {
                 no_any.transpose()?.map(|limit| limit as usize),
             ),
         ];
+
         let counts = is_last || !certificate.is_self_issued();
         for (counter, limit) in counters {
             *counter = counter
@@ -133,6 +138,7 @@ impl<'c> Policies<'c> {
             if from == ANY || to == ANY {
                 return Err(malformed());
             }
+
             self.expected.remove(from);
             if self.until_no_mapping > 0 && (before.contains(from) || before.contains(ANY)) {
                 mapped.push(to);

@@ -70,6 +70,7 @@ impl Revocations {
                 "the revocation list of {name} is not signed by the trusted authority of that name"
             ));
         }
+
         if list.is_indirect {
             return Err(format!(
                 "the revocation list of {name} speaks for other authorities, which is not supported"
@@ -81,6 +82,7 @@ impl Revocations {
                 date(due_s)
             );
         }
+
         self.serials
             .entry(list.issuer.canonical)
             .or_default()
@@ -88,6 +90,7 @@ impl Revocations {
         Ok(())
     }
 
+    /// Returns whether the certificate is revoked.
     pub(crate) fn has(&self, certificate: &Certificate) -> bool {
         self.serials
             .get(&certificate.issuer.canonical)
@@ -113,6 +116,7 @@ impl Revocations {
             if has_valid_issue || issuer.key.check().is_err() {
                 continue;
             }
+
             for below in trusted
                 .iter()
                 .filter(|below| below.issuer == issuer.subject)
@@ -145,6 +149,7 @@ impl List {
         else {
             return Err(malformed());
         };
+
         asn1::seconds(this_update)?;
         let issuer = DistinguishedName::parse(issuer)?;
         let next_update_s = rest.first().and_then(|time| asn1::seconds(*time).ok());
@@ -155,6 +160,7 @@ impl List {
             serials: Vec::new(),
             is_indirect: false,
         };
+
         let entries = rest.iter().find(|field| field.tag() == Tag::Sequence);
         for entry in entries.map_or(Ok(Vec::new()), |entries| asn1::items(*entries))? {
             let fields = asn1::items(entry)?;

@@ -44,6 +44,7 @@ pub(crate) fn check_rules(
         check_same_issue(below, anchor).map_err(|reason| blame(path, top, reason))?;
     }
     check_revocation(path, top, revocations)?;
+
     let mut policies = Policies::new();
     for at in (0..top).rev() {
         check_issuer(path[at + 1]).map_err(|reason| blame(path, at + 1, reason))?;
@@ -57,12 +58,13 @@ pub(crate) fn check_rules(
     Ok(())
 }
 
-/// A client's own certificate in a trust store must not be able to sign certificates with other names.
+/// Returns whether a trusted certificate may sign others. A client's own certificate in a trust
+/// store must not be able to sign certificates with other names.
 pub(crate) fn is_authority(trusted: &Certificate) -> bool {
     trusted.authorities_below_max().is_some() || (!trusted.is_version_3 && trusted.is_self_issued())
 }
 
-/// Returns the refusal of a path for a fault of the certificate at one place.
+/// Returns the refusal of a path for a fault of the certificate at index `at`.
 pub(super) fn blame(path: &[&Certificate], at: usize, reason: impl Display) -> CertificateError {
     match at {
         0 => refusal(reason),
@@ -110,21 +112,31 @@ fn check_revocation(
     at: usize,
     revocations: &Revocations,
 ) -> Result<(), CertificateError> {
-    match revocations.has(path[at]) {
-        false if at + 1 == path.len() && revocations.is_below_revoked(path[at]) => Err(blame(
+    let certificate = path[at];
+    if revocations.has(certificate) {
+        return Err(if at == 0 {
+            CertificateError::Revoked
+        } else {
+            blame(path, at, "it is revoked")
+        });
+    }
+
+    let is_trusted = at + 1 == path.len();
+    if is_trusted && revocations.is_below_revoked(certificate) {
+        return Err(blame(
             path,
             at,
             "an authority above it in the trust store is revoked",
-        )),
-        false if at + 1 < path.len() && revocations.lacks_list_for(path[at]) => Err(blame(
+        ));
+    }
+    if !is_trusted && revocations.lacks_list_for(certificate) {
+        return Err(blame(
             path,
             at,
             "revocation lists are required, and there is none of its issuer",
-        )),
-        false => Ok(()),
-        true if at == 0 => Err(CertificateError::Revoked),
-        true => Err(blame(path, at, "it is revoked")),
+        ));
     }
+    Ok(())
 }
 
 /// Java ignores the constraints of the trusted authority. Here they hold, for the names that are stated.
@@ -135,15 +147,16 @@ fn check_names_below(path: &[&Certificate], at: usize) -> Result<(), Certificate
     let constraints = NameConstraints::of(path[at]);
     let constraints =
         constraints.map_err(|_| blame(path, at, "its name constraints cannot be read"))?;
+
     for (index, below) in path[..at].iter().enumerate() {
         let mut names = name_constraints::stated_names(below);
         if at + 1 < path.len() {
             names.extend(name_constraints::implied_names(below));
         }
-        if let Some(name) = constraints
-            .first_refused(&names)
-            .filter(|_| index == 0 || !below.is_self_issued())
-        {
+
+        // RFC 5280 exempts self-issued intermediates from name constraints.
+        let is_constrained = index == 0 || !below.is_self_issued();
+        if is_constrained && let Some(name) = constraints.first_refused(&names) {
             return Err(blame(
                 path,
                 at,

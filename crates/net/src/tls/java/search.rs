@@ -71,6 +71,8 @@ impl<'c, 'r> Search<'c, 'r> {
     fn extend(&mut self, last: &'c Certificate) -> bool {
         let trusted = self.trusted;
         let shown = self.shown;
+
+        // First try to end the path at a trusted authority, and only then to lengthen it.
         for anchor in trusted
             .iter()
             .filter(|anchor| anchor.subject == last.issuer && is_authority(anchor))
@@ -79,32 +81,36 @@ impl<'c, 'r> Search<'c, 'r> {
             match self.check() {
                 Ok(()) => return true,
                 Err(CertificateError::UnknownIssuer) => {}
-                Err(error) => drop(self.refusal.get_or_insert(error)),
+                Err(error) => {
+                    self.refusal.get_or_insert(error);
+                }
             }
             self.path.pop();
         }
+
         for issuer in shown.iter().filter(|issuer| issuer.subject == last.issuer) {
             self.steps += 1;
             if self.steps > STEPS_MAX {
                 return false;
             }
-            if !self
-                .path
-                .iter()
-                .any(|known| known.subject == issuer.subject && known.key.bytes == issuer.key.bytes)
-            {
-                if self.path.len() > INTERMEDIATES_MAX {
-                    self.refusal.get_or_insert(refusal(
-                        "its chain has more than six intermediate authorities",
-                    ));
-                    return false;
-                }
-                self.path.push(issuer);
-                if self.extend(issuer) {
-                    return true;
-                }
-                self.path.pop();
+            let is_in_path = self.path.iter().any(|known| {
+                known.subject == issuer.subject && known.key.bytes == issuer.key.bytes
+            });
+            if is_in_path {
+                continue;
             }
+            if self.path.len() > INTERMEDIATES_MAX {
+                self.refusal.get_or_insert(refusal(
+                    "its chain has more than six intermediate authorities",
+                ));
+                return false;
+            }
+
+            self.path.push(issuer);
+            if self.extend(issuer) {
+                return true;
+            }
+            self.path.pop();
         }
         false
     }
@@ -114,6 +120,7 @@ impl<'c, 'r> Search<'c, 'r> {
         for at in (0..top).rev() {
             self.check_signature(at)?;
         }
+
         for at in (0..top).rev() {
             check_dates(&self.path, at, self.now_s)?;
             if at > 0 {
@@ -128,12 +135,14 @@ impl<'c, 'r> Search<'c, 'r> {
         let key = &self.path[at + 1].key;
         key.check()
             .map_err(|reason| blame(&self.path, at + 1, reason))?;
+
         self.signatures += 1;
         if self.signatures > SIGNATURES_MAX {
             return Err(refusal(
                 "too many authorities have the names of its issuers",
             ));
         }
+
         if self.path[at]
             .signed
             .is_by(key)
@@ -160,7 +169,7 @@ impl<'c, 'r> Search<'c, 'r> {
     }
 }
 
-/// Checks that the certificate at this place of a path is valid now.
+/// Checks that the certificate at this index of a path is valid now.
 pub(crate) fn check_dates(
     path: &[&Certificate],
     at: usize,
@@ -171,19 +180,24 @@ pub(crate) fn check_dates(
         expires_s,
         ..
     } = *path[at];
-    match (now_s < begins_s, now_s > expires_s) {
-        (false, false) => Ok(()),
-        (true, _) if at == 0 => Err(CertificateError::NotValidYet),
-        (_, true) if at == 0 => Err(CertificateError::Expired),
-        (true, _) => Err(blame(
-            path,
-            at,
-            format!("it is not valid until {}", date(begins_s)),
-        )),
-        (_, true) => Err(blame(
-            path,
-            at,
-            format!("it expired on {}", date(expires_s)),
-        )),
+
+    if now_s < begins_s {
+        return Err(if at == 0 {
+            CertificateError::NotValidYet
+        } else {
+            blame(
+                path,
+                at,
+                format!("it is not valid until {}", date(begins_s)),
+            )
+        });
     }
+    if now_s > expires_s {
+        return Err(if at == 0 {
+            CertificateError::Expired
+        } else {
+            blame(path, at, format!("it expired on {}", date(expires_s)))
+        });
+    }
+    Ok(())
 }

@@ -38,6 +38,7 @@ pub(crate) fn check_usage(own: &Certificate, role: Role) -> Result<(), String> {
     };
     let fits = |purpose: &AnyRef<'_>| purposes.iter().any(|id| asn1::is_id(purpose.value(), id));
     let listed = own.sequence(EXTENDED_KEY_USAGE);
+
     if !own.allows(KEY_USAGE, DIGITAL_SIGNATURE) {
         Err("its key usage lacks digitalSignature".to_owned())
     } else if !listed.is_ok_and(|listed| listed.is_none_or(|listed| listed.iter().any(fits))) {

@@ -44,9 +44,9 @@ impl Cipher {
 
     fn tls12(&self, key: &AeadKey, fixed: &[u8], sent: &[u8]) -> Box<Tls12> {
         let mut iv = [0; NONCE_LEN];
-        iv.iter_mut()
-            .zip(fixed.iter().chain(sent))
-            .for_each(|(to, byte)| *to = *byte);
+        for (to, byte) in iv.iter_mut().zip(fixed.iter().chain(sent)) {
+            *to = *byte;
+        }
         Box::new(Tls12 {
             key: self.key(key),
             iv: iv.into(),
@@ -130,6 +130,7 @@ impl MessageEncrypter for Tls13 {
         let mut record = PrefixedPayload::with_capacity(length);
         record.extend_from_chunks(&plain.payload);
         record.extend_from_slice(&[plain.typ.into()]);
+
         let nonce = unique(Nonce::new(&self.iv, number));
         let head = Aad::from(make_tls13_aad(length));
         let tag = self
@@ -184,6 +185,7 @@ impl MessageEncrypter for Tls12 {
             PrefixedPayload::with_capacity(self.encrypted_payload_len(plain.payload.len()));
         record.extend_from_slice(&nonce.0[NONCE_LEN - sent..]);
         record.extend_from_chunks(&plain.payload);
+
         let head = Aad::from(make_tls12_aad(
             number,
             plain.typ,
@@ -216,6 +218,7 @@ impl MessageDecrypter for Tls12 {
             .checked_sub(sent + TAG_BYTES)
             .ok_or(Error::DecryptError)?;
         nonce.0[NONCE_LEN - sent..].copy_from_slice(&record.payload[..sent]);
+
         let head = Aad::from(make_tls12_aad(number, record.typ, record.version, length));
         let opened = self
             .key

@@ -75,11 +75,11 @@ struct Secret(hmac::Key);
 impl Key for Secret {
     fn sign_concat(&self, first: &[u8], middle: &[&[u8]], last: &[u8]) -> Tag {
         let mut context = hmac::Context::with_key(&self.0);
-        [first]
-            .iter()
-            .chain(middle)
-            .chain(&[last])
-            .for_each(|part| context.update(part));
+        context.update(first);
+        for part in middle {
+            context.update(part);
+        }
+        context.update(last);
         Tag::new(context.sign().as_ref())
     }
 

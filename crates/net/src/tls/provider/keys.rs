@@ -50,6 +50,7 @@ fn ecdsa(pkcs8: impl Fn(AlgorithmIdentifier) -> Option<Vec<u8>>) -> Option<Pair>
             &signature::ECDSA_P384_SHA384_ASN1_SIGNING,
         ),
     ];
+
     curves.into_iter().find_map(|(curve, scheme, algorithm)| {
         let pair =
             EcdsaKeyPair::from_pkcs8(algorithm, &pkcs8(curve)?, &SystemRandom::new()).ok()?;
@@ -141,7 +142,7 @@ impl Signer for Signing {
             Pair::Ecdsa { pair, .. } => pair
                 .sign(&random, message)
                 .ok()
-                .map(|it| it.as_ref().to_vec()),
+                .map(|signature| signature.as_ref().to_vec()),
             Pair::Ed25519(pair) => Some(pair.sign(message).as_ref().to_vec()),
         };
         signed.ok_or_else(|| Error::General(format!("the key cannot sign with {:?}", self.scheme)))

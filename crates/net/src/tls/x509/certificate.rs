@@ -44,6 +44,7 @@ const KEY_CERT_SIGN: usize = 5;
 impl Certificate {
     pub(crate) fn parse(bytes: &[u8]) -> der::Result<Self> {
         let (signed, fields) = Signed::parse(bytes)?;
+        // The version field counts from 0, and version 1 leaves it out.
         let (version, fields) = match fields.split_first() {
             Some((first, rest)) if asn1::context(*first) == Some(0) => {
                 (u8::from_der(first.value())?, rest)
@@ -65,6 +66,7 @@ impl Certificate {
         let [begins, expires] = asn1::items(validity)?[..] else {
             return Err(malformed());
         };
+
         let extensions =
             asn1::field(rest, 3).map(|list| Extension::parse_all(AnyRef::from_der(list)?));
         let mut certificate = Self {
@@ -80,11 +82,14 @@ impl Certificate {
             extensions: extensions.transpose()?.unwrap_or_default(),
             signed,
         };
+
         let names = certificate.sequence(ALTERNATIVE_NAMES)?.unwrap_or_default();
         certificate.alternative_names = names
             .into_iter()
             .map(GeneralName::parse)
             .collect::<Result<_, _>>()?;
+
+        // A certificate without a subject must have critical alternative names (RFC 5280, 4.1.2.6).
         let is_named = !certificate.subject.canonical.is_empty()
             || certificate
                 .extension(ALTERNATIVE_NAMES)
@@ -164,6 +169,7 @@ impl Extension {
             }
             _ => return Err(malformed()),
         };
+
         let id = asn1::content(id, Tag::ObjectIdentifier)?;
         let value = asn1::content(value, Tag::OctetString)?;
         Ok(Self {

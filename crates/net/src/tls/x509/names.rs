@@ -87,11 +87,13 @@ impl CertificateNames {
 impl DistinguishedName {
     pub(crate) fn parse(value: AnyRef<'_>) -> der::Result<Self> {
         let name: Name = asn1::decode(value)?;
-        let (mut parts, canonical) = (parts(&name, written)?, parts(&name, canonical)?);
-        parts.reverse();
+        let mut written_parts = parts(&name, written)?;
+        let canonical = parts(&name, canonical)?;
+        // RFC 2253 writes the most specific part first.
+        written_parts.reverse();
         Ok(Self {
             der: value.to_der()?,
-            text: parts.join(","),
+            text: written_parts.join(","),
             canonical,
             name,
         })
@@ -173,6 +175,7 @@ fn parts(
             ),
         })
     };
+
     let part = |part: &RelativeDistinguishedName| {
         Ok(part
             .iter()

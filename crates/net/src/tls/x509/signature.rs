@@ -78,12 +78,12 @@ pub(crate) struct Signed {
 
 #[derive(Debug)]
 pub(crate) struct PublicKey {
-    kind: Kind,
+    kind: KeyKind,
     pub(crate) bytes: Vec<u8>,
 }
 
 #[derive(Debug, PartialEq)]
-enum Kind {
+enum KeyKind {
     Rsa,
     /// An RSA key for PSS alone, perhaps only with the given parameters.
     Pss(Option<Algorithm>),
@@ -158,20 +158,21 @@ impl PublicKey {
         let (id, parameters) = identifier(algorithm)?;
         let curve = parameters.and_then(|curve| asn1::decode::<ObjectIdentifier>(curve).ok());
         let kind = match (id.as_str(), curve.map(|curve| curve.to_string()).as_deref()) {
-            (RSA, _) => Kind::Rsa,
+            (RSA, _) => KeyKind::Rsa,
             (RSA_PSS, _) => match parameters.map(Algorithm::pss).transpose() {
-                Ok(only) => Kind::Pss(only),
-                Err(_) => Kind::Unsupported("RSA-PSS with unusual parameters".to_owned()),
+                Ok(only) => KeyKind::Pss(only),
+                Err(_) => KeyKind::Unsupported("RSA-PSS with unusual parameters".to_owned()),
             },
-            (ELLIPTIC, Some("1.2.840.10045.3.1.7")) => Kind::Elliptic(Curve::P256),
-            (ELLIPTIC, Some("1.3.132.0.34")) => Kind::Elliptic(Curve::P384),
-            (ELLIPTIC, Some("1.3.132.0.35")) => Kind::Elliptic(Curve::P521),
-            (ELLIPTIC, _) => Kind::Unsupported("on another curve".to_owned()),
-            (ED25519, _) => Kind::Ed25519,
-            ("1.3.101.113", _) => Kind::Unsupported("Ed448".to_owned()),
-            ("1.2.840.10040.4.1", _) => Kind::Unsupported("DSA".to_owned()),
-            (other, _) => Kind::Unsupported(format!("of the kind {other}")),
+            (ELLIPTIC, Some("1.2.840.10045.3.1.7")) => KeyKind::Elliptic(Curve::P256),
+            (ELLIPTIC, Some("1.3.132.0.34")) => KeyKind::Elliptic(Curve::P384),
+            (ELLIPTIC, Some("1.3.132.0.35")) => KeyKind::Elliptic(Curve::P521),
+            (ELLIPTIC, _) => KeyKind::Unsupported("on another curve".to_owned()),
+            (ED25519, _) => KeyKind::Ed25519,
+            ("1.3.101.113", _) => KeyKind::Unsupported("Ed448".to_owned()),
+            ("1.2.840.10040.4.1", _) => KeyKind::Unsupported("DSA".to_owned()),
+            (other, _) => KeyKind::Unsupported(format!("of the kind {other}")),
         };
+
         Ok(Self {
             kind,
             bytes: bits(key)?,
@@ -181,7 +182,7 @@ impl PublicKey {
     /// Checks that the key is strong, and of a kind whose signatures can be checked.
     pub(crate) fn check(&self) -> Result<(), String> {
         match &self.kind {
-            Kind::Rsa | Kind::Pss(_) => {
+            KeyKind::Rsa | KeyKind::Pss(_) => {
                 match self.rsa_bits().map_err(|_| "its RSA key cannot be read")? {
                     bits if RSA_BITS.contains(&bits) => Ok(()),
                     bits if bits < *RSA_BITS.start() => Err(format!(
@@ -192,8 +193,8 @@ impl PublicKey {
                     )),
                 }
             }
-            Kind::Elliptic(_) | Kind::Ed25519 => Ok(()),
-            Kind::Unsupported(kind) => Err(format!(
+            KeyKind::Elliptic(_) | KeyKind::Ed25519 => Ok(()),
+            KeyKind::Unsupported(kind) => Err(format!(
                 "its key is {kind}; RSA, P-256, P-384, P-521 and Ed25519 are supported"
             )),
         }
@@ -202,7 +203,7 @@ impl PublicKey {
     /// Checks that the key can also sign a handshake.
     pub(crate) fn check_for_handshakes(&self) -> Result<(), String> {
         match self.kind {
-            Kind::Pss(_) => Err(
+            KeyKind::Pss(_) => Err(
                 "its key is for RSA-PSS alone, which is supported only in authorities".to_owned(),
             ),
             _ => self.check(),
@@ -221,8 +222,9 @@ impl PublicKey {
         else {
             return false;
         };
+
         let fits_tls_13 = !matches!(algorithm, Algorithm::Pkcs1(_))
-            && curve.is_none_or(|curve| self.kind == Kind::Elliptic(curve));
+            && curve.is_none_or(|curve| self.kind == KeyKind::Elliptic(curve));
         (fits_tls_13 || !is_tls_13) && self.verify(algorithm, message, signature) == Ok(true)
     }
 
@@ -243,11 +245,11 @@ impl PublicKey {
     ) -> Result<bool, String> {
         use Hash::{Sha256, Sha384, Sha512};
         let by_ring: &'static dyn VerificationAlgorithm = match (&self.kind, algorithm) {
-            (Kind::Pss(Some(only)), _) if *only != algorithm => return Ok(false),
-            (Kind::Rsa, Algorithm::Pkcs1(Sha256)) => &ring_signature::RSA_PKCS1_2048_8192_SHA256,
-            (Kind::Rsa, Algorithm::Pkcs1(Sha384)) => &ring_signature::RSA_PKCS1_2048_8192_SHA384,
-            (Kind::Rsa, Algorithm::Pkcs1(Sha512)) => &ring_signature::RSA_PKCS1_2048_8192_SHA512,
-            (Kind::Rsa | Kind::Pss(_), Algorithm::Pss(hash, salt_bytes)) => {
+            (KeyKind::Pss(Some(only)), _) if *only != algorithm => return Ok(false),
+            (KeyKind::Rsa, Algorithm::Pkcs1(Sha256)) => &ring_signature::RSA_PKCS1_2048_8192_SHA256,
+            (KeyKind::Rsa, Algorithm::Pkcs1(Sha384)) => &ring_signature::RSA_PKCS1_2048_8192_SHA384,
+            (KeyKind::Rsa, Algorithm::Pkcs1(Sha512)) => &ring_signature::RSA_PKCS1_2048_8192_SHA512,
+            (KeyKind::Rsa | KeyKind::Pss(_), Algorithm::Pss(hash, salt_bytes)) => {
                 match (hash, salt_bytes) {
                     (Sha256, 32) => &ring_signature::RSA_PSS_2048_8192_SHA256,
                     (Sha384, 48) => &ring_signature::RSA_PSS_2048_8192_SHA384,
@@ -257,16 +259,17 @@ impl PublicKey {
                     }
                 }
             }
-            (Kind::Elliptic(curve), Algorithm::Ecdsa(hash)) => match (curve, hash) {
+            (KeyKind::Elliptic(curve), Algorithm::Ecdsa(hash)) => match (curve, hash) {
                 (Curve::P256, Sha256) => &ring_signature::ECDSA_P256_SHA256_ASN1,
                 (Curve::P256, Sha384) => &ring_signature::ECDSA_P256_SHA384_ASN1,
                 (Curve::P384, Sha256) => &ring_signature::ECDSA_P384_SHA256_ASN1,
                 (Curve::P384, Sha384) => &ring_signature::ECDSA_P384_SHA384_ASN1,
                 _ => return rare::verify_ecdsa(&self.bytes, *curve, hash, message, signature),
             },
-            (Kind::Ed25519, Algorithm::Ed25519) => &ring_signature::ED25519,
+            (KeyKind::Ed25519, Algorithm::Ed25519) => &ring_signature::ED25519,
             _ => return Ok(false),
         };
+
         Ok(UnparsedPublicKey::new(by_ring, &self.bytes)
             .verify(message, signature)
             .is_ok())
@@ -305,10 +308,12 @@ impl Algorithm {
         };
         let (hash, _) = named(0)?;
         let (mask, mask_hash) = named(1)?;
+        // The defaults are a salt of 20 bytes and the trailer 1.
         let salt_bytes = asn1::field(&fields, 2)
             .map_or(Ok(20), u16::from_der)?
             .into();
         let trailer = asn1::field(&fields, 3).map_or(Ok(1), u8::from_der)?;
+
         if mask != MGF1 || identifier(mask_hash.ok_or_else(malformed)?)?.0 != hash || trailer != 1 {
             return Err(malformed());
         }
