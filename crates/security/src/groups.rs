@@ -19,17 +19,17 @@ impl Groups {
         self.0.as_deref().unwrap_or_default()
     }
 
-    /// Whether there is no group.
+    /// Returns whether there is no group.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Whether `principal` is one of these groups. `Group:*` stands for any group.
+    /// Returns whether `principal` is one of these groups. `Group:*` stands for any group.
     pub fn include(&self, principal: &Principal) -> bool {
         let Some(names) = &self.0 else { return false };
         let name = &*principal.name;
         &*principal.kind == Self::KIND
-            && (name == "*" || names.binary_search_by(|it| (**it).cmp(name)).is_ok())
+            && (name == "*" || names.binary_search_by(|group| (**group).cmp(name)).is_ok())
     }
 }
 

@@ -29,7 +29,7 @@ pub enum InvalidUser {
     /// Mechanism or brackets are missing.
     #[error("expected SCRAM-SHA-256=[name=NAME,password=PASSWORD], or the same with SCRAM-SHA-512")]
     Shape,
-    /// The field at this place, counted from 1, is unknown or repeated.
+    /// The field at this position, counted from 1, is unknown or repeated.
     #[error(
         "field {0} is unknown or repeated; there are {fields}, and a value with a comma needs double quotes",
         fields = FIELDS.join(", ")
@@ -61,6 +61,7 @@ impl InitialUser {
             .iter()
             .find(|hash| hash.mechanism_name() == mechanism)
             .ok_or(InvalidUser::Shape)?;
+
         let fields = fields(list)?;
         let name = fields
             .get("name")
@@ -92,6 +93,7 @@ impl InitialUser {
     }
 }
 
+/// Splits `name=value,name=value`. A value in double quotes may contain commas.
 fn fields(mut rest: &str) -> Result<BTreeMap<&str, &str>, InvalidUser> {
     let mut fields = BTreeMap::new();
     while !rest.is_empty() {
@@ -106,6 +108,7 @@ fn fields(mut rest: &str) -> Result<BTreeMap<&str, &str>, InvalidUser> {
         (value, rest) = quoted
             .or_else(|| tail.split_once(','))
             .unwrap_or((tail, ""));
+
         if !FIELDS.contains(&name.trim()) || fields.insert(name.trim(), value).is_some() {
             return Err(invalid);
         }
@@ -125,6 +128,7 @@ fn credential(
             .transpose()
             .map_err(|_| InvalidUser::Base64(name))
     };
+
     let iterations = fields
         .get("iterations")
         .map_or(Some(ITERATIONS_MIN), |text| text.parse().ok());
@@ -132,6 +136,7 @@ fn credential(
     let iterations = iterations
         .and_then(NonZeroU32::new)
         .ok_or(InvalidUser::Iterations)?;
+
     match (
         fields.get("password"),
         bytes("salt")?,

@@ -64,13 +64,13 @@ impl fmt::Debug for LoginModule {
     }
 }
 
-/// What is wrong with the text. It says where, and never what stands there.
+/// A syntax error. It gives the position and never the text, which may be a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum JaasError {
-    /// A module without its end.
+    /// A module without its semicolon.
     #[error("a login module must end with a semicolon")]
     NoEnd,
-    /// A quotation mark without its partner.
+    /// A quotation mark that is not closed.
     #[error("a quotation mark is not closed")]
     OpenQuote,
     /// Something after the class that is no flag.
@@ -107,6 +107,7 @@ pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, Jaas
         while let Some(class) = tokens.next_if(|token| token != "}") {
             modules.push(module(&class, &mut tokens)?);
         }
+
         tokens
             .next()
             .and_then(|_| tokens.next_if_eq(";"))
@@ -123,6 +124,7 @@ fn module(class: &str, tokens: &mut Peekable<IntoIter<String>>) -> Result<LoginM
     if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
         return Err(JaasError::Flag);
     }
+
     let mut options = BTreeMap::new();
     loop {
         match tokens.next().ok_or(JaasError::NoEnd)?.as_str() {
@@ -138,6 +140,7 @@ fn module(class: &str, tokens: &mut Peekable<IntoIter<String>>) -> Result<LoginM
             }
         }
     }
+
     Ok(LoginModule {
         class: class.rsplit('.').next().unwrap_or_default().to_owned(),
         options,
@@ -156,6 +159,7 @@ fn tokens(text: &str, marks: &str) -> Result<Vec<String>, JaasError> {
                 while rest.next_if(|c| *c != '\n').is_some() {}
             }
             '/' if rest.next_if_eq(&'*').is_some() => {
+                // Skips to the end of the comment.
                 while rest
                     .next()
                     .is_some_and(|c| c != '*' || rest.next_if_eq(&'/').is_none())
@@ -199,11 +203,8 @@ fn quoted(rest: &mut Peekable<Chars<'_>>, mark: char) -> Result<String, JaasErro
 
 /// Reads up to three digits, as far as they stay below 256.
 fn octal(first: char, rest: &mut Peekable<Chars<'_>>) -> char {
-    let further = std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(if first <= '3' {
-        2
-    } else {
-        1
-    });
+    let further_max = if first <= '3' { 2 } else { 1 };
+    let further = std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(further_max);
     further
         .fold(first as u8 - b'0', |code, digit| {
             code * 8 + (digit as u8 - b'0')

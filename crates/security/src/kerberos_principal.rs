@@ -63,6 +63,7 @@ impl KerberosRules {
         if parts.len() > 3 || realm.contains(['/', '@']) {
             return None;
         }
+
         let user = self.rules.iter().find_map(|rule| match rule {
             None => (realm == self.default_realm).then(|| Ok(parts[1].to_owned())),
             Some(rule) => rule.apply(&parts).transpose(),
@@ -86,6 +87,8 @@ impl Rule {
             }),
             case: Case::from_letter(part("case")),
         };
+
+        // A format that names a part beyond the count makes the rule invalid.
         rule.fill(&vec![""; rule.component_count + 1]).map(|_| rule)
     }
 
@@ -99,6 +102,7 @@ impl Rule {
             }
             _ => return Ok(None),
         };
+
         Ok(Some(self.case.apply(match &self.substitution {
             Some((from, to, true)) => from.replace_all(&text, to)?,
             Some((from, to, false)) => from.replace_first(&text, to)?,

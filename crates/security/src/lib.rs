@@ -1,4 +1,4 @@
-//! Who a client is, what it may do, and how much of it.
+//! Authentication, authorization and quotas of clients.
 //!
 //! - [`acl`]: decisions of Kafka's `StandardAuthorizer`.
 //! - [`sasl`]: both sides of logins by PLAIN, SCRAM and OAUTHBEARER.
@@ -27,7 +27,8 @@ pub use groups::Groups;
 pub use initial_user::{InitialUser, InvalidUser};
 pub use principal::{InvalidPrincipal, Principal};
 
-/// Whether two secrets are equal. How long this takes says nothing of where they differ.
+/// Returns whether two secrets are equal. The time that this takes does not reveal where they
+/// differ.
 pub fn is_equal(one: &[u8], other: &[u8]) -> bool {
     use subtle::ConstantTimeEq;
     one.ct_eq(other).into()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-/// A principal: its type, which is `User` unless somebody wrote otherwise, and its name.
+/// A principal: its type, which is usually `User`, and its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal {
     /// `User`, as a rule.
@@ -24,7 +24,7 @@ impl Principal {
     /// The type of every principal that Kafka itself makes.
     pub const USER: &'static str = "User";
 
-    /// A user.
+    /// Returns the principal of a user.
     pub fn user(name: &str) -> Self {
         Self {
             kind: Self::USER.into(),
@@ -32,7 +32,7 @@ impl Principal {
         }
     }
 
-    /// Whoever did not log in.
+    /// Returns the principal of a client that has not logged in.
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }

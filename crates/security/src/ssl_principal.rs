@@ -8,6 +8,7 @@ use klamm_text::pattern::{MatchError, Pattern};
 use regex::{Captures, Regex};
 use thiserror::Error;
 
+/// Its groups are `DEFAULT`, the pattern, the replacement, the case, and any other text.
 const RULE: &str = r"(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?).*?|(.*?)";
 
 /// The rules of one listener.
@@ -67,7 +68,7 @@ impl PrincipalRules {
         rules.collect::<Result<_, _>>().map(Self)
     }
 
-    /// The user name for a distinguished name.
+    /// Returns the user name for a distinguished name.
     pub fn apply(&self, name: &str) -> Result<String, MappingError> {
         for rule in &self.0 {
             let Rule::Rewrite {
@@ -127,12 +128,14 @@ impl Rule {
                 "write DEFAULT or RULE:pattern/replacement/[LU]".to_owned(),
             ));
         };
+
         if parts.get(1).is_some() {
             return Ok(Some(Self::Default));
         }
         let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) else {
             return Ok(None);
         };
+
         let pattern = Pattern::new(pattern.as_str()).map_err(|error| invalid(error.to_string()))?;
         let case = Case::from_letter(parts.get(4).map(|case| case.as_str()));
         let replacement = with_literal_references(replacement.as_str(), &pattern);

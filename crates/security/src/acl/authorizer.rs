@@ -1,4 +1,5 @@
-//! Decisions: a set of entries, the super users, and what holds where nobody wrote an entry.
+//! Decides requests by a set of entries, the super users, and the default for resources without
+//! entries.
 //!
 //! Entries are found by name, so a decision costs the same whether a cluster has ten entries or a
 //! hundred thousand: one look-up for the name, one for the wildcard, and one for each length that a
@@ -29,12 +30,12 @@ pub struct Authorizer {
     entries: HashMap<ResourceType, TypeEntries>,
 }
 
-/// What was decided, and by which rule: an audit log wants both.
+/// A decision and the rule that made it. An audit log needs both.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<'a> {
-    /// Whether it may be done.
+    /// Whether the operation is allowed.
     pub allowed: bool,
-    /// Why.
+    /// The rule that decided.
     pub rule: Rule<'a>,
 }
 
@@ -45,7 +46,7 @@ pub enum Rule<'a> {
     SuperUser,
     /// This entry.
     Entry(&'a Acl),
-    /// No entry says so.
+    /// The resource has entries, and none allows the operation.
     NoEntry,
     /// The resource has no entry at all: `allow.everyone.if.no.acl.found`.
     Default,
@@ -82,7 +83,7 @@ fn super_users(text: &str) -> Result<BTreeSet<Principal>, InvalidPrincipal> {
 }
 
 impl Authorizer {
-    /// An authorizer without entries: `super.users` as in the settings, and
+    /// Returns an authorizer without entries. The arguments are the settings `super.users` and
     /// `allow.everyone.if.no.acl.found`.
     pub fn new(
         super_users_text: &str,
@@ -96,7 +97,7 @@ impl Authorizer {
         })
     }
 
-    /// The same settings with other entries.
+    /// Returns an authorizer with the same settings and other entries.
     pub fn with_entries(&self, entries: impl IntoIterator<Item = Acl>) -> Self {
         let mut next = Self {
             super_users: self.super_users.clone(),
@@ -109,12 +110,12 @@ impl Authorizer {
         next
     }
 
-    /// Whether the principal is one of `super.users`.
+    /// Returns whether the principal is one of `super.users`.
     pub fn is_super_user(&self, principal: &Principal) -> bool {
         self.super_users.contains(principal)
     }
 
-    /// Whether `principal`, from `host`, may do `operation` to the resource.
+    /// Decides whether `principal`, from `host`, may do `operation` to the resource.
     pub fn decide(
         &self,
         principal: &Principal,
@@ -126,7 +127,8 @@ impl Authorizer {
         self.decide_with_groups(principal, &Groups::default(), host, operation, kind, name)
     }
 
-    /// The same for a member of groups. An entry for one of its groups counts like an entry for itself.
+    /// Decides for a member of groups. An entry for one of its groups counts like an entry for
+    /// itself.
     pub fn decide_with_groups(
         &self,
         principal: &Principal,
@@ -139,7 +141,7 @@ impl Authorizer {
         let has_super_group = || {
             self.super_users
                 .iter()
-                .any(|it| &*it.name != WILDCARD && groups.include(it))
+                .any(|super_user| &*super_user.name != WILDCARD && groups.include(super_user))
         };
         if self.is_super_user(principal) || (!groups.is_empty() && has_super_group()) {
             return Decision {
@@ -147,6 +149,8 @@ impl Authorizer {
                 rule: Rule::SuperUser,
             };
         }
+
+        // An ALLOW does not end the search, since any DENY overrides it.
         let mut has_entries = false;
         let mut allowing = None;
         for acl in self.entries_for(kind, name) {
@@ -164,6 +168,7 @@ impl Authorizer {
                 Permission::Allow => allowing = Some(acl),
             }
         }
+
         match allowing {
             Some(acl) => Decision {
                 allowed: true,
@@ -180,7 +185,8 @@ impl Authorizer {
         }
     }
 
-    /// Whether `principal` may do `operation` to at least one resource of the type, whatever its name.
+    /// Returns whether `principal` may do `operation` to at least one resource of the type,
+    /// whatever its name.
     pub fn allows_any(
         &self,
         principal: &Principal,
@@ -191,7 +197,7 @@ impl Authorizer {
         self.allows_any_with_groups(principal, &Groups::default(), host, operation, kind)
     }
 
-    /// The same for a member of groups.
+    /// Returns [`Authorizer::allows_any`] for a member of groups.
     pub fn allows_any_with_groups(
         &self,
         principal: &Principal,
@@ -207,6 +213,7 @@ impl Authorizer {
         {
             return true;
         }
+
         let Some(entries) = self.entries.get(&kind) else {
             return false;
         };
@@ -221,11 +228,14 @@ impl Authorizer {
                 .map(|(name, _)| name.clone())
                 .collect()
         };
+
         let denied = names(&entries.literal, Permission::Deny);
         let denied_prefixes = names(&entries.prefixed, Permission::Deny);
         if denied.contains(WILDCARD) {
             return false;
         }
+
+        // A name is open if none of its prefixes is denied.
         let is_open = |name: &str| {
             let mut ends = name.char_indices().map(|(start, c)| start + c.len_utf8());
             !ends.any(|end| denied_prefixes.contains(&name[..end]))
@@ -254,7 +264,7 @@ impl Authorizer {
             .push(acl);
     }
 
-    /// Every entry whose pattern matches the name.
+    /// Returns every entry whose pattern matches the name.
     fn entries_for<'a, 'n>(
         &'a self,
         kind: ResourceType,
@@ -284,7 +294,7 @@ impl Authorizer {
     }
 }
 
-/// Whether the entry is about this client.
+/// Returns whether the entry is about this client.
 fn concerns(acl: &Acl, principal: &Principal, groups: &Groups, host: IpAddr) -> bool {
     let is_meant = acl.principal == *principal
         || (&*acl.principal.kind, &*acl.principal.name) == ("User", "*")
@@ -292,8 +302,8 @@ fn concerns(acl: &Acl, principal: &Principal, groups: &Groups, host: IpAddr) -> 
     is_meant && acl.host_pattern.matches(host)
 }
 
-/// Whether the entry is about this operation. Only ALLOW entries imply others: who may not read a topic
-/// may still see it.
+/// Returns whether the entry is about this operation. Only ALLOW entries imply other operations: a
+/// principal that may not read a topic may still describe it.
 fn covers(acl: &Acl, operation: Operation) -> bool {
     match acl.permission {
         _ if acl.operation == Operation::All => true,

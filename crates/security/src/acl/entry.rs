@@ -9,14 +9,14 @@ use super::host::HostPattern;
 use super::words::{Operation, PatternType, Permission, ResourceType};
 use crate::Principal;
 
-/// An entry: whom, from where, it allows or denies what.
+/// An entry that allows or denies an operation on a resource to a principal from a host.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Acl {
     /// The type of resource it is about.
     pub resource_type: ResourceType,
-    /// The resource's name, the beginning of names, or `*`.
+    /// The resource's name, a prefix of names, or `*`.
     pub resource_name: Arc<str>,
-    /// Which of these the name is.
+    /// Whether the name is literal or a prefix.
     pub pattern_type: PatternType,
     /// The principal; `User:*` for all.
     pub principal: Principal,
@@ -29,7 +29,7 @@ pub struct Acl {
     pub(super) host_pattern: HostPattern,
 }
 
-/// An entry that this software cannot interpret, so that ignoring it might let somebody in.
+/// An entry that this software cannot interpret. Ignoring it might let a denied client in.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{field} of an ACL is {value}, which this version does not know")]
 pub struct InvalidAcl {
@@ -40,7 +40,7 @@ pub struct InvalidAcl {
 }
 
 impl Acl {
-    /// An entry.
+    /// Returns an entry. `resource` is the resource's type, the pattern type and the name.
     pub fn new(
         permission: Permission,
         principal: Principal,
@@ -48,10 +48,11 @@ impl Acl {
         operation: Operation,
         resource: (ResourceType, PatternType, &str),
     ) -> Self {
+        let (resource_type, pattern_type, resource_name) = resource;
         Self {
-            resource_type: resource.0,
-            pattern_type: resource.1,
-            resource_name: resource.2.into(),
+            resource_type,
+            pattern_type,
+            resource_name: resource_name.into(),
             principal,
             host: host.into(),
             operation,
@@ -60,7 +61,7 @@ impl Acl {
         }
     }
 
-    /// The entry that a metadata record holds.
+    /// Returns the entry that a metadata record holds.
     pub fn from_record(record: &AccessControlEntryRecord<'_>) -> Result<Self, InvalidAcl> {
         let unknown = |field, value: i8| {
             move || InvalidAcl {
@@ -68,6 +69,7 @@ impl Acl {
                 value: value.to_string(),
             }
         };
+
         let kind = ResourceType::from_code(record.resource_type)
             .ok_or_else(unknown("the resource type", record.resource_type))?;
         let pattern = PatternType::from_code(record.pattern_type)
@@ -80,6 +82,7 @@ impl Acl {
             field: "the principal",
             value: record.principal.to_string(),
         })?;
+
         Ok(Self::new(
             permission,
             principal,

@@ -25,7 +25,7 @@ impl HostPattern {
         }
     }
 
-    /// Whether a client at `address` is meant.
+    /// Returns whether the pattern matches a client at `address`.
     pub(super) fn matches(&self, address: IpAddr) -> bool {
         match (self, address.to_canonical()) {
             (Self::All, _) => true,
@@ -63,7 +63,7 @@ fn range(address: &str, bits: &str) -> Option<HostPattern> {
     })
 }
 
-/// The address as Java's `getHostAddress` writes it.
+/// Returns the address as Java's `getHostAddress` writes it.
 pub fn java_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),

@@ -1,4 +1,4 @@
-//! Access control lists: what an entry says, and what a set of them decides.
+//! Access control lists: their entries, and the decisions of a set of them.
 
 mod authorizer;
 mod entry;

@@ -12,22 +12,23 @@ macro_rules! words {
             /// Every value, by code.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// The value of a code on the wire; `None` for codes of filters and unknown ones.
+            /// Returns the value of a code on the wire; `None` for codes of filters and unknown
+            /// ones.
             pub fn from_code(code: i8) -> Option<Self> {
                 Self::ALL.iter().copied().find(|value| value.code() == code)
             }
 
-            /// The value's code on the wire.
+            /// Returns the value's code on the wire.
             pub const fn code(self) -> i8 {
                 self as i8
             }
 
-            /// The value's name as Kafka prints it.
+            /// Returns the value's name as Kafka prints it.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $text,)+ }
             }
 
-            /// The value of a name, in any case and with or without underscores.
+            /// Returns the value of a name, in any case and with or without underscores.
             pub fn from_name(name: &str) -> Option<Self> {
                 let plain = |text: &str| text.replace(['_', '-'], "").to_ascii_uppercase();
                 Self::ALL.iter().copied().find(|value| plain(value.name()) == plain(name))
@@ -37,7 +38,7 @@ macro_rules! words {
 }
 
 words! {
-    /// What somebody wants to do.
+    /// An operation on a resource.
     Operation {
         /// Everything.
         All = 2 "ALL",
@@ -53,7 +54,7 @@ words! {
         Alter = 7 "ALTER",
         /// See that it exists, and what it is like.
         Describe = 8 "DESCRIBE",
-        /// What only brokers and controllers do.
+        /// The operations that only brokers and controllers do.
         ClusterAction = 9 "CLUSTER_ACTION",
         /// See its settings.
         DescribeConfigs = 10 "DESCRIBE_CONFIGS",
@@ -71,7 +72,7 @@ words! {
 }
 
 words! {
-    /// What it is done to.
+    /// The type of a resource.
     ResourceType {
         /// A topic.
         Topic = 2 "TOPIC",
@@ -99,7 +100,7 @@ words! {
 }
 
 words! {
-    /// What a matching entry does.
+    /// The effect of a matching entry.
     Permission {
         /// It refuses, whatever other entries say.
         Deny = 2 "DENY",
@@ -109,7 +110,7 @@ words! {
 }
 
 impl Operation {
-    /// Whether an ALLOW entry for this operation also allows `wanted`.
+    /// Returns whether an ALLOW entry for this operation also allows `wanted`.
     pub fn implies(self, wanted: Self) -> bool {
         match wanted {
             Self::Describe => {
@@ -125,7 +126,7 @@ impl Operation {
 }
 
 impl ResourceType {
-    /// The operations that make sense for a resource of this type, as Kafka lists them in
+    /// Returns the operations that make sense for a resource of this type, as Kafka lists them in
     /// "authorized operations".
     pub fn operations(self) -> &'static [Operation] {
         use Operation::{

@@ -18,7 +18,7 @@ pub struct Ledger<K, A> {
 }
 
 impl<K: Ord, A: Default> Ledger<K, A> {
-    /// An empty ledger that keeps an account for `idle_ms` after its last use and wait.
+    /// Returns an empty ledger that keeps an account for `idle_ms` after its last use and wait.
     pub fn new(accounts_max: usize, idle_ms: i64) -> Self {
         Self {
             accounts: BTreeMap::new(),
@@ -36,12 +36,14 @@ impl<K: Ord, A: Default> Ledger<K, A> {
                 .retain(|_, (_, kept_until_ms)| now_ms < *kept_until_ms);
             self.next_sweep_ms = now_ms.saturating_add(self.idle_ms);
         }
+
         let has_room = self.accounts.len() < self.accounts_max || self.accounts.contains_key(&key);
         let (account, kept_until_ms) = if has_room {
             self.accounts.entry(key).or_default()
         } else {
             &mut self.overflow
         };
+
         let wait_ms = charge(account);
         *kept_until_ms = now_ms.saturating_add(wait_ms).saturating_add(self.idle_ms);
         wait_ms

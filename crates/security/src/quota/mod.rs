@@ -1,4 +1,4 @@
-//! Client quotas: which one applies to whom, and how long a client that exceeds it has to wait.
+//! Client quotas: which one applies to a client, and how long a client that exceeds it has to wait.
 //!
 //! - [`QuotaTable`]: Kafka's eight levels of precedence for one kind of quota.
 //! - [`Rate`]: bytes or thread time over a sliding window; what exceeds the quota is waited for.
@@ -26,7 +26,7 @@ pub struct Windows {
 }
 
 impl Windows {
-    /// Windows from the values of the two settings.
+    /// Returns the windows for the values of the two settings.
     pub fn new(count: i32, seconds: i32) -> Self {
         Self {
             count: count.max(1) as u32,
@@ -40,7 +40,7 @@ impl Windows {
     }
 }
 
-/// Milliseconds as Java rounds them.
+/// Rounds milliseconds as Java does.
 fn round(milliseconds: f64) -> i64 {
     (milliseconds + 0.5).floor() as i64
 }

@@ -2,7 +2,8 @@
 
 use super::{Windows, round};
 
-/// What was used, in windows that begin with the first use after the one before is over.
+/// The amounts used in each window. A window begins with the first use after the previous one has
+/// ended.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rate {
     samples: Vec<Sample>,
@@ -50,12 +51,13 @@ impl Rate {
                 }
             }
         }
+
         let sample = &mut self.samples[self.current];
         sample.value += amount;
         sample.last_ms = now_ms;
     }
 
-    /// How long nothing may be used until the rate is within `limit` a second.
+    /// Returns how long nothing may be used until the rate is within `limit` a second.
     pub fn throttle_ms(&mut self, limit: f64, windows: Windows, now_ms: i64) -> i64 {
         let measured_ms = self.measured_ms(windows, now_ms);
         let rate =
@@ -67,7 +69,8 @@ impl Rate {
         }
     }
 
-    /// The time that the samples stand for: at least all windows but the last.
+    /// Resets the expired samples, and returns the time that the samples stand for: at least all
+    /// windows but the last.
     fn measured_ms(&mut self, windows: Windows, now_ms: i64) -> f64 {
         let kept_ms = windows.span_ms();
         for sample in self
@@ -77,6 +80,7 @@ impl Rate {
         {
             *sample = Sample::new(now_ms);
         }
+
         let oldest_ms = self
             .samples
             .iter()

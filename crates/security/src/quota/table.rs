@@ -1,14 +1,14 @@
-//! Which of the quotas that are set applies to a client, and with whom the client shares it.
+//! Finds the quota that applies to a client, and the clients that share it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Whom a part of an entity means.
+/// The clients that one part of an entity stands for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
     /// The quota is not about this part.
     Any,
-    /// Everybody without a quota of their own.
+    /// All clients without a quota of their own.
     Default,
     /// This user or client id.
     Named(Arc<str>),
@@ -27,7 +27,8 @@ pub struct QuotaTable {
 pub struct Applied {
     /// The bound, if there is one.
     pub limit: Option<f64>,
-    /// User and client id whose use is added up; empty where all of them share it.
+    /// The user and the client id whose use is added up. A part is empty if all its values share
+    /// the quota.
     pub shared_by: (Arc<str>, Arc<str>),
 }
 
@@ -39,12 +40,12 @@ impl QuotaTable {
         self.quotas.insert((user, client_id), limit);
     }
 
-    /// Whether nobody has a quota.
+    /// Returns whether no quota is set.
     pub fn is_empty(&self) -> bool {
         self.quotas.is_empty()
     }
 
-    /// The quota of a client.
+    /// Returns the quota of a client.
     pub fn find(&self, user: &str, client_id: &str) -> Applied {
         let (shares_user, shares_client) = self.sharing(user, client_id);
         let user: Arc<str> = if shares_user { user.into() } else { "".into() };
@@ -53,6 +54,7 @@ impl QuotaTable {
         } else {
             "".into()
         };
+
         let levels = |name: &Arc<str>| match &**name {
             "" => vec![Level::Any],
             _ => vec![Level::Named(name.clone()), Level::Default],
@@ -67,18 +69,22 @@ impl QuotaTable {
         let limit = entities
             .into_iter()
             .find_map(|entity| self.quotas.get(&entity).copied());
+
         Applied {
             limit,
             shared_by: (user, client_id),
         }
     }
 
-    /// Whether use is counted for each user, and for each client id. Where quotas of only one shape are
-    /// set, that shape decides for everybody.
+    /// Returns whether use is counted for each user, and for each client id. If quotas of only one
+    /// shape are set, that shape decides for all clients.
     fn sharing(&self, user: &str, client_id: &str) -> (bool, bool) {
-        if let Some(shape) = self.shapes.first().filter(|_| self.shapes.len() == 1) {
+        if self.shapes.len() == 1
+            && let Some(shape) = self.shapes.first()
+        {
             return *shape;
         }
+
         let named = |name: &str| Level::Named(name.into());
         let precedence = [
             (named(user), named(client_id)),

@@ -10,7 +10,8 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Takes `amount`, whatever is there, and returns how long the client has to wait for it.
+    /// Takes `amount` even if the credit is too small, and returns how long the client has to wait
+    /// for it.
     pub fn take(&mut self, amount: f64, limit: f64, windows: Windows, now_ms: i64) -> i64 {
         self.refill(limit, windows, now_ms);
         self.tokens -= amount;

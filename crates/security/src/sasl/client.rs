@@ -7,6 +7,7 @@ use thiserror::Error;
 use super::{Mechanism, oauthbearer, plain, scram};
 
 /// What a client logs in with.
+/// The credentials that a client logs in with.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Login {
     /// By PLAIN.
@@ -53,7 +54,7 @@ pub enum ClientError {
     /// The server did not follow the protocol.
     #[error("the server's answer is not a valid message of the login: {0}")]
     Invalid(&'static str),
-    /// The server does not know the password either: somebody pretends to be it.
+    /// The server does not know the credential, so it may be an impostor.
     #[error("the server could not prove that it knows the credential")]
     NotTheServer,
     /// SCRAM has no empty passwords.
@@ -76,7 +77,7 @@ pub enum Client {
 }
 
 impl Login {
-    /// The mechanism that it is for.
+    /// Returns the mechanism that it is for.
     pub const fn mechanism(&self) -> Mechanism {
         match self {
             Self::Plain { .. } => Mechanism::Plain,
@@ -85,8 +86,8 @@ impl Login {
         }
     }
 
-    /// Begins a login: the client, and its first message. `nonce` is random, printable and without
-    /// commas.
+    /// Begins a login. Returns the client and its first message. `nonce` is random, printable and
+    /// without commas.
     pub fn start(&self, nonce: &str) -> (Client, Vec<u8>) {
         match self {
             Self::Plain { user, password } => (Client::Single, plain::message(user, password)),
@@ -109,7 +110,7 @@ impl Login {
 }
 
 impl Client {
-    /// Takes the server's answer: the next message, or `None` when the login is complete.
+    /// Takes the server's answer. Returns the next message, or `None` when the login is complete.
     pub fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
         match self {
             Self::Single if challenge.is_empty() => Ok(None),

@@ -1,4 +1,4 @@
-//! The mechanisms that exist here.
+//! The supported SASL mechanisms.
 
 use std::fmt;
 use std::str::FromStr;
@@ -28,7 +28,7 @@ impl Mechanism {
         Self::Gssapi,
     ];
 
-    /// The name on the wire and in settings.
+    /// Returns the name on the wire and in settings.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",

@@ -1,7 +1,7 @@
 //! Logins by SASL, both sides.
 //!
-//! A [`Server`] takes the client's messages one by one and says what to answer, until the client is
-//! known or refused. It asks a [`Credentials`] for what it has to know, and takes the time and a nonce
+//! A [`Server`] takes the client's messages one by one and returns the answers, until the client is
+//! authenticated or refused. It looks users up in a [`Credentials`], and takes the time and a nonce
 //! from its caller. A [`Client`] is its counterpart. Neither knows how messages travel.
 
 mod client;

@@ -6,7 +6,7 @@ fn told(message: &str) -> Refusal {
     Refusal::Told(message.to_owned())
 }
 
-/// The client's only message.
+/// Returns the client's only message.
 pub(super) fn message(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
 }
@@ -21,6 +21,7 @@ pub(super) fn respond(message: &[u8], credentials: &dyn Credentials) -> Result<S
             parts.len().min(4)
         )));
     };
+
     if user.is_empty() {
         return Err(told("Authentication failed: username not specified"));
     }
@@ -35,6 +36,7 @@ pub(super) fn respond(message: &[u8], credentials: &dyn Credentials) -> Result<S
             "Authentication failed: Client requested an authorization id that is different from username",
         ));
     }
+
     let identity = Identity::user(user);
     Ok(Step::Done(Vec::new(), identity))
 }

@@ -9,15 +9,15 @@ use super::scram::{self, ScramCredential};
 use super::{Mechanism, oauthbearer, plain};
 use crate::Groups;
 
-/// What a server has to look up.
+/// The credentials that a server checks logins against.
 pub trait Credentials {
-    /// Whether a user has this password; for PLAIN.
+    /// Returns whether a user has this password; for PLAIN.
     fn is_password(&self, user: &str, password: &str) -> bool;
 
-    /// A user's SCRAM credential.
+    /// Returns a user's SCRAM credential.
     fn scram(&self, hash: scram::Hash, user: &str) -> Option<Arc<ScramCredential>>;
 
-    /// A delegation token that has not expired, as a credential of SCRAM.
+    /// Returns a delegation token that has not expired, as a credential of SCRAM.
     fn delegation_token(&self, hash: scram::Hash, token_id: &str) -> Option<TokenLogin>;
 
     /// Checks a bearer token.
@@ -27,7 +27,7 @@ pub trait Credentials {
 /// A delegation token, for a login by SCRAM.
 #[derive(Clone, Debug)]
 pub struct TokenLogin {
-    /// Who logs in by it.
+    /// The user that the token logs in as.
     pub owner: Arc<str>,
     /// The credential made from the token's HMAC.
     pub credential: Arc<ScramCredential>,
@@ -35,21 +35,21 @@ pub struct TokenLogin {
     pub expires_ms: i64,
 }
 
-/// Who logged in.
+/// The user that has logged in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The user's name.
     pub user: Arc<str>,
     /// When the credential ends, if it does; the connection has to log in again before that.
     pub expires_ms: Option<i64>,
-    /// Whether a delegation token was used. Who logs in so may not create further tokens.
+    /// Whether a delegation token was used. Such a client may not create further tokens.
     pub by_delegation_token: bool,
     /// The groups that a bearer token names.
     pub groups: Groups,
 }
 
 impl Identity {
-    /// A user without groups whose credential does not end.
+    /// Returns a user without groups whose credential does not expire.
     pub fn user(name: &str) -> Self {
         Self {
             user: name.into(),
@@ -60,19 +60,19 @@ impl Identity {
     }
 }
 
-/// What follows a message of the client.
+/// The server's next step after a message of the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Send this, and wait for the next message.
     Challenge(Vec<u8>),
-    /// Send this; the client is known.
+    /// Send this; the client is authenticated.
     Done(Vec<u8>, Identity),
 }
 
 /// A login that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// The client may know why.
+    /// The client is told this reason.
     #[error("{0}")]
     Told(String),
     /// The client is told no more than that its credentials are invalid; the text is for the log.
@@ -84,7 +84,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The message that the client gets.
+    /// Returns the message that the client gets.
     pub fn message(&self, mechanism: Mechanism) -> String {
         match self {
             Self::Told(message) => message.clone(),
@@ -115,7 +115,8 @@ pub enum Server {
 }
 
 impl Server {
-    /// A server of a mechanism. `nonce` is random, printable and without commas; SCRAM sends it.
+    /// Returns a server of a mechanism. `nonce` is random, printable and without commas; SCRAM
+    /// sends it.
     pub fn new(mechanism: Mechanism, nonce: String) -> Self {
         match mechanism {
             Mechanism::Plain => Self::Plain,

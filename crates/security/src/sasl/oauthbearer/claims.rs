@@ -19,7 +19,7 @@ pub struct AcceptedToken {
     pub expires_ms: i64,
     /// When it was issued, if it says so.
     pub issued_ms: Option<i64>,
-    /// What it may be used for.
+    /// Its scopes.
     pub scope: BTreeSet<String>,
     /// The user's groups; none until the caller has read them with [`groups`].
     pub groups: Groups,
@@ -28,7 +28,7 @@ pub struct AcceptedToken {
 /// A token that was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TokenRefusal {
-    /// It is malformed, expired or signed by somebody else.
+    /// It is malformed or expired, or its signature is wrong.
     #[error("{0}")]
     InvalidToken(String),
     /// Its key is not in the key set, which may be out of date.
@@ -44,7 +44,7 @@ impl TokenRefusal {
         Self::InvalidToken(reason.to_owned())
     }
 
-    /// The answer that the client gets.
+    /// Returns the answer that the client gets.
     pub fn to_json(&self) -> String {
         match self {
             Self::InvalidToken(_) | Self::UnknownKey => r#"{"status":"invalid_token"}"#.to_owned(),
@@ -71,7 +71,7 @@ pub(super) struct Token<'a> {
     pub(super) header: Map<String, Value>,
     pub(super) claims: Claims,
     pub(super) signature: Vec<u8>,
-    /// What the signature covers.
+    /// The text that the signature covers.
     pub(super) signed: &'a str,
 }
 
@@ -93,7 +93,7 @@ impl<'a> Token<'a> {
         })
     }
 
-    /// The algorithm that the header names.
+    /// Returns the algorithm that the header names.
     pub(super) fn algorithm(&self) -> &str {
         self.header
             .get("alg")
@@ -110,7 +110,7 @@ fn object(part: &str) -> Result<Map<String, Value>, TokenRefusal> {
 }
 
 impl Claims {
-    /// A claim of text, `None` if it is absent or blank.
+    /// Returns a claim of text; `None` if it is absent or blank.
     pub(super) fn text(&self, name: &str) -> Result<Option<&str>, TokenRefusal> {
         match self.0.get(name) {
             None | Some(Value::Null) => Ok(None),
@@ -123,7 +123,7 @@ impl Claims {
         }
     }
 
-    /// A claim of a time, in seconds with fractions.
+    /// Returns a claim of a time, in seconds with fractions.
     pub(super) fn seconds(&self, name: &str) -> Result<Option<f64>, TokenRefusal> {
         match self.0.get(name) {
             None | Some(Value::Null) => Ok(None),
@@ -134,7 +134,7 @@ impl Claims {
         }
     }
 
-    /// A claim that is a list of texts, or one text.
+    /// Returns a claim that is a list of texts, or one text.
     pub(super) fn texts(&self, name: &str) -> Result<BTreeSet<String>, TokenRefusal> {
         let Some(Value::Array(list)) = self.0.get(name) else {
             return Ok(self
@@ -179,6 +179,7 @@ pub fn text_claim(token: &str, name: &str) -> Option<String> {
 pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
     let Claims(claims) = Token::parse(token)?.claims;
     let refused = |problem: &str| TokenRefusal::InvalidToken(format!("claim {claim} {problem}"));
+
     // Entra ID leaves a long list out, and says where to fetch it.
     let is_elsewhere = claims
         .get("_claim_names")
@@ -192,6 +193,7 @@ pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
             "is not in the token, which refers to another source",
         ));
     }
+
     let names = match find(&claims, claim) {
         None | Some(Value::Null) => &[],
         Some(Value::Array(list)) => list.as_slice(),
@@ -203,6 +205,7 @@ pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
             Groups::COUNT_MAX
         )));
     }
+
     let names: Option<Vec<_>> = names.iter().map(Value::as_str).collect();
     let names = names.ok_or_else(|| refused("is neither a text nor a list of texts"))?;
     Ok(names.into_iter().filter(|name| !name.is_empty()).collect())
@@ -216,7 +219,7 @@ fn find<'c>(claims: &'c Map<String, Value>, path: &str) -> Option<&'c Value> {
         .or_else(|| path.match_indices('.').find_map(below))
 }
 
-/// Seconds as milliseconds, rounded.
+/// Converts seconds to milliseconds, rounded.
 pub(super) fn to_ms(seconds: f64) -> i64 {
     (seconds * 1000.0).round() as i64
 }

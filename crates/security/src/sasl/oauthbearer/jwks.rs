@@ -78,8 +78,8 @@ impl Jwks {
         self.keys.is_empty()
     }
 
-    /// Whether one of the keys made the signature. `None` if none has this id, so that the set may be
-    /// out of date.
+    /// Returns whether one of the keys made the signature. `None` if no key has this id, so that
+    /// the set may be out of date.
     pub(super) fn verify(
         &self,
         algorithm: &str,
@@ -101,12 +101,15 @@ impl Key {
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
+
         // Some providers drop leading zeros, which every second coordinate of P-521 has.
         let coordinate = |name, size: usize| {
             let bytes = bytes(name)?;
             Some([vec![0; size.checked_sub(bytes.len())?], bytes].concat())
         };
+        // The first byte 4 marks an uncompressed point.
         let point = |size| Some([vec![4], coordinate("x", size)?, coordinate("y", size)?].concat());
+
         let material = match (text("kty")?, text("crv")) {
             ("RSA", _) => Material::Rsa {
                 modulus: bytes("n")?,
@@ -118,6 +121,7 @@ impl Key {
             ("OKP", Some("Ed25519")) => Material::Curve("EdDSA", bytes("x")?),
             _ => return None,
         };
+
         Some(Self {
             id: text("kid").map(str::to_owned),
             algorithm: text("alg").map(str::to_owned),
@@ -133,6 +137,7 @@ impl Key {
         {
             return false;
         }
+
         match &self.material {
             Material::Rsa { modulus, exponent } => rsa(algorithm).is_some_and(|parameters| {
                 // Providers written in Java often keep the sign byte, which ring refuses.

@@ -4,10 +4,10 @@ use crate::sasl::ClientError;
 use crate::sasl::scram::unescape_name;
 use crate::sasl::server::{Credentials, Identity, Refusal, Step};
 
-/// Stands between the parts of a message, and alone says that a refusal was understood.
+/// Separates the parts of a message. As a message of its own, it confirms a refusal.
 const SEPARATOR: char = '\u{1}';
 
-/// The client's message with a token.
+/// Returns the client's first message, which has the token.
 pub(in crate::sasl) fn first_message(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
     let mut text = format!("n,,{SEPARATOR}auth=Bearer {token}{SEPARATOR}");
     for (name, value) in extensions {
@@ -17,7 +17,7 @@ pub(in crate::sasl) fn first_message(token: &str, extensions: &[(String, String)
     text.into_bytes()
 }
 
-/// The authorization id and the token of the client's first message.
+/// Returns the authorization id and the token of the client's first message.
 fn parse(message: &str) -> Option<(&str, &str)> {
     let (authorization, pairs) = message.strip_prefix("n,")?.split_once(',')?;
     let authorization_id = match authorization {
@@ -26,12 +26,14 @@ fn parse(message: &str) -> Option<(&str, &str)> {
             .strip_prefix("a=")
             .filter(|name| !name.is_empty() && unescape_name(name).is_some())?,
     };
+
     let pairs = pairs.strip_prefix(SEPARATOR)?.strip_suffix(SEPARATOR)?;
     let pairs = pairs
         .split_terminator(SEPARATOR)
         .map(pair)
         .collect::<Option<Vec<_>>>()?;
     let (_, credential) = pairs.into_iter().rfind(|(name, _)| *name == "auth")?;
+
     let (scheme, token) = credential.split_once(' ')?;
     let token = token.trim_start_matches(' ');
     let is_token = !token.trim_end_matches('=').is_empty()
@@ -55,7 +57,7 @@ fn pair(text: &str) -> Option<(&str, &str)> {
 /// The server of one exchange.
 #[derive(Debug, Default)]
 pub struct Server {
-    /// What the client was told of its token, once that was refused.
+    /// The refusal that the client was sent. The exchange fails with it at the next message.
     refusal: Option<String>,
 }
 
@@ -69,6 +71,7 @@ impl Server {
         if let Some(refusal) = self.refusal.take() {
             return Err(Refusal::Told(refusal));
         }
+
         let text = std::str::from_utf8(message).ok().and_then(parse);
         let (authorization_id, token) =
             text.ok_or(Refusal::Untold("the first message is invalid"))?;
@@ -80,12 +83,14 @@ impl Server {
                 return Ok(Step::Challenge(json.into_bytes()));
             }
         };
+
         if !authorization_id.is_empty() && authorization_id != accepted.principal {
             return Err(Refusal::Told(format!(
                 "Authentication failed: Client requested an authorization id ({authorization_id}) that is different from the token's principal name ({})",
                 accepted.principal
             )));
         }
+
         let user = accepted.principal.into();
         let identity = Identity {
             user,

@@ -1,10 +1,10 @@
-//! Signed tokens: who issued them, for whom, until when.
+//! Checks the signature, the issuer, the audience and the times of signed tokens.
 
 use super::claims::{AcceptedToken, Claims, Token, TokenRefusal, to_ms};
 use super::jwks::Jwks;
 use crate::Groups;
 
-/// What signed tokens have to fulfil: the settings whose names begin with `sasl.oauthbearer.`.
+/// The requirements on signed tokens: the settings whose names begin with `sasl.oauthbearer.`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedPolicy {
     /// Name of the claim with the user's name.
@@ -51,6 +51,7 @@ impl SignedPolicy {
                 "the token demands extensions that do not exist here",
             ));
         }
+
         let key_id = token.header.get("kid").and_then(|id| id.as_str());
         match keys.verify(
             token.algorithm(),
@@ -62,6 +63,7 @@ impl SignedPolicy {
             Some(false) => return Err(TokenRefusal::invalid("the signature is wrong")),
             None => return Err(TokenRefusal::UnknownKey),
         }
+
         self.check_origin(&token.claims)?;
         let claims = &token.claims;
         let principal = claims.text(&self.sub_claim)?;
@@ -69,6 +71,7 @@ impl SignedPolicy {
             .ok_or(TokenRefusal::invalid("the token names no principal"))?
             .to_owned();
         let (expires, issued) = self.check_times(claims, now_ms)?;
+
         let scope = claims.texts(&self.scope_claim)?;
         let scope = scope
             .iter()

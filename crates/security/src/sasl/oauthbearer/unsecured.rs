@@ -10,7 +10,7 @@ use thiserror::Error;
 use super::claims::{AcceptedToken, Token, TokenRefusal, to_ms};
 use crate::Groups;
 
-/// What unsecured tokens have to fulfil: the options of the login module whose names begin with
+/// The requirements on unsecured tokens: the options of the login module whose names begin with
 /// `unsecuredValidator`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsecuredPolicy {
@@ -30,7 +30,7 @@ pub struct InvalidOption {
 }
 
 impl UnsecuredPolicy {
-    /// Reads the options, named without their common beginning.
+    /// Reads the options, named without their common prefix.
     pub fn from_options(options: &BTreeMap<String, String>) -> Result<Self, InvalidOption> {
         let option = |name| {
             options
@@ -38,6 +38,7 @@ impl UnsecuredPolicy {
                 .map(|value| value.trim())
                 .filter(|value| !value.is_empty())
         };
+
         let skew = option("AllowableClockSkewMs").unwrap_or("0");
         let clock_skew_ms = skew
             .parse::<u32>()
@@ -48,6 +49,7 @@ impl UnsecuredPolicy {
             value: skew.to_owned(),
             expected: "write a number of milliseconds that is not negative",
         })?;
+
         let scope = option("RequiredScope").unwrap_or_default();
         if let Some(invalid) = scope
             .split(' ')
@@ -60,6 +62,7 @@ impl UnsecuredPolicy {
                 expected,
             });
         }
+
         Ok(Self {
             principal_claim: option("PrincipalClaimName").unwrap_or("sub").to_owned(),
             scope_claim: option("ScopeClaimName").unwrap_or("scope").to_owned(),
@@ -76,6 +79,7 @@ impl UnsecuredPolicy {
                 "the token is signed, and only unsecured ones are accepted",
             ));
         }
+
         let claims = &token.claims;
         let principal = claims.text(&self.principal_claim)?;
         let principal = principal
@@ -86,6 +90,7 @@ impl UnsecuredPolicy {
             .ok_or(TokenRefusal::invalid("the token has no end"))?;
         let issued = claims.seconds("iat")?;
         self.check_times(expires, issued, now_ms)?;
+
         let scope = claims.texts(&self.scope_claim)?;
         if !self
             .required_scope
@@ -137,7 +142,7 @@ pub struct UnsecuredLogin {
 pub struct NotANumber(String);
 
 impl UnsecuredLogin {
-    /// Reads the options, named without their common beginning.
+    /// Reads the options, named without their common prefix.
     pub fn from_options(options: &BTreeMap<String, String>) -> Result<Self, NotANumber> {
         let mut login = Self {
             claims: Map::new(),

@@ -18,10 +18,10 @@ const ITERATIONS_ACCEPTED_MAX: u32 = 1_000_000;
 /// The client of one exchange.
 pub struct Client {
     hash: Hash,
-    state: State,
+    state: ClientStage,
 }
 
-enum State {
+enum ClientStage {
     Start {
         password: String,
         nonce: String,
@@ -51,7 +51,7 @@ impl Client {
         let extension = if is_token { ",tokenauth=true" } else { "" };
         let bare = format!("n={},r={nonce}{extension}", escape_name(user));
         let message = format!("n,,{bare}").into_bytes();
-        let state = State::Start {
+        let state = ClientStage::Start {
             password: password.to_owned(),
             nonce: nonce.to_owned(),
             bare,
@@ -65,14 +65,14 @@ impl Client {
     ) -> Result<Option<Vec<u8>>, ClientError> {
         let text =
             std::str::from_utf8(challenge).map_err(|_| ClientError::Invalid("it is not UTF-8"))?;
-        match std::mem::replace(&mut self.state, State::Over) {
-            State::Start {
+        match std::mem::replace(&mut self.state, ClientStage::Over) {
+            ClientStage::Start {
                 password,
                 nonce,
                 bare,
             } => self.prove(text, &password, &nonce, &bare).map(Some),
-            State::Proved { signature } => check_server(text, &signature).map(|()| None),
-            State::Over => Err(ClientError::Invalid("the exchange is over")),
+            ClientStage::Proved { signature } => check_server(text, &signature).map(|()| None),
+            ClientStage::Over => Err(ClientError::Invalid("the exchange is over")),
         }
     }
 
@@ -93,8 +93,10 @@ impl Client {
                 "the number of iterations is too small or too large",
             ));
         }
+
         let iterations = NonZeroU32::new(first.iterations).unwrap_or(NonZeroU32::MIN);
         let salted = salted_password(self.hash, password, &first.salt, iterations)?;
+        // `biws` is the header `n,,` in base64: no channel binding and no authorization id.
         let without_proof = format!("c=biws,r={}", first.nonce);
         let auth_message = format!("{bare},{text},{without_proof}");
         let key = client_key(self.hash, &salted);
@@ -104,7 +106,8 @@ impl Client {
         let expected = self
             .hash
             .hmac(&server_key(self.hash, &salted), auth_message.as_bytes());
-        self.state = State::Proved {
+
+        self.state = ClientStage::Proved {
             signature: expected,
         };
         Ok(format!(

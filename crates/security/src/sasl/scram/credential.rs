@@ -1,4 +1,4 @@
-//! What is stored of a password, and the functions that lead there.
+//! The stored form of a password, and the functions that derive it.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -26,7 +26,7 @@ impl Hash {
     /// Both.
     pub const ALL: &[Self] = &[Self::Sha256, Self::Sha512];
 
-    /// The mechanism's name.
+    /// Returns the mechanism's name.
     pub const fn mechanism_name(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",
@@ -34,7 +34,7 @@ impl Hash {
         }
     }
 
-    /// The mechanism's number in requests and records.
+    /// Returns the mechanism's number in requests and records.
     pub const fn code(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -42,7 +42,7 @@ impl Hash {
         }
     }
 
-    /// The mechanism of a number.
+    /// Returns the mechanism of a number.
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.iter().copied().find(|hash| hash.code() == code)
     }
@@ -78,7 +78,7 @@ impl Hash {
 #[error("the password is empty")]
 pub struct EmptyPassword;
 
-/// The password, salted and hashed `iterations` times. All keys derive from it.
+/// Returns the password, salted and hashed `iterations` times. All keys derive from it.
 pub fn salted_password(
     hash: Hash,
     password: &str,
@@ -103,7 +103,7 @@ pub fn salted_password(
     Ok(salted)
 }
 
-/// What a broker keeps of a password: enough to check it, too little to log in with.
+/// A broker's stored form of a password: enough to check it, too little to log in with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// Random bytes that were mixed into the password.
@@ -124,7 +124,7 @@ impl fmt::Debug for ScramCredential {
 }
 
 impl ScramCredential {
-    /// The credential of a password.
+    /// Returns the credential of a password.
     pub fn from_password(
         hash: Hash,
         password: &str,
@@ -135,7 +135,7 @@ impl ScramCredential {
         Ok(Self::from_salted(hash, &salted, salt, iterations.get()))
     }
 
-    /// The credential of a password that the client has salted and hashed.
+    /// Returns the credential of a password that the client has salted and hashed.
     pub fn from_salted(hash: Hash, salted: &[u8], salt: &[u8], iterations: u32) -> Self {
         Self {
             salt: salt.to_vec(),
@@ -145,7 +145,7 @@ impl ScramCredential {
         }
     }
 
-    /// Whether `proof` was made by somebody who knows the password.
+    /// Returns whether `proof` was made with the password.
     pub(super) fn proves(&self, hash: Hash, proof: &[u8], auth_message: &str) -> bool {
         let signature = hash.hmac(&self.stored_key, auth_message.as_bytes());
         proof.len() == signature.len()

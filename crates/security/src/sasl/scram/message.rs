@@ -5,7 +5,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-/// `n=user,r=nonce`, and what stands around it.
+/// `n=user,r=nonce`, with its header and extensions.
 #[derive(Debug, PartialEq)]
 pub(super) struct ClientFirst<'a> {
     pub(super) authorization_id: &'a str,
@@ -33,12 +33,12 @@ pub(super) struct ClientFinal<'a> {
     pub(super) without_proof: &'a str,
 }
 
-/// A user's name as it stands in a message.
+/// Returns a user's name as it is written in a message.
 pub fn escape_name(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
 
-/// The name that was escaped; `None` where an equals sign begins anything but `=2C` and `=3D`.
+/// Returns the name that was escaped; `None` if an equals sign begins anything but `=2C` and `=3D`.
 pub fn unescape_name(escaped: &str) -> Option<String> {
     let name = escaped.replace("=2C", ",");
     (!name.replace("=3D", "").contains('=')).then(|| name.replace("=3D", "="))
@@ -80,6 +80,8 @@ impl<'a> ClientFirst<'a> {
             "" => "",
             named => named.strip_prefix("a=").filter(|name| is_name(name))?,
         };
+
+        // The reserved attribute `m=` may precede the name, and is skipped.
         let mut parts = bare.split(',').peekable();
         parts.next_if(|part| part.strip_prefix("m=").is_some_and(is_value));
         let name = parts
@@ -90,6 +92,7 @@ impl<'a> ClientFirst<'a> {
             .next()?
             .strip_prefix("r=")
             .filter(|nonce| is_nonce(nonce))?;
+
         let extensions: Vec<_> = parts.collect();
         let is_token = extensions
             .iter()

@@ -13,12 +13,12 @@ use crate::sasl::server::{Credentials, Identity, Refusal, Step};
 #[derive(Debug)]
 pub struct Server {
     hash: Hash,
-    state: State,
+    state: ServerStage,
 }
 
 #[derive(Debug)]
-enum State {
-    /// Nothing has come yet; this is the server's part of the nonce.
+enum ServerStage {
+    /// No message has come yet. `nonce` is the server's part of the nonce.
     Start { nonce: String },
     /// The client has named its user.
     Challenged(Challenged),
@@ -41,7 +41,7 @@ impl Server {
     pub(in crate::sasl) fn new(hash: Hash, nonce: String) -> Self {
         Self {
             hash,
-            state: State::Start { nonce },
+            state: ServerStage::Start { nonce },
         }
     }
 
@@ -50,10 +50,10 @@ impl Server {
         message: &[u8],
         credentials: &dyn Credentials,
     ) -> Result<Step, Refusal> {
-        match std::mem::replace(&mut self.state, State::Over) {
-            State::Start { nonce } => self.challenge(message, &nonce, credentials),
-            State::Challenged(challenged) => self.verify(message, challenged),
-            State::Over => Err(Refusal::Untold("the exchange is over")),
+        match std::mem::replace(&mut self.state, ServerStage::Over) {
+            ServerStage::Start { nonce } => self.challenge(message, &nonce, credentials),
+            ServerStage::Challenged(challenged) => self.verify(message, challenged),
+            ServerStage::Over => Err(Refusal::Untold("the exchange is over")),
         }
     }
 
@@ -67,6 +67,7 @@ impl Server {
             ClientFirst::parse(message).ok_or(Refusal::Untold("the first message is invalid"))?;
         let user = unescape_name(first.name).ok_or(Refusal::Untold("the user name is invalid"))?;
         let (identity, credential) = self.look_up(&user, first.is_token, credentials)?;
+
         if !first.authorization_id.is_empty() && first.authorization_id != user {
             return Err(Refusal::Told(
                 "Authentication failed: Client requested an authorization id that is different from username"
@@ -78,11 +79,12 @@ impl Server {
                 "the stored credential has too few iterations",
             ));
         }
+
         let nonce = format!("{}{server_nonce}", first.nonce);
         let answer = ServerFirst::write(&nonce, &credential.salt, credential.iterations);
         let messages = format!("{},{answer}", first.bare);
         let client_nonce = first.nonce.to_owned();
-        self.state = State::Challenged(Challenged {
+        self.state = ServerStage::Challenged(Challenged {
             identity,
             credential,
             client_nonce,
@@ -113,6 +115,7 @@ impl Server {
                 token.credential,
             ));
         }
+
         let credential = credentials.scram(self.hash, user);
         let credential = credential.ok_or(Refusal::Untold(
             "the user has no credential of this mechanism",
@@ -134,10 +137,12 @@ impl Server {
         if last.nonce != nonce && last.nonce.strip_prefix(&client_nonce) != Some(nonce.as_str()) {
             return Err(Refusal::Untold("the final message has another nonce"));
         }
+
         let auth_message = format!("{messages},{}", last.without_proof);
         if !credential.proves(self.hash, &last.proof, &auth_message) {
             return Err(Refusal::Untold("the password is wrong"));
         }
+
         let signature = self
             .hash
             .hmac(&credential.server_key, auth_message.as_bytes());
