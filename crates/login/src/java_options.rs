@@ -34,7 +34,7 @@ impl JavaOptions {
         options
     }
 
-    /// Kafka's scripts split at white space and know no quotation marks.
+    /// Splits at white space and ignores quotation marks, as Kafka's scripts do.
     fn parse(text: &str) -> Self {
         let properties = text
             .split_whitespace()
@@ -69,12 +69,14 @@ impl JavaOptions {
         let Some(named) = self.get(JAAS_FILE) else {
             return Ok(());
         };
+
         // Java takes a second `=` to mean that no other file counts, and takes URLs.
         let path = named.trim_start_matches('=');
         let path = path
             .strip_prefix("file://")
             .or(path.strip_prefix("file:"))
             .unwrap_or(path);
+
         let module = read(path)
             .map_err(|error| error.to_string())
             .and_then(|text| self.module(&text, sections, mechanism));
@@ -99,14 +101,17 @@ impl JavaOptions {
             Mechanism::OauthBearer => "OAuthBearerLoginModule",
             Mechanism::Gssapi => "Krb5LoginModule",
         };
+
         let mut file = jaas::parse_file(text.trim_start_matches('\u{feff}'))
             .map_err(|error| error.to_string())?;
         let section = sections
             .iter()
             .find_map(|name| file.remove(*name))
             .unwrap_or_default();
+
         let mut merged: Option<LoginModule> = None;
-        // Kafka takes an option from the first module that has it.
+        // Kafka takes an option from the first module that has it, so the modules are merged from
+        // the last on.
         for module in section
             .into_iter()
             .rev()
@@ -126,7 +131,8 @@ impl JavaOptions {
         Ok(merged)
     }
 
-    /// Fills in `${NAME}`, as Java does in a file. Left as it is, the name would be the password.
+    /// Fills in `${NAME}`, as Java does in a file. `None` if a name is unset, since it would
+    /// otherwise become the password.
     fn expand(&self, value: &str) -> Option<String> {
         let mut expanded = String::new();
         let mut rest = value;
@@ -147,15 +153,15 @@ impl JavaOptions {
 
 fn read(path: &str) -> io::Result<String> {
     let mut text = String::new();
-    match File::open(path)?
+    let size = File::open(path)?
         .take(FILE_BYTES_MAX + 1)
-        .read_to_string(&mut text)? as u64
-    {
-        ..=FILE_BYTES_MAX => Ok(text),
-        _ => Err(io::Error::other(format!(
+        .read_to_string(&mut text)?;
+    if size as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!(
             "it has more than {FILE_BYTES_MAX} bytes"
-        ))),
+        )));
     }
+    Ok(text)
 }
 
 #[cfg(test)]

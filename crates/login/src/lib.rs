@@ -50,10 +50,15 @@ pub fn link_security(settings: &SecuritySettings) -> Result<LinkSecurity, Settin
             ));
         }
     };
-    Ok(LinkSecurity {
-        tls: has_tls.then(|| TlsConnector::new(settings)).transpose()?,
-        sasl: has_sasl.then(|| authenticator(settings)).transpose()?,
-    })
+
+    let mut security = LinkSecurity::default();
+    if has_tls {
+        security.tls = Some(TlsConnector::new(settings)?);
+    }
+    if has_sasl {
+        security.sasl = Some(authenticator(settings)?);
+    }
+    Ok(security)
 }
 
 /// Returns the one login module of `sasl.jaas.config`, or a module without options if the setting is unset.
@@ -82,6 +87,7 @@ fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, 
             .collect();
         SettingError::new(NAME, format!("{name} is not one of {}", known.join(", ")))
     })?;
+
     let mut settings = settings.clone();
     if settings.get_even_empty(JAAS).is_none() && settings.get("sasl.username").is_none() {
         JavaOptions::of_process().complete(&mut settings, &["KafkaClient"], mechanism)?;
@@ -89,6 +95,7 @@ fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, 
     if mechanism == Mechanism::OauthBearer {
         strimzi::translate(&mut settings)?;
     }
+
     let settings = &settings;
     built_in_class(settings, "sasl.login.callback.handler.class")?;
     let module = login_module(settings)?;

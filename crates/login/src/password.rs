@@ -33,6 +33,7 @@ impl Password {
         let is_token = module
             .option("tokenauth")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
+
         Ok(Self(match hash {
             Some(hash) => Login::Scram {
                 hash,

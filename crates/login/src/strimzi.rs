@@ -79,6 +79,7 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
         return Ok(());
     }
     refuse_options_elsewhere()?;
+
     // Kafka's validator may stand beside Strimzi's login, and then keeps its own settings.
     let (validator, class) = HANDLERS[0];
     let validates = settings.get(validator) == Some(class) || settings.get(JWKS_URL).is_none();
@@ -89,11 +90,13 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
         settings.set("sasl.oauthbearer.sub.claim.name", "sub");
         translate_checks(&options, settings)?;
     }
+
     for (name, value) in module.options_under("oauth.") {
         if validates || !is_of_validator(&name) {
             translate_option(&name, value, settings, &mut module)?;
         }
     }
+
     let ms = |name| settings.number(name, 0_u64);
     if validates && ms(KEYS_EXPIRY)? <= ms("sasl.oauthbearer.jwks.endpoint.refresh.ms")? {
         return Err(refused(
@@ -101,6 +104,7 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
             "must be above oauth.jwks.refresh.seconds",
         ));
     }
+
     module.options.retain(|name, _| !name.starts_with("oauth."));
     settings.set(JAAS, &module.to_text());
     // The handler for signed tokens keeps a missing URL from turning into unsecured tokens.
@@ -133,7 +137,9 @@ fn translate_option(
             settings.set(setting, &(u64::from(seconds) * 1000).to_string());
         }
         Some((_, setting)) => settings.set(setting, &value),
-        None if name.starts_with("ssl.") => drop(module.options.insert(name.to_owned(), value)),
+        None if name.starts_with("ssl.") => {
+            module.options.insert(name.to_owned(), value);
+        }
         None if SWITCHES.contains(&name) || WITHOUT_EFFECT.contains(&name) => {}
         None => {
             return Err(refused(
@@ -157,6 +163,7 @@ fn translate_checks(
             Some("false" | "no" | "n" | "0") => Ok(false),
             Some(_) => Err(refused(name, "is neither true nor false")),
         };
+
     settings.set(
         CHECKS_TYPE,
         &is_on("check.access.token.type", true)?.to_string(),
@@ -165,6 +172,7 @@ fn translate_checks(
         "sasl.oauthbearer.allow.unverified.issuer",
         &(!is_on("check.issuer", true)?).to_string(),
     );
+
     if is_on("check.audience", false)? {
         let id = options
             .get("client.id")
@@ -188,6 +196,7 @@ fn refuse_options_elsewhere() -> Result<(), SettingError> {
                 is_of_validator(option) || option.starts_with("ssl.") || option == "client.id"
             })
     };
+
     match variables
         .chain(properties.names().map(str::to_owned))
         .find(is_option)

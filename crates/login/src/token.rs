@@ -62,6 +62,7 @@ impl Tokens {
             let extensions = module.options_under("extension_").into_iter().collect();
             return Ok(Self { source, extensions });
         }
+
         let unsecured = module.options_under("unsecuredLogin");
         let source = match Endpoint::new(settings, URL)? {
             Some(endpoint) if endpoint.is_file() => Source::File(endpoint),
@@ -84,6 +85,7 @@ impl Tokens {
                     .map_err(|error| SettingError::new(JAAS, error))?,
             ),
         };
+
         let extensions =
             ["extension_", "unsecuredLoginExtension_"].map(|prefix| module.options_under(prefix));
         Ok(Self {
@@ -147,6 +149,7 @@ impl Grant {
         let text = text.ok_or_else(|| {
             LoginError::Refused(format!("{URL} answered without an access_token"))
         })?;
+
         let stated_ms = answer["expires_in"]
             .as_i64()
             .unwrap_or(0)
@@ -178,14 +181,15 @@ fn grant_form(settings: &SecuritySettings, module: &LoginModule) -> Result<Form,
         "sasl.oauthbearer.client.credentials.client.secret",
         "clientSecret",
     )?;
+
     let mut body = form_urlencoded::Serializer::new(String::new());
     body.append_pair("grant_type", "client_credentials");
-    body.extend_pairs(
-        settings
-            .get("sasl.oauthbearer.scope")
-            .or(module.option("scope"))
-            .map(|scope| ("scope", scope)),
-    );
+    if let Some(scope) = settings
+        .get("sasl.oauthbearer.scope")
+        .or(module.option("scope"))
+    {
+        body.append_pair("scope", scope);
+    }
     Ok(Form {
         authorization: format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))),
         body: body.finish(),

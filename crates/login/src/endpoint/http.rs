@@ -34,10 +34,13 @@ impl Server {
         // As in Kafka, the provider's trust store stands among the login module's options.
         let module = crate::login_module(settings)?;
         let has_tls = url.scheme() == "https" || !module.options_under("ssl.").is_empty();
-        let tls = has_tls
-            .then(|| TlsConnector::new(&module.options.into_iter().collect()))
-            .transpose();
-        let tls = tls.map_err(|error| SettingError::new(crate::JAAS, error))?;
+        let tls = if has_tls {
+            let connector = TlsConnector::new(&module.options.into_iter().collect());
+            Some(connector.map_err(|error| SettingError::new(crate::JAAS, error))?)
+        } else {
+            None
+        };
+
         let timeout = |name| {
             settings
                 .number(name, TIMEOUT_MS)
@@ -78,6 +81,7 @@ impl Server {
             check_redirect(&url, &next, form.is_some())?;
             url = next;
         }
+
         let origin = self.url.origin().ascii_serialization();
         Err(LoginError::Refused(format!(
             "the identity provider at {origin} redirects more than {REDIRECTS_MAX} times"
@@ -89,6 +93,7 @@ impl Server {
         request
             .headers
             .insert(ACCEPT, HeaderValue::from_static("application/json"));
+
         if let Some(form) = form {
             let login = HeaderValue::try_from(&form.authorization);
             request.headers.insert(
@@ -111,14 +116,15 @@ fn body_of(answer: Answer, origin: &str) -> Result<Vec<u8>, LoginError> {
     if status.is_success() {
         return Ok(body);
     }
+
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     let code = answer["error"]
         .as_str()
         .map(|code| format!(" ({code:?})"))
         .unwrap_or_default();
     let text = format!("the identity provider at {origin} answered {status}{code}");
-    let may_pass = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-    Err(if may_pass {
+    let is_transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+    Err(if is_transient {
         LoginError::Unavailable(text)
     } else {
         LoginError::Refused(text)
@@ -131,6 +137,7 @@ fn check_redirect(from: &Url, to: &Url, has_secret: bool) -> Result<(), LoginErr
         (_, "https") | ("http", "http") => return Ok(()),
         _ => "keys from there could be forged",
     };
+
     let from = from.origin().ascii_serialization();
     let origin = to.origin().ascii_serialization();
     Err(LoginError::Refused(format!(

@@ -12,12 +12,12 @@ mod http;
 /// The largest token or key set.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// A place that tokens or signing keys are read from.
+/// A URL that tokens or signing keys are read from.
 pub struct Endpoint {
-    place: Place,
+    location: Location,
 }
 
-enum Place {
+enum Location {
     File(String),
     #[cfg(feature = "oauth")]
     Http(Box<http::Server>),
@@ -42,11 +42,13 @@ impl Endpoint {
         let Some(url) = settings.get(setting) else {
             return Ok(None);
         };
-        let place = match url.split_once(':') {
-            Some(("file", path)) => Place::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
+        let location = match url.split_once(':') {
+            Some(("file", path)) => {
+                Location::File(path.strip_prefix("//").unwrap_or(path).to_owned())
+            }
             #[cfg(feature = "oauth")]
             Some(("http" | "https", _)) => {
-                Place::Http(Box::new(http::Server::new(settings, setting, url)?))
+                Location::Http(Box::new(http::Server::new(settings, setting, url)?))
             }
             #[cfg(not(feature = "oauth"))]
             Some(("http" | "https", _)) => {
@@ -62,7 +64,7 @@ impl Endpoint {
                 ));
             }
         };
-        Ok(Some(Self { place }))
+        Ok(Some(Self { location }))
     }
 
     /// Returns the text at the URL.
@@ -75,19 +77,20 @@ impl Endpoint {
 
     /// Returns whether the URL names a file.
     pub fn is_file(&self) -> bool {
-        matches!(self.place, Place::File(_))
+        matches!(self.location, Location::File(_))
     }
 
     #[cfg_attr(not(feature = "oauth"), expect(unused_variables))]
     pub(crate) async fn fetch(&self, form: Option<&Form>) -> Result<String, LoginError> {
-        let bytes = match &self.place {
-            Place::File(path) => {
+        let bytes = match &self.location {
+            Location::File(path) => {
                 let read = read_file(path.clone()).await;
                 read.map_err(|error| LoginError::Refused(format!("cannot read {path}: {error}")))?
             }
             #[cfg(feature = "oauth")]
-            Place::Http(server) => server.fetch(form).await?,
+            Location::Http(server) => server.fetch(form).await?,
         };
+
         if bytes.len() > BODY_BYTES_MAX {
             return Err(LoginError::Refused(format!(
                 "the token or key set has more than {BODY_BYTES_MAX} bytes"

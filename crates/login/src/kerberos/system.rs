@@ -42,6 +42,8 @@ pub fn service(module: &LoginModule) -> Result<Box<dyn Service>, SettingError> {
             format!("no key for {principal}: {error}; start with KRB5_KTNAME={keytab}"),
         )
     })?;
+
+    // The library completes a name without a realm with the default realm.
     let completed = Name::new(b"any", Some(GSS_NT_KRB5_PRINCIPAL))
         .and_then(|name| name.canonicalize(Some(GSS_MECH_KRB5)));
     let completed = completed.map(|name| name.to_string()).unwrap_or_default();
@@ -119,6 +121,7 @@ impl Acceptor for Accepting {
         {
             return Ok(Step::Challenge(proof.to_vec()));
         }
+
         if !std::mem::replace(&mut self.has_offered, true) {
             return Ok(Step::Challenge(
                 self.context
@@ -127,6 +130,7 @@ impl Acceptor for Accepting {
                     .to_vec(),
             ));
         }
+
         let choice = self.context.unwrap(message).map_err(refused)?;
         let name = self
             .context
@@ -166,6 +170,7 @@ impl Initiator {
                     "no Kerberos ticket: {error}; run kinit, or set KRB5_CLIENT_KTNAME={keytab}"
                 ))
             })?;
+
         let target = format!("{}@{host}", self.service);
         let failed = |error| {
             LoginError::Unavailable(format!(
@@ -181,6 +186,7 @@ impl Initiator {
             .map_err(failed)?
             .map(|token| token.to_vec())
             .unwrap_or_default();
+
         Ok((
             Box::new(Initiating {
                 context,
@@ -223,6 +229,7 @@ impl Exchange for Initiating {
             let next = self.context.step(Some(challenge), None).map_err(refused)?;
             return Ok(Some(next.map(|token| token.to_vec()).unwrap_or_default()));
         }
+
         if std::mem::replace(&mut self.has_chosen, true) {
             return Ok(None);
         }
