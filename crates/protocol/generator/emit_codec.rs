@@ -18,6 +18,7 @@ pub(crate) fn decode(out: &mut String, message: &Message, structure: &Struct, is
     } else {
         ""
     };
+
     let _ = writeln!(out, "impl<'a> Decode<'a> for {name}{generics} {{");
     if is_top {
         let _ = write!(
@@ -35,7 +36,7 @@ pub(crate) fn decode(out: &mut String, message: &Message, structure: &Struct, is
     }
 }
 
-/// The parameter's name, marked as unused where the body does without it.
+/// Returns the parameter's name, marked as unused where the body does without it.
 fn version_parameter(body: &str) -> &'static str {
     let mut words = body.split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '.' | ':'));
     if words.any(|word| word == "version") {
@@ -45,7 +46,7 @@ fn version_parameter(body: &str) -> &'static str {
     }
 }
 
-/// The fields in the order of the wire, then the tagged section.
+/// Returns the fields in the order of the wire, then the tagged section.
 fn decode_body(message: &Message, structure: &Struct) -> String {
     let mut literal = format!("{} {{\n", structure.name);
     for field in &structure.fields {
@@ -56,11 +57,12 @@ fn decode_body(message: &Message, structure: &Struct) -> String {
         let _ = writeln!(literal, "{}: {value},", names::field(&field.name));
     }
     literal.push('}');
+
     let flex = flex_binding(message, structure);
     let tags = decode_tags(message, structure);
     match (
         tags.is_empty(),
-        structure.fields.iter().any(|f| f.tag.is_some()),
+        structure.fields.iter().any(|field| field.tag.is_some()),
     ) {
         (true, _) => format!("{flex}Ok({literal})\n"),
         (false, true) => format!("{flex}let mut message = {literal};\n{tags}Ok(message)\n"),
@@ -95,10 +97,9 @@ fn read(message: &Message, structure: &Struct, field: &Field) -> String {
     if !field.is_optional() {
         return read_plain(&field.ty, flex);
     }
-    let (nullable, plain) = (
-        read_nullable(field, flex),
-        format!("Some({})", read_plain(&field.ty, flex)),
-    );
+
+    let nullable = read_nullable(field, flex);
+    let plain = format!("Some({})", read_plain(&field.ty, flex));
     match expr::when(field.nullable, structure.versions.and(field.versions)) {
         When::Always => nullable,
         When::Never => plain,
@@ -156,7 +157,7 @@ fn decode_tags(message: &Message, structure: &Struct) -> String {
     let tagged: Vec<&Field> = structure
         .fields
         .iter()
-        .filter(|f| f.tag.is_some())
+        .filter(|field| field.tag.is_some())
         .collect();
     let section = if tagged.is_empty() {
         "r.skip_tagged_fields()?;".to_owned()
@@ -170,6 +171,7 @@ fn decode_tags(message: &Message, structure: &Struct) -> String {
              match tag {{\n{arms}_ => r.skip(size)?,\n}}\n}}"
         )
     };
+
     match expr::flex(message, structure) {
         "true" => format!("{section}\n"),
         "false" => String::new(),
@@ -198,6 +200,7 @@ pub(crate) fn encode(out: &mut String, message: &Message, structure: &Struct, is
         body.push_str(&encode_field(message, structure, field));
     }
     body.push_str(&encode_tags(message, structure));
+
     let elided = if message.borrows(structure) {
         "<'_>"
     } else {
@@ -213,6 +216,7 @@ pub(crate) fn encode(out: &mut String, message: &Message, structure: &Struct, is
     } else {
         version_parameter(&body)
     };
+
     let _ = write!(
         out,
         "impl Encode for {}{elided} {{\nfn encode(&self, w: &mut Writer, {version}: i16) -> Result<(), EncodeError> {{\n\
@@ -221,7 +225,7 @@ pub(crate) fn encode(out: &mut String, message: &Message, structure: &Struct, is
     );
 }
 
-/// Writes the field, or refuses where its version has no place for what it holds.
+/// Returns code that writes the field, or refuses it if it is set and the version cannot carry it.
 fn encode_field(message: &Message, structure: &Struct, field: &Field) -> String {
     let write = write(message, structure, field);
     let refuse = format!(
@@ -229,6 +233,7 @@ fn encode_field(message: &Message, structure: &Struct, field: &Field) -> String 
         message.name, field.name
     );
     let is_set = expr::is_set(field);
+
     match (
         expr::when(field.versions, structure.versions),
         field.tag.is_some(),
@@ -257,6 +262,7 @@ fn write(message: &Message, structure: &Struct, field: &Field) -> String {
     if !field.is_optional() {
         return write_plain(&field.ty, flex, &value, "&");
     }
+
     let nullable = write_nullable(field, flex, &value);
     let required = format!(
         "required(&{value}, \"{}\", \"{}\")?",
@@ -328,9 +334,10 @@ fn encode_tags(message: &Message, structure: &Struct) -> String {
     let mut tagged: Vec<&Field> = structure
         .fields
         .iter()
-        .filter(|f| f.tag.is_some())
+        .filter(|field| field.tag.is_some())
         .collect();
     tagged.sort_by_key(|field| field.tag);
+
     let mut section = String::new();
     for field in &tagged {
         let there = match expr::when(field.versions, structure.versions.and(message.flexible)) {
@@ -344,9 +351,10 @@ fn encode_tags(message: &Message, structure: &Struct) -> String {
             expr::is_set(field)
         );
     }
+
     let count: Vec<String> = tagged
         .iter()
-        .map(|f| format!("u32::from(has_{})", names::snake_case(&f.name)))
+        .map(|field| format!("u32::from(has_{})", names::snake_case(&field.name)))
         .collect();
     let count = if count.is_empty() {
         "0".into()
@@ -354,17 +362,17 @@ fn encode_tags(message: &Message, structure: &Struct) -> String {
         count.join(" + ")
     };
     let _ = writeln!(section, "w.unsigned_varint({count});");
+
     for field in &tagged {
-        let (name, tag) = (
-            names::snake_case(&field.name),
-            field.tag.unwrap_or_default(),
-        );
+        let name = names::snake_case(&field.name);
+        let tag = field.tag.unwrap_or_default();
         let value = write(message, structure, field);
         let _ = writeln!(
             section,
             "if has_{name} {{\nlet start = w.begin_tagged_field({tag});\n{value}\nw.end_tagged_field(start);\n}}"
         );
     }
+
     match expr::flex(message, structure) {
         "true" => section,
         "false" => String::new(),

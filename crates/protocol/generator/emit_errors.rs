@@ -16,12 +16,14 @@ pub(crate) fn codes(text: &str) -> Result<String, String> {
             return Err(format!("errors.txt: {line}: expected code {expected}"));
         }
         expected += 1;
+
         let _ = writeln!(
             constants,
             "/// `{name}`, {class}.\npub const {name}: Self = Self({code});"
         );
         let _ = writeln!(table, "(\"{name}\", ErrorClass::{}),", variant(class)?);
     }
+
     Ok(format!(
         "impl ErrorCode {{\n{constants}}}\n\nconst ERRORS: [(&str, ErrorClass); {}] = [\n{table}];\n",
         expected + 1

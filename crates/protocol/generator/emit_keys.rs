@@ -12,20 +12,23 @@ pub(crate) fn api_keys(kafkas: &[&Message], extensions: &[&Message]) -> Result<S
     let messages = [kafkas, extensions].concat();
     let mut requests: Vec<&&Message> = messages
         .iter()
-        .filter(|m| m.kind == Kind::Request)
+        .filter(|message| message.kind == Kind::Request)
         .collect();
     requests.sort_by_key(|message| message.key);
+
     let [mut variants, mut facts, mut all, mut own, mut arms] = [const { String::new() }; 5];
     for request in &requests {
-        let (api, key) = (names::api(&request.name), request.number());
+        let api = names::api(&request.name);
+        let key = request.number();
         let has_response = messages
             .iter()
-            .any(|m| m.kind == Kind::Response && m.key == request.key);
+            .any(|message| message.kind == Kind::Response && message.key == request.key);
         if !has_response {
             return Err(format!("{}: no response", request.name));
         }
+
         write_variant(&mut variants, api, key);
-        let list = if extensions.iter().any(|m| m.key == request.key) {
+        let list = if extensions.iter().any(|message| message.key == request.key) {
             &mut own
         } else {
             &mut all
@@ -34,6 +37,7 @@ pub(crate) fn api_keys(kafkas: &[&Message], extensions: &[&Message]) -> Result<S
         let _ = writeln!(arms, "{key} => ApiKey::{api},");
         write_facts(&mut facts, request, api);
     }
+
     Ok(format!(
         "/// The requests of the protocol, by their number on the wire.\n\
          #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]\n#[repr(i16)]\n\

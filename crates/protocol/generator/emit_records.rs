@@ -4,12 +4,12 @@ use std::fmt::Write as _;
 
 use super::schema::{Kind, Message};
 
-/// The enums of a schema file that holds stored records.
+/// Returns the enums of a schema file that holds stored records.
 pub(crate) fn enums(stem: &str, messages: &[Message]) -> Option<String> {
     let of = |kind| {
         messages
             .iter()
-            .filter(move |m| m.kind == kind)
+            .filter(move |message| message.kind == kind)
             .collect::<Vec<_>>()
     };
     Some(match stem {
@@ -26,7 +26,7 @@ fn coordinator_enums(name: &str, messages: &[Message]) -> String {
     let of = |kind| {
         messages
             .iter()
-            .filter(move |m| m.kind == kind)
+            .filter(move |message| message.kind == kind)
             .collect::<Vec<_>>()
     };
     let keys = record_enum(&format!("{name}Key"), "Key", &of(Kind::CoordinatorKey));
@@ -38,7 +38,7 @@ fn coordinator_enums(name: &str, messages: &[Message]) -> String {
     format!("{keys}\n{values}")
 }
 
-/// The enum, and `key`, `versions`, `decode_body`, `encode_body`, `into_static`, `From`.
+/// Returns the enum, and `key`, `versions`, `decode_body`, `encode_body`, `into_static`, `From`.
 fn record_enum(name: &str, suffix: &str, messages: &[&Message]) -> String {
     let mut arms = Arms::default();
     for message in messages {
@@ -52,6 +52,7 @@ fn record_enum(name: &str, suffix: &str, messages: &[&Message]) -> String {
         encode,
         statics,
     } = arms;
+
     let count = messages.len();
     let borrows = messages
         .iter()
@@ -65,6 +66,7 @@ fn record_enum(name: &str, suffix: &str, messages: &[&Message]) -> String {
     } else {
         ("", "")
     };
+
     format!(
         "/// Any of the {count} records of this kind.\n#[derive(Debug, Clone, PartialEq)]\n\
          pub enum {name}{generics} {{\n{variants}}}\n\n\
@@ -104,6 +106,7 @@ impl Arms {
         } else {
             ("", "v")
         };
+
         let _ = writeln!(
             self.variants,
             "/// Key {key}.\n{variant}({record}{generics}),"
@@ -128,7 +131,8 @@ fn variant<'m>(suffix: &str, message: &'m Message) -> &'m str {
 
 /// `From` a record for the enum.
 fn from_impl(name: &str, enum_borrows: bool, suffix: &str, message: &Message) -> String {
-    let (record, variant) = (&message.name, variant(suffix, message));
+    let record = &message.name;
+    let variant = variant(suffix, message);
     let (implementation, record, lifetime) =
         match (message.borrows(&message.structs[0]), enum_borrows) {
             (true, _) => ("impl<'a>", format!("{record}<'a>"), "<'a>"),

@@ -9,10 +9,11 @@ use super::{
     schema::{Field, Kind, Message, Struct, Type, Versions},
 };
 
-/// The module of one message; `file` holds the others of its schema file.
+/// Returns the module of one message; `file` holds the others of its schema file.
 pub(crate) fn module(message: &Message, file: &[Message]) -> String {
     let mut out = String::new();
-    let (name, snake) = (&message.name, names::snake_case(&message.name));
+    let name = &message.name;
+    let snake = names::snake_case(&message.name);
     let _ = writeln!(out, "/// [`{name}`] and its structures.");
     let _ = writeln!(out, "pub mod {snake} {{\nuse super::prelude::*;\n");
     for (index, structure) in message.structs.iter().enumerate() {
@@ -31,7 +32,8 @@ pub(crate) fn index(sources: &[(String, Vec<Message>)]) -> String {
     for (stem, messages) in sources {
         let _ = writeln!(out, "include!(concat!(env!(\"OUT_DIR\"), \"/{stem}.rs\"));");
         for message in messages {
-            let (name, snake) = (&message.name, names::snake_case(&message.name));
+            let name = &message.name;
+            let snake = names::snake_case(&message.name);
             let _ = writeln!(out, "pub use {snake}::{name};");
         }
     }
@@ -65,6 +67,7 @@ fn definition(out: &mut String, message: &Message, structure: &Struct, is_top: b
         format!("A structure of [`{}`].", message.name)
     };
     let default = if trivial { ", Default" } else { "" };
+
     let _ = writeln!(
         out,
         "/// {doc}\n#[derive(Debug, Clone, PartialEq{default})]"
@@ -80,6 +83,7 @@ fn definition(out: &mut String, message: &Message, structure: &Struct, is_top: b
         );
     }
     out.push_str("}\n\n");
+
     if !trivial {
         default_impl(out, message, structure);
     }
@@ -99,9 +103,10 @@ fn top_doc(message: &Message) -> String {
         Kind::CoordinatorValue => "The value of a coordinator's record, number",
     };
     let key = message.key.map(|key| format!(" {key}")).unwrap_or_default();
-    let flexible = match message.flexible.is_empty() {
-        true => "never flexible".into(),
-        false => format!("flexible from {}", message.flexible.min),
+    let flexible = if message.flexible.is_empty() {
+        "never flexible".into()
+    } else {
+        format!("flexible from {}", message.flexible.min)
     };
     format!(
         "{what}{key}: versions {}, {flexible}.",
@@ -123,6 +128,7 @@ fn field_doc(field: &Field, structure: &Struct) -> String {
             let _ = write!(doc, ", may be null in {}", range(nullable));
         }
     }
+
     if let Some(tag) = field.tag {
         let _ = write!(doc, ", tag {tag}");
     }
@@ -204,7 +210,8 @@ fn owned_array(value: &str, element: &Type) -> String {
 }
 
 fn message_impl(message: &Message, file: &[Message]) -> String {
-    let (name, Versions { min, max }) = (&message.name, message.versions);
+    let name = &message.name;
+    let Versions { min, max } = message.versions;
     let borrows = message.borrows(&message.structs[0]);
     let elided = if borrows { "<'_>" } else { "" };
     let (flexible, version) = match expr::when(message.flexible, Versions::ALL) {
@@ -212,20 +219,24 @@ fn message_impl(message: &Message, file: &[Message]) -> String {
         When::Never => ("false".into(), "_version"),
         When::If(condition) => (condition, "version"),
     };
+
     let mut out = format!(
         "impl Message for {name}{elided} {{\nconst NAME: &'static str = \"{name}\";\n\
          const VERSIONS: VersionRange = VersionRange {{ min: {min}, max: {max} }};\n\
          fn is_flexible({version}: i16) -> bool {{\n{flexible}\n}}\n}}\n\n"
     );
-    let (static_type, body) = match borrows {
-        true => (format!("{name}<'static>"), "self.into_static()"),
-        false => (name.clone(), "self"),
+
+    let (static_type, body) = if borrows {
+        (format!("{name}<'static>"), "self.into_static()")
+    } else {
+        (name.clone(), "self")
     };
     let _ = writeln!(
         out,
         "impl IntoStatic for {name}{elided} {{\ntype Static = {static_type};\n\
          fn into_static(self) -> Self::Static {{\n{body}\n}}\n}}\n"
     );
+
     if message.kind == Kind::Request {
         request_impl(&mut out, message, elided, file);
     }
@@ -243,6 +254,7 @@ fn request_impl(out: &mut String, message: &Message, elided: &str, file: &[Messa
     } else {
         ""
     };
+
     let _ = writeln!(
         out,
         "impl Request for {}{elided} {{\nconst KEY: ApiKey = ApiKey::{api};\n\

@@ -13,14 +13,17 @@ pub(crate) enum When {
     If(String),
 }
 
-/// The condition for "the version is in `range`", knowing that it is in `known`.
+/// Returns the condition for "the version is in `range`", knowing that it is in `known`.
 pub(crate) fn when(range: Versions, known: Versions) -> When {
     let range = range.and(known);
     if range.is_empty() {
         return When::Never;
     }
-    let (Versions { min, max }, from, to) = (range, range.min > known.min, range.max < known.max);
-    When::If(match (from, to) {
+
+    let Versions { min, max } = range;
+    let needs_min = min > known.min;
+    let needs_max = max < known.max;
+    When::If(match (needs_min, needs_max) {
         (false, false) => return When::Always,
         _ if min == max => format!("version == {min}"),
         (true, false) => format!("version >= {min}"),
@@ -29,7 +32,8 @@ pub(crate) fn when(range: Versions, known: Versions) -> When {
     })
 }
 
-/// The condition for "the version is not in `range`"; to be asked where the answer is neither always nor never.
+/// Returns the condition for "the version is not in `range`"; to be asked where the answer is
+/// neither always nor never.
 pub(crate) fn unless(range: Versions, known: Versions) -> String {
     let Versions { min, max } = range.and(known);
     match (min > known.min, max < known.max) {
@@ -40,7 +44,7 @@ pub(crate) fn unless(range: Versions, known: Versions) -> String {
     }
 }
 
-/// The expression that says whether a structure's version is flexible.
+/// Returns the expression that says whether a structure's version is flexible.
 pub(crate) fn flex(message: &Message, structure: &Struct) -> &'static str {
     match when(message.flexible, structure.versions) {
         When::Always => "true",
@@ -77,7 +81,7 @@ pub(crate) fn fixed_type(fixed: Fixed) -> &'static str {
     }
 }
 
-/// The Reader's and Writer's method for a value of fixed size.
+/// Returns the Reader's and Writer's method for a value of fixed size.
 pub(crate) fn fixed_method(fixed: Fixed) -> &'static str {
     match fixed {
         Fixed::Uuid => "uuid",
@@ -86,7 +90,7 @@ pub(crate) fn fixed_method(fixed: Fixed) -> &'static str {
     }
 }
 
-/// A field's Rust type.
+/// Returns a field's Rust type.
 pub(crate) fn field_type(message: &Message, field: &Field) -> String {
     let plain = rust_type(message, &field.ty);
     if field.is_optional() {
@@ -108,7 +112,7 @@ fn rust_type(message: &Message, ty: &Type) -> String {
     }
 }
 
-/// A field's default, as an expression.
+/// Returns a field's default, as an expression.
 pub(crate) fn default_value(field: &Field) -> String {
     if field.is_optional() && field.defaults_to_null() {
         return "None".into();
@@ -141,7 +145,7 @@ fn fixed_default(fixed: Fixed, default: Option<&str>) -> String {
     }
 }
 
-/// Whether `Default::default()` of the Rust type is the field's default.
+/// Returns whether `Default::default()` of the Rust type is the field's default.
 pub(crate) fn default_is_trivial(field: &Field) -> bool {
     if field.is_optional() {
         return field.defaults_to_null();
@@ -152,7 +156,7 @@ pub(crate) fn default_is_trivial(field: &Field) -> bool {
     )
 }
 
-/// The expression for "this field does not hold its default".
+/// Returns the expression for "this field does not hold its default".
 pub(crate) fn is_set(field: &Field) -> String {
     let name = names::field(&field.name);
     if !field.is_optional() {

@@ -29,10 +29,11 @@ pub(crate) fn run(schema_dir: &Path, out_dir: &Path) -> Result<(), Box<dyn Error
     for (stem, messages) in sources.iter().chain(&extensions) {
         let modules: String = messages
             .iter()
-            .map(|m| emit_struct::module(m, messages))
+            .map(|message| emit_struct::module(message, messages))
             .collect();
         fs::write(out_dir.join(format!("{stem}.rs")), modules)?;
     }
+
     let kafkas: Vec<&Message> = sources.iter().flat_map(|(_, messages)| messages).collect();
     let own: Vec<&Message> = extensions
         .iter()
@@ -50,6 +51,7 @@ pub(crate) fn run(schema_dir: &Path, out_dir: &Path) -> Result<(), Box<dyn Error
         out_dir.join("api_keys.rs"),
         emit_keys::api_keys(&kafkas, &own)?,
     )?;
+
     for (stem, messages) in &sources {
         if let Some(enums) = emit_records::enums(stem, messages) {
             fs::write(out_dir.join(format!("{stem}-enums.rs")), enums)?;
@@ -67,10 +69,11 @@ fn read(folders: &[PathBuf]) -> Result<Vec<Source>, Box<dyn Error>> {
     let mut sources = Vec::new();
     for path in schema_files(folders)? {
         let text = fs::read_to_string(&path)?;
-        let messages = parse::messages(&text).map_err(|e| format!("{}: {e}", path.display()))?;
+        let messages =
+            parse::messages(&text).map_err(|error| format!("{}: {error}", path.display()))?;
         let stem = path
             .file_stem()
-            .and_then(|s| s.to_str())
+            .and_then(|stem| stem.to_str())
             .ok_or("a schema file without a name")?;
         sources.push((stem.to_owned(), messages));
     }
@@ -83,8 +86,8 @@ fn schema_files(folders: &[PathBuf]) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     for folder in folders {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
-            let is_text = path.extension().is_some_and(|e| e == "txt");
-            if is_text && path.file_name().is_some_and(|n| n != "errors.txt") {
+            let is_text = path.extension().is_some_and(|extension| extension == "txt");
+            if is_text && path.file_name().is_some_and(|name| name != "errors.txt") {
                 paths.push(path);
             }
         }

@@ -15,7 +15,7 @@ pub(crate) fn snake_case(name: &str) -> String {
     snake
 }
 
-/// A field's name, escaped where it is a word of the language.
+/// Returns a field's name, escaped where it is a word of the language.
 pub(crate) fn field(name: &str) -> String {
     let snake = snake_case(name);
     if matches!(snake.as_str(), "type" | "match") {
@@ -25,7 +25,7 @@ pub(crate) fn field(name: &str) -> String {
     }
 }
 
-/// A request's or response's API: `FetchRequest` → `Fetch`.
+/// Returns a request's or response's API: `FetchRequest` → `Fetch`.
 pub(crate) fn api(message: &str) -> &str {
     message
         .strip_suffix("Request")

@@ -2,7 +2,7 @@
 
 use super::schema::{Field, Fixed, Kind, Message, Struct, Type, Versions};
 
-/// The blocks of one schema file.
+/// Returns the blocks of one schema file.
 pub(crate) fn messages(text: &str) -> Result<Vec<Message>, String> {
     text.split("\n\n")
         .filter(|block| !block.trim().is_empty())
@@ -13,7 +13,8 @@ pub(crate) fn messages(text: &str) -> Result<Vec<Message>, String> {
 fn message(block: &str) -> Result<Message, String> {
     let mut lines = block.lines().filter(|line| !line.trim().is_empty());
     let head = lines.next().ok_or("an empty block")?;
-    let mut message = header(head).map_err(|e| format!("{head}: {e}"))?;
+    let mut message = header(head).map_err(|error| format!("{head}: {error}"))?;
+
     let top = Struct {
         name: message.name.clone(),
         versions: message.versions,
@@ -26,8 +27,9 @@ fn message(block: &str) -> Result<Message, String> {
     };
     for line in lines {
         body.line(line)
-            .map_err(|e| format!("{}: {line}: {e}", message.name))?;
+            .map_err(|error| format!("{}: {line}: {error}", message.name))?;
     }
+
     message.structs = body.structs;
     check(&message)?;
     Ok(message)
@@ -48,6 +50,7 @@ fn header(line: &str) -> Result<Message, String> {
         latest_unstable: false,
         structs: Vec::new(),
     };
+
     for part in parts {
         let (word, value) = part.split_once(' ').unwrap_or((part, ""));
         match word {
@@ -55,8 +58,8 @@ fn header(line: &str) -> Result<Message, String> {
             "versions" => message.versions = versions(value)?,
             "flexible" => message.flexible = versions(value)?,
             "listeners" => {
-                message.on_broker = value.split(' ').any(|l| l == "broker");
-                message.on_controller = value.split(' ').any(|l| l == "controller");
+                message.on_broker = value.split(' ').any(|listener| listener == "broker");
+                message.on_controller = value.split(' ').any(|listener| listener == "controller");
             }
             "latest-unstable" => message.latest_unstable = true,
             _ => return Err(format!("unknown word {word}")),
@@ -98,6 +101,7 @@ impl Body {
         if let Some(declared) = text.strip_prefix("struct ") {
             return self.declared_struct(depth, declared);
         }
+
         self.enter(depth)?;
         let (field, is_tagged_always) = field(text)?;
         if !is_tagged_always {
@@ -163,12 +167,12 @@ fn struct_name(ty: &Type) -> Option<&str> {
     }
 }
 
-/// A field, and whether its tag (if it has one) holds in all versions that carry it.
+/// Returns a field, and whether its tag (if it has one) holds in all versions that carry it.
 fn field(text: &str) -> Result<(Field, bool), String> {
     let mut parts = text.split(", ");
     let (name, type_name) = parts
         .next()
-        .and_then(|p| p.split_once(": "))
+        .and_then(|part| part.split_once(": "))
         .ok_or("no `Name: type`")?;
     let mut field = Field {
         name: name.to_owned(),
@@ -180,6 +184,7 @@ fn field(text: &str) -> Result<(Field, bool), String> {
         default: None,
         ignorable: false,
     };
+
     let mut tagged_versions = Versions::ALL;
     for part in parts {
         let (word, value) = part.split_once(' ').unwrap_or((part, ""));
@@ -197,6 +202,7 @@ fn field(text: &str) -> Result<(Field, bool), String> {
             _ => field.versions = versions(part)?,
         }
     }
+
     let tagged_throughout = tagged_versions.covers(field.versions);
     Ok((field, tagged_throughout))
 }
@@ -255,9 +261,10 @@ fn check(message: &Message) -> Result<(), String> {
     if message.versions.is_empty() {
         return Err(format!("{}: no versions", message.name));
     }
+
     for structure in &message.structs {
         for field in &structure.fields {
-            let missing = |name| message.structs.iter().all(|s| s.name != name);
+            let missing = |name| message.structs.iter().all(|known| known.name != name);
             if struct_name(&field.ty).is_some_and(missing) {
                 return Err(format!(
                     "{}: {}: its structure is not described",

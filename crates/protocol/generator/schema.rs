@@ -78,12 +78,13 @@ pub(crate) struct Field {
 }
 
 impl Field {
-    /// Whether the Rust type is an `Option`.
+    /// Returns whether the Rust type is an `Option`.
     pub(crate) fn is_optional(&self) -> bool {
         !self.nullable.is_empty() || self.ty == Type::Records
     }
 
-    /// Whether it begins as null. A nullable field without a default begins empty, not null.
+    /// Returns whether it begins as null. A nullable field without a default begins empty, not
+    /// null.
     pub(crate) fn defaults_to_null(&self) -> bool {
         self.default.as_deref() == Some("null") || self.ty == Type::Records
     }
@@ -127,18 +128,21 @@ impl Message {
     pub(crate) fn structure(&self, name: &str) -> &Struct {
         self.structs
             .iter()
-            .find(|s| s.name == name)
+            .find(|structure| structure.name == name)
             .expect("parse checked that every structure is described")
     }
 
-    /// The key of a message whose kind always has one.
+    /// Returns the key of a message whose kind always has one.
     pub(crate) fn number(&self) -> i16 {
         self.key.expect("parse checked that this kind has a key")
     }
 
-    /// Whether the Rust type borrows from the frame, directly or through a field.
+    /// Returns whether the Rust type borrows from the frame, directly or through a field.
     pub(crate) fn borrows(&self, structure: &Struct) -> bool {
-        structure.fields.iter().any(|f| self.type_borrows(&f.ty))
+        structure
+            .fields
+            .iter()
+            .any(|field| self.type_borrows(&field.ty))
     }
 
     pub(crate) fn type_borrows(&self, ty: &Type) -> bool {

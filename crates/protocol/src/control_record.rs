@@ -30,7 +30,7 @@ pub enum ControlRecord {
 }
 
 impl ControlRecord {
-    /// The type's number in the key.
+    /// Returns the type's number in the key.
     pub fn number(&self) -> i16 {
         match self {
             Self::Abort(_) => 0,
@@ -43,7 +43,7 @@ impl ControlRecord {
         }
     }
 
-    /// From a record's key and value. A type unknown here is
+    /// Decodes a record's key and value. A type unknown here is
     /// [`UnknownRecord`](DecodeErrorKind::UnknownRecord).
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, DecodeError> {
         let number = decode_key(key)?;
@@ -60,7 +60,7 @@ impl ControlRecord {
         })
     }
 
-    /// The record's key.
+    /// Returns the record's key.
     pub fn key_bytes(&self) -> Vec<u8> {
         let mut w = Writer::new();
         w.i16(KEY_VERSION);
@@ -68,7 +68,7 @@ impl ControlRecord {
         w.into_bytes()
     }
 
-    /// The record's value.
+    /// Returns the record's value.
     pub fn value_bytes(&self) -> Result<Vec<u8>, EncodeError> {
         let mut w = Writer::new();
         match self {
@@ -86,7 +86,7 @@ impl ControlRecord {
     }
 }
 
-/// A control record's type, from its key.
+/// Returns a control record's type, from its key.
 pub fn decode_key(key: &[u8]) -> Result<i16, DecodeError> {
     let mut r = Reader::new(key);
     let version = r.i16()?;
@@ -94,13 +94,13 @@ pub fn decode_key(key: &[u8]) -> Result<i16, DecodeError> {
     Ok(record.r#type)
 }
 
-/// A transaction marker; newer versions begin like the one known here.
+/// Reads a transaction marker. Newer versions begin like the one known here.
 fn marker(r: &mut Reader<'_>) -> Result<EndTxnMarker, DecodeError> {
     let version = r.i16()?;
     EndTxnMarker::decode(r, version.min(MARKER_VERSION))
 }
 
-/// A record whose first field says its version.
+/// Reads a record whose first field is its version.
 fn own_version<'a, T: Decode<'a>>(r: &mut Reader<'a>) -> Result<T, DecodeError> {
     let version = r.clone().i16()?;
     T::decode(r, version)

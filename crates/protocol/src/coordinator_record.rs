@@ -1,7 +1,7 @@
 //! Records of the coordinators' topics: `__consumer_offsets`, `__transaction_state`, `__share_group_state`.
 //!
-//! A record's key is an int16 number that says which record this is, then the key's fields. Its value is an
-//! int16 version, then the value's fields; which ones, the key says. A null value is a tombstone.
+//! A record's key is an int16 number that names the record's type, then the key's fields. Its value
+//! is an int16 version, then the fields of that type's value. A null value is a tombstone.
 
 use crate::{
     Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Message, Reader, VersionRange,
@@ -15,8 +15,9 @@ include!(concat!(env!("OUT_DIR"), "/share-records-enums.rs"));
 macro_rules! key_codec {
     ($($key:ident),*) => {$(
         impl<'a> $key<'a> {
-            /// From a record's key. A number unknown here is
-            /// [`UnknownRecord`](DecodeErrorKind::UnknownRecord): a newer broker may have written it.
+            /// Decodes a record's key. A number unknown here is
+            /// [`UnknownRecord`](DecodeErrorKind::UnknownRecord): a newer broker may have written
+            /// it.
             pub fn decode(key: &'a [u8]) -> Result<Self, DecodeError> {
                 let mut r = Reader::stored(key);
                 let number = r.i16()?;
@@ -29,7 +30,7 @@ macro_rules! key_codec {
                 self.encode_body(w, KEY_VERSION)
             }
 
-            /// The record's key.
+            /// Returns the record's key.
             pub fn to_bytes(&self) -> Result<Vec<u8>, EncodeError> {
                 let mut w = Writer::new();
                 self.encode(&mut w)?;
@@ -42,12 +43,12 @@ macro_rules! key_codec {
 macro_rules! value_codec {
     ($($value:ty),*) => {$(
         impl<'a> $value {
-            /// From the value of a record whose key has this number.
+            /// Decodes the value of a record whose key has this number.
             pub fn decode(key: i16, value: &'a [u8]) -> Result<Self, DecodeError> {
                 Self::decode_versioned(key, value).map(|(value, _)| value)
             }
 
-            /// The same, with the version it was written in.
+            /// Decodes such a value, and also returns the version that it was written in.
             pub fn decode_versioned(key: i16, value: &'a [u8]) -> Result<(Self, i16), DecodeError> {
                 let mut r = Reader::stored(value);
                 let version = r.i16()?;
@@ -60,7 +61,7 @@ macro_rules! value_codec {
                 self.encode_body(w, version)
             }
 
-            /// The record's value in `version`.
+            /// Returns the record's value in `version`.
             pub fn to_bytes(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
                 let mut w = Writer::new();
                 self.encode(&mut w, version)?;

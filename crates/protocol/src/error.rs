@@ -96,17 +96,18 @@ impl DecodeError {
         }
     }
 
-    /// What is wrong.
+    /// Returns what is wrong.
     pub fn kind(&self) -> DecodeErrorKind {
         self.kind
     }
 
-    /// Where: bytes from the start of what the [`Reader`](crate::Reader) was given.
+    /// Returns the position, in bytes from the start of what the [`Reader`](crate::Reader) was
+    /// given.
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// The message that was read, and its version, if reading one had begun.
+    /// Returns the message that was read, and its version, if reading one had begun.
     pub fn message(&self) -> Option<(&'static str, i16)> {
         self.message
     }

@@ -28,38 +28,38 @@ pub enum ErrorClass {
 include!(concat!(env!("OUT_DIR"), "/error_codes.rs"));
 
 impl ErrorCode {
-    /// Kafka's name, unless the number is unknown.
+    /// Returns Kafka's name, unless the number is unknown.
     pub fn name(self) -> Option<&'static str> {
         self.entry().map(|(name, _)| *name)
     }
 
-    /// The code of a name.
+    /// Returns the code of a name.
     pub fn from_name(name: &str) -> Option<Self> {
         let index = ERRORS.iter().position(|(known, _)| *known == name)?;
         i16::try_from(index).ok().map(|index| Self(index - 1))
     }
 
-    /// What a client can do about it. Unknown errors are fatal.
+    /// Returns what a client can do about it. Unknown errors are fatal.
     pub fn class(self) -> ErrorClass {
         self.entry().map_or(ErrorClass::Fatal, |(_, class)| *class)
     }
 
-    /// Whether this is an error.
+    /// Returns whether this is an error.
     pub fn is_error(self) -> bool {
         self != Self::NONE
     }
 
-    /// Whether the same request may succeed later, be it after looking up metadata again.
+    /// Returns whether the same request may succeed later, perhaps after a refresh of the metadata.
     pub fn is_retriable(self) -> bool {
         matches!(self.class(), ErrorClass::Retriable | ErrorClass::Refresh)
     }
 
-    /// `Err` with this code, unless it is [`NONE`](Self::NONE).
+    /// Returns `Err` with this code, unless it is [`NONE`](Self::NONE).
     pub fn check(self) -> Result<(), Self> {
         if self.is_error() { Err(self) } else { Ok(()) }
     }
 
-    /// The table begins at code -1.
+    /// Returns the code's row of the table, which begins at code -1.
     fn entry(self) -> Option<&'static (&'static str, ErrorClass)> {
         usize::try_from(i32::from(self.0) + 1)
             .ok()

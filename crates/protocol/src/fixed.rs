@@ -2,11 +2,11 @@
 
 use crate::Uuid;
 
-/// A value whose size never varies; what fast arrays are made of.
+/// A value whose size never varies. Arrays of such values are read and written as one block.
 pub trait Fixed: Copy {
     /// Its size in bytes.
     const SIZE: usize;
-    /// From exactly [`SIZE`](Self::SIZE) bytes.
+    /// Reads it from exactly [`SIZE`](Self::SIZE) bytes.
     fn from_wire(bytes: &[u8]) -> Self;
     /// Appends its bytes.
     fn to_wire(self, bytes: &mut Vec<u8>);

@@ -2,10 +2,10 @@
 
 use crate::{ApiKey, Encode, EncodeError, Request, Writer, header};
 
-/// The size of the size.
+/// The length of a frame's size prefix.
 pub const PREFIX_LEN: usize = 4;
 
-/// What a size prefix cannot say, or may not.
+/// A size prefix that is negative or too large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a frame of {size} bytes, 0 to {max} are allowed")]
 pub struct FrameSizeError {
@@ -15,7 +15,7 @@ pub struct FrameSizeError {
     pub max: usize,
 }
 
-/// The size of the frame that `bytes` begin with, once its prefix is complete.
+/// Returns the size of the frame that `bytes` begin with, once its prefix is complete.
 pub fn size(bytes: &[u8], max: usize) -> Result<Option<usize>, FrameSizeError> {
     let Some(prefix) = bytes.first_chunk() else {
         return Ok(None);
@@ -27,7 +27,7 @@ pub fn size(bytes: &[u8], max: usize) -> Result<Option<usize>, FrameSizeError> {
     }
 }
 
-/// The frame that `bytes` begin with, without its prefix; once it is complete.
+/// Returns the frame that `bytes` begin with, without its prefix; once it is complete.
 pub fn complete(bytes: &[u8], max: usize) -> Result<Option<&[u8]>, FrameSizeError> {
     let Some(len) = size(bytes, max)? else {
         return Ok(None);
@@ -47,6 +47,7 @@ pub fn encode(
     let before = w.total_len();
     w.i32(0);
     write(w)?;
+
     let length = w.total_len() - before - PREFIX_LEN;
     let size = i32::try_from(length).map_err(|_| EncodeError::TooLong {
         what: "a frame",

@@ -3,7 +3,7 @@
 pub use crate::messages::{RequestHeader, ResponseHeader};
 use crate::{ApiKey, Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Reader, Writer};
 
-/// Reads a request's header: which API, and the header itself. The body follows in the reader.
+/// Reads a request's header. Returns its API and the header. The body follows in the reader.
 ///
 /// The version of the request is not checked here, because one API answers unknown versions: ApiVersions.
 /// Every body checks its own.

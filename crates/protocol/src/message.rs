@@ -2,29 +2,30 @@
 
 use crate::{ApiKey, DecodeError, DecodeErrorKind, EncodeError, Reader, VersionRange, Writer};
 
-/// A message: what has a name and versions of its own.
+/// A message: a structure with a name and versions of its own.
 pub trait Message {
     /// Kafka's name, as in `FetchRequest`.
     const NAME: &'static str;
     /// The versions that can be decoded and encoded.
     const VERSIONS: VersionRange;
-    /// Whether a version has compact lengths and tagged fields (KIP-482).
+    /// Returns whether a version has compact lengths and tagged fields (KIP-482).
     fn is_flexible(version: i16) -> bool;
 }
 
-/// What can be read from bytes.
+/// A value that can be read from bytes.
 pub trait Decode<'a>: Sized {
     /// Reads one value in `version`, borrowing from the bytes. What follows it stays in the reader.
     fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError>;
 }
 
-/// What can be written as bytes.
+/// A value that can be written as bytes.
 pub trait Encode {
-    /// Appends the value in `version`. After an error the writer holds a part of it and is of no more use.
+    /// Appends the value in `version`. After an error the writer holds a part of it and is
+    /// unusable.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 }
 
-/// What can be detached from the bytes it was decoded from.
+/// A value that can be detached from the bytes it was decoded from.
 pub trait IntoStatic {
     /// The same type, borrowing nothing.
     type Static: 'static;

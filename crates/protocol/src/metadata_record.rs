@@ -13,12 +13,12 @@ const FRAME_VERSION: u32 = 1;
 include!(concat!(env!("OUT_DIR"), "/metadata-records-enums.rs"));
 
 impl<'a> MetadataRecord<'a> {
-    /// From a record's value.
+    /// Decodes a record's value.
     pub fn decode(value: &'a [u8]) -> Result<Self, DecodeError> {
         Self::decode_versioned(value).map(|(record, _)| record)
     }
 
-    /// The same, with the version it was written in.
+    /// Decodes a record's value, and also returns the version that it was written in.
     pub fn decode_versioned(value: &'a [u8]) -> Result<(Self, i16), DecodeError> {
         decode_framed(value, Self::decode_body)
     }
@@ -29,7 +29,7 @@ impl<'a> MetadataRecord<'a> {
         self.encode_body(w, version)
     }
 
-    /// The record's value in `version`.
+    /// Returns the record's value in `version`.
     pub fn to_bytes(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
         let mut w = Writer::new();
         self.encode(&mut w, version)?;
@@ -50,6 +50,7 @@ pub(crate) fn decode_framed<'a, T>(
             DecodeErrorKind::UnknownFrameVersion(frame),
         ));
     }
+
     let key = small_varint(&mut r)?;
     let version = small_varint(&mut r)?;
     let record = body(key, version, &mut r)?;

@@ -34,8 +34,9 @@ pub fn from_json(text: &str) -> Result<(QuorumStateData<'static>, i16), QuorumSt
         .ok_or(QuorumStateError::Field(DATA_VERSION))?;
     let version = i16::try_from(data_version)
         .ok()
-        .filter(|v| QuorumStateData::VERSIONS.contains(*v));
+        .filter(|version| QuorumStateData::VERSIONS.contains(*version));
     let version = version.ok_or(QuorumStateError::UnknownVersion(data_version))?;
+
     let mut state = QuorumStateData {
         leader_id: number(&object, "leaderId")?,
         leader_epoch: number(&object, "leaderEpoch")?,
@@ -88,13 +89,14 @@ fn voters(object: &Value) -> Result<Option<Vec<Voter>>, QuorumStateError> {
         .map(Some)
 }
 
-/// The file's text in `version`.
+/// Returns the file's text in `version`.
 ///
 /// # Errors
 /// The version is unknown, or cannot carry what the state holds.
 pub fn to_json(state: &QuorumStateData<'_>, version: i16) -> Result<String, EncodeError> {
-    // The binary form knows what a version can carry.
+    // Encoding the binary form checks that the version can carry the state.
     state.encode(&mut Writer::new(), version)?;
+
     let mut fields = Vec::new();
     let mut field = |name: &str, value: &dyn Display| fields.push(format!("\"{name}\":{value}"));
     if version == 0 {

@@ -50,7 +50,7 @@ enum Source {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader of all of `bytes`.
+    /// Returns a reader of all of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         let memory_left = bytes
             .len()
@@ -67,8 +67,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A reader of a request, which also refuses strings that Kafka would not read, more elements than
-    /// [`REQUEST_ELEMENTS_MAX`] and more weight than [`REQUEST_WEIGHT_MAX`].
+    /// Returns a reader of a request, which also refuses strings that Kafka would not read, more
+    /// elements than [`REQUEST_ELEMENTS_MAX`] and more weight than [`REQUEST_WEIGHT_MAX`].
     pub fn request(bytes: &'a [u8]) -> Self {
         Self {
             source: Source::Request,
@@ -76,8 +76,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A reader of a record that a node has stored. Only the record's size bounds its arrays: a record that
-    /// is refused would keep its whole log from being replayed.
+    /// Returns a reader of a record that a node has stored. Only the record's size bounds its
+    /// arrays: a record that is refused would keep its whole log from being replayed.
     pub fn stored(bytes: &'a [u8]) -> Self {
         Self {
             source: Source::Stored,
@@ -109,12 +109,12 @@ impl<'a> Reader<'a> {
         Err(DecodeError::new(self, kind))
     }
 
-    /// What has not been read yet.
+    /// Returns the bytes that have not been read yet.
     pub fn remaining(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// How many bytes have been read.
+    /// Returns how many bytes have been read.
     pub fn position(&self) -> usize {
         self.total - self.rest.len()
     }
@@ -127,7 +127,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next `len` bytes.
+    /// Reads the next `len` bytes.
     #[inline]
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
         let Some((taken, rest)) = self.rest.split_at_checked(len) else {
@@ -170,67 +170,67 @@ impl<'a> Reader<'a> {
 
 /// Values of fixed size.
 impl Reader<'_> {
-    /// A bool: one byte, zero is false.
+    /// Reads a bool: one byte, zero is false.
     #[inline]
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         self.chunk::<1>().map(|[byte]| byte != 0)
     }
 
-    /// An int8.
+    /// Reads an int8.
     #[inline]
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
         self.chunk().map(i8::from_be_bytes)
     }
 
-    /// A byte.
+    /// Reads a byte.
     #[inline]
     pub fn u8(&mut self) -> Result<u8, DecodeError> {
         self.chunk::<1>().map(|[byte]| byte)
     }
 
-    /// An int16.
+    /// Reads an int16.
     #[inline]
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
         self.chunk().map(i16::from_be_bytes)
     }
 
-    /// An int32.
+    /// Reads an int32.
     #[inline]
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         self.chunk().map(i32::from_be_bytes)
     }
 
-    /// An int64.
+    /// Reads an int64.
     #[inline]
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         self.chunk().map(i64::from_be_bytes)
     }
 
-    /// A uint16.
+    /// Reads a uint16.
     #[inline]
     pub fn u16(&mut self) -> Result<u16, DecodeError> {
         self.chunk().map(u16::from_be_bytes)
     }
 
-    /// A uint32.
+    /// Reads a uint32.
     #[inline]
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
         self.chunk().map(u32::from_be_bytes)
     }
 
-    /// A float64.
+    /// Reads a float64.
     #[inline]
     pub fn f64(&mut self) -> Result<f64, DecodeError> {
         self.chunk().map(f64::from_be_bytes)
     }
 
-    /// A uuid.
+    /// Reads a uuid.
     #[inline]
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         self.chunk().map(Uuid)
     }
 
-    /// An int16 that is an error code.
+    /// Reads an int16 that is an error code.
     #[inline]
     pub fn error_code(&mut self) -> Result<ErrorCode, DecodeError> {
         self.i16().map(ErrorCode)
@@ -239,7 +239,7 @@ impl Reader<'_> {
 
 /// Numbers of variable length: seven bits a byte, the lowest first.
 impl Reader<'_> {
-    /// An unsigned number of at most 32 bits.
+    /// Reads an unsigned number of at most 32 bits.
     #[inline]
     pub fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
         match self.rest {
@@ -256,7 +256,7 @@ impl Reader<'_> {
         u32::try_from(value).map_err(|_| DecodeError::new(self, DecodeErrorKind::VarintTooLong))
     }
 
-    /// An unsigned number of at most 64 bits.
+    /// Reads an unsigned number of at most 64 bits.
     pub fn unsigned_varlong(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
@@ -273,14 +273,14 @@ impl Reader<'_> {
         Err(DecodeError::new(self, DecodeErrorKind::VarintTooLong))
     }
 
-    /// A signed number of at most 32 bits, zigzag.
+    /// Reads a signed number of at most 32 bits, zigzag.
     #[inline]
     pub fn varint(&mut self) -> Result<i32, DecodeError> {
         self.unsigned_varint()
             .map(|n| (n >> 1).cast_signed() ^ -(n & 1).cast_signed())
     }
 
-    /// A signed number of at most 64 bits, zigzag.
+    /// Reads a signed number of at most 64 bits, zigzag.
     #[inline]
     pub fn varlong(&mut self) -> Result<i64, DecodeError> {
         self.unsigned_varlong()
@@ -290,7 +290,7 @@ impl Reader<'_> {
 
 /// Strings, bytes and records.
 impl<'a> Reader<'a> {
-    /// A string that is not null.
+    /// Reads a string that is not null.
     #[inline]
     pub fn string(&mut self, flex: bool) -> Result<Cow<'a, str>, DecodeError> {
         match self.nullable_string(flex)? {
@@ -299,7 +299,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A string or null.
+    /// Reads a string or null.
     #[inline]
     pub fn nullable_string(&mut self, flex: bool) -> Result<Option<Cow<'a, str>>, DecodeError> {
         let len = if flex {
@@ -309,6 +309,7 @@ impl<'a> Reader<'a> {
         };
         let Some(len) = len else { return Ok(None) };
         let bytes = self.take(len)?;
+
         if len > self.longest_string {
             self.longest_string = len;
             self.check_request()?;
@@ -319,7 +320,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Bytes that are not null.
+    /// Reads bytes that are not null.
     #[inline]
     pub fn bytes(&mut self, flex: bool) -> Result<Cow<'a, [u8]>, DecodeError> {
         match self.byte_slice(flex)? {
@@ -328,19 +329,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Bytes or null.
+    /// Reads bytes or null.
     #[inline]
     pub fn nullable_bytes(&mut self, flex: bool) -> Result<Option<Cow<'a, [u8]>>, DecodeError> {
         Ok(self.byte_slice(flex)?.map(Cow::Borrowed))
     }
 
-    /// Record batches that are not null.
+    /// Reads record batches that are not null.
     #[inline]
     pub fn records(&mut self, flex: bool) -> Result<Records<'a>, DecodeError> {
         self.bytes(flex).map(Records::Bytes)
     }
 
-    /// Record batches or null.
+    /// Reads record batches or null.
     #[inline]
     pub fn nullable_records(&mut self, flex: bool) -> Result<Option<Records<'a>>, DecodeError> {
         Ok(self.nullable_bytes(flex)?.map(Records::Bytes))
@@ -356,7 +357,7 @@ impl<'a> Reader<'a> {
         len.map(|len| self.take(len)).transpose()
     }
 
-    /// A length plus one; zero is null.
+    /// Reads a length plus one; zero is null.
     #[inline]
     fn compact_len(&mut self) -> Result<Option<usize>, DecodeError> {
         Ok((self.unsigned_varint()? as usize).checked_sub(1))
@@ -365,7 +366,7 @@ impl<'a> Reader<'a> {
 
 /// Arrays, and structures that may be null.
 impl<'a> Reader<'a> {
-    /// An array that is not null; `element` reads one.
+    /// Reads an array that is not null; `element` reads one.
     #[inline]
     pub fn array<T>(
         &mut self,
@@ -378,7 +379,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An array or null; `element` reads one.
+    /// Reads an array or null; `element` reads one.
     #[inline]
     pub fn nullable_array<T>(
         &mut self,
@@ -388,6 +389,7 @@ impl<'a> Reader<'a> {
         let Some(count) = self.count(flex, 1, size_of::<T>())? else {
             return Ok(None);
         };
+        // The count comes from outside, so only a part of the array is allocated in advance.
         let first = FIRST_ALLOCATION / size_of::<T>().max(1);
         let mut array = Vec::with_capacity(count.min(first));
         for _ in 0..count {
@@ -396,7 +398,7 @@ impl<'a> Reader<'a> {
         Ok(Some(array))
     }
 
-    /// An array of values of fixed size that is not null.
+    /// Reads an array of values of fixed size that is not null.
     #[inline]
     pub fn fixed_array<T: Fixed>(&mut self, flex: bool) -> Result<Vec<T>, DecodeError> {
         match self.nullable_fixed_array(flex)? {
@@ -405,7 +407,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An array of values of fixed size, or null.
+    /// Reads an array of values of fixed size, or null.
     #[inline]
     pub fn nullable_fixed_array<T: Fixed>(
         &mut self,
@@ -420,7 +422,8 @@ impl<'a> Reader<'a> {
         ))
     }
 
-    /// An array's length, after checking it against all bounds; `wire` and `memory` are an element's sizes.
+    /// Reads an array's length, after checking it against all bounds; `wire` and `memory` are an
+    /// element's sizes.
     fn count(
         &mut self,
         flex: bool,
@@ -433,12 +436,14 @@ impl<'a> Reader<'a> {
             usize::try_from(self.i32()?).ok()
         };
         let Some(count) = count else { return Ok(None) };
+
         if count > ARRAY_ELEMENTS_MAX && self.source != Source::Stored {
             return Err(DecodeError::new(self, DecodeErrorKind::ArrayTooLong(count)));
         }
         if count * wire > self.rest.len() {
             return Err(self.truncated(count * wire));
         }
+
         self.elements += count;
         self.check_request()?;
         match self.memory_left.checked_sub(count * memory) {
@@ -448,13 +453,14 @@ impl<'a> Reader<'a> {
         Ok(Some(count))
     }
 
-    /// Whether a structure that may be null is there: an int8, null is negative.
+    /// Reads whether a nullable structure is present: an int8, negative for null.
     #[inline]
     pub fn presence(&mut self) -> Result<bool, DecodeError> {
         Ok(self.i8()? >= 0)
     }
 
-    /// The same in a tagged field: an unsigned varint, null is 0.
+    /// Reads whether a nullable structure in a tagged field is present: an unsigned varint, 0 for
+    /// null.
     #[inline]
     pub fn tagged_presence(&mut self) -> Result<bool, DecodeError> {
         Ok(self.unsigned_varint()? != 0)
@@ -464,7 +470,7 @@ impl<'a> Reader<'a> {
 /// Tagged sections (KIP-482). As in Kafka, tags may come in any order, and the size of a field whose tag is
 /// known is not looked at.
 impl Reader<'_> {
-    /// How many tagged fields follow.
+    /// Reads how many tagged fields follow.
     #[inline]
     pub fn tagged_field_count(&mut self) -> Result<u32, DecodeError> {
         let count = self.unsigned_varint()?;
@@ -477,7 +483,7 @@ impl Reader<'_> {
         Ok(count)
     }
 
-    /// The tag and size of the field whose value follows.
+    /// Reads the tag and the size of the field whose value follows.
     pub fn tagged_field(&mut self) -> Result<(u32, usize), DecodeError> {
         Ok((self.unsigned_varint()?, self.unsigned_varint()? as usize))
     }

@@ -2,18 +2,18 @@
 
 use std::{borrow::Cow, fmt};
 
-/// Record batches, as a message carries them. Their content is no business of this crate.
+/// Record batches, as a message carries them. This crate does not look at their content.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Records<'a> {
     /// The bytes themselves. Decoding always yields these.
     Bytes(Cow<'a, [u8]>),
-    /// Bytes that somebody else sends, this many. Encoding writes their length and leaves a
+    /// The number of bytes that the caller sends itself. Encoding writes their length and leaves a
     /// [gap](crate::Writer::gaps) for them, so that they can go from a file to a socket directly.
     External(usize),
 }
 
 impl<'a> Records<'a> {
-    /// How many bytes there are.
+    /// Returns the number of bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
@@ -21,12 +21,12 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Whether there are no bytes.
+    /// Returns whether there are no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The bytes, if they are here.
+    /// Returns the bytes, if they are here.
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Bytes(bytes) => Some(bytes),
@@ -34,7 +34,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The same, borrowing nothing.
+    /// Returns the same records, borrowing nothing.
     pub fn into_static(self) -> Records<'static> {
         match self {
             Self::Bytes(bytes) => Records::Bytes(Cow::Owned(bytes.into_owned())),
@@ -43,7 +43,7 @@ impl<'a> Records<'a> {
     }
 }
 
-/// How many bytes there are, not which: messages are logged, payloads are not.
+/// Shows only the number of bytes, since messages are logged and payloads must not be.
 impl fmt::Debug for Records<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

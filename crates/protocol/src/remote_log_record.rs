@@ -10,12 +10,12 @@ use crate::{
 include!(concat!(env!("OUT_DIR"), "/remote-log-records-enums.rs"));
 
 impl<'a> RemoteLogRecord<'a> {
-    /// From a record's value.
+    /// Decodes a record's value.
     pub fn decode(value: &'a [u8]) -> Result<Self, DecodeError> {
         Self::decode_versioned(value).map(|(record, _)| record)
     }
 
-    /// The same, with the version it was written in.
+    /// Decodes a record's value, and also returns the version that it was written in.
     pub fn decode_versioned(value: &'a [u8]) -> Result<(Self, i16), DecodeError> {
         decode_framed(value, Self::decode_body)
     }
@@ -26,7 +26,7 @@ impl<'a> RemoteLogRecord<'a> {
         self.encode_body(w, version)
     }
 
-    /// The record's value in `version`.
+    /// Returns the record's value in `version`.
     pub fn to_bytes(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
         let mut w = Writer::new();
         self.encode(&mut w, version)?;

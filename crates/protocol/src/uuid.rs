@@ -18,17 +18,17 @@ impl Uuid {
     /// The id that stands for none.
     pub const ZERO: Self = Self([0; 16]);
 
-    /// The id with these bits.
+    /// Returns the id with these bits.
     pub const fn from_u128(bits: u128) -> Self {
         Self(bits.to_be_bytes())
     }
 
-    /// The bits as a number.
+    /// Returns the bits as a number.
     pub const fn as_u128(self) -> u128 {
         u128::from_be_bytes(self.0)
     }
 
-    /// Whether this is [`ZERO`](Self::ZERO).
+    /// Returns whether this is [`ZERO`](Self::ZERO).
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }
@@ -45,7 +45,7 @@ impl fmt::Display for Uuid {
 }
 
 impl Uuid {
-    /// Six bits from bit `6 * index` on; zeros past the end.
+    /// Returns six bits from bit `6 * index` on; zeros past the end.
     fn sextet(self, index: usize) -> usize {
         let byte = index * 6 / 8;
         let bit = index * 6 % 8;
@@ -72,6 +72,7 @@ impl FromStr for Uuid {
         for letter in text.bytes().take(TEXT_LEN - 1) {
             bits = bits << 6 | sextet_of(letter)?;
         }
+
         // The last letter carries the last two bits, and four that have to be zero.
         let last = sextet_of(text.as_bytes()[TEXT_LEN - 1])?;
         match last & 0x0f {

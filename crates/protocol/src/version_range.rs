@@ -12,12 +12,12 @@ pub struct VersionRange {
 }
 
 impl VersionRange {
-    /// Whether `version` lies in the range.
+    /// Returns whether `version` lies in the range.
     pub const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }
 
-    /// The versions both ranges have, if any.
+    /// Returns the versions both ranges have, if any.
     pub fn intersection(self, other: Self) -> Option<Self> {
         let both = Self {
             min: self.min.max(other.min),

@@ -14,7 +14,7 @@ pub struct Writer {
     has_long_string: bool,
 }
 
-/// A place in the buffer where bytes belong that are elsewhere.
+/// A position in the buffer at which external bytes belong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gap {
     /// They belong before the buffer's byte with this index. Gaps come in rising order.
@@ -23,18 +23,18 @@ pub struct Gap {
     pub len: usize,
 }
 
-/// Where a tagged field's value began; [`Writer::end_tagged_field`] wants it back.
+/// The start of a tagged field's value, for [`Writer::end_tagged_field`].
 #[derive(Debug)]
 #[must_use]
 pub struct TaggedFieldStart(usize);
 
 impl Writer {
-    /// A writer into a new buffer.
+    /// Returns a writer into a new buffer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A writer that appends to `bytes`; a buffer that is used again saves its allocation.
+    /// Returns a writer that appends to `bytes`; a buffer that is used again saves its allocation.
     pub fn appending_to(bytes: Vec<u8>) -> Self {
         Self {
             bytes,
@@ -42,38 +42,38 @@ impl Writer {
         }
     }
 
-    /// The buffer so far.
+    /// Returns the buffer so far.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The buffer. Where there are [gaps](Self::gaps), their bytes are not in it.
+    /// Returns the buffer. Where there are [gaps](Self::gaps), their bytes are not in it.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
-    /// The buffer and its gaps.
+    /// Returns the buffer and its gaps.
     pub fn into_parts(self) -> (Vec<u8>, Vec<Gap>) {
         (self.bytes, self.gaps)
     }
 
-    /// The gaps left so far.
+    /// Returns the gaps left so far.
     pub fn gaps(&self) -> &[Gap] {
         &self.gaps
     }
 
-    /// Takes the error codes written so far, [`NONE`](ErrorCode::NONE) left out, in their order: what an
-    /// answer reports, whatever its type.
+    /// Takes the error codes written so far, in their order and without [`NONE`](ErrorCode::NONE).
+    /// They show what a response reports, whatever its type.
     pub fn take_error_codes(&mut self) -> Vec<ErrorCode> {
         std::mem::take(&mut self.error_codes)
     }
 
-    /// Whether a string was written that is longer than Apache Kafka reads.
+    /// Returns whether a string was written that is longer than Apache Kafka reads.
     pub fn has_long_string(&self) -> bool {
         self.has_long_string
     }
 
-    /// How many bytes there are once the gaps are filled.
+    /// Returns the number of bytes once the gaps are filled.
     pub fn total_len(&self) -> usize {
         self.bytes.len() + self.gaps.iter().map(|gap| gap.len).sum::<usize>()
     }
@@ -92,61 +92,61 @@ impl Writer {
 
 /// Values of fixed size.
 impl Writer {
-    /// A bool.
+    /// Writes a bool.
     #[inline]
     pub fn bool(&mut self, value: bool) {
         self.bytes.push(u8::from(value));
     }
 
-    /// An int8.
+    /// Writes an int8.
     #[inline]
     pub fn i8(&mut self, value: i8) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// An int16.
+    /// Writes an int16.
     #[inline]
     pub fn i16(&mut self, value: i16) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// An int32.
+    /// Writes an int32.
     #[inline]
     pub fn i32(&mut self, value: i32) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// An int64.
+    /// Writes an int64.
     #[inline]
     pub fn i64(&mut self, value: i64) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// A uint16.
+    /// Writes a uint16.
     #[inline]
     pub fn u16(&mut self, value: u16) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// A uint32.
+    /// Writes a uint32.
     #[inline]
     pub fn u32(&mut self, value: u32) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// A float64.
+    /// Writes a float64.
     #[inline]
     pub fn f64(&mut self, value: f64) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// A uuid.
+    /// Writes a uuid.
     #[inline]
     pub fn uuid(&mut self, value: Uuid) {
         value.to_wire(&mut self.bytes);
     }
 
-    /// An error code.
+    /// Writes an error code.
     #[inline]
     pub fn error_code(&mut self, value: ErrorCode) {
         if value.is_error() {
@@ -158,13 +158,13 @@ impl Writer {
 
 /// Numbers of variable length.
 impl Writer {
-    /// An unsigned number of at most 32 bits.
+    /// Writes an unsigned number of at most 32 bits.
     #[inline]
     pub fn unsigned_varint(&mut self, value: u32) {
         self.unsigned_varlong(u64::from(value));
     }
 
-    /// An unsigned number of at most 64 bits.
+    /// Writes an unsigned number of at most 64 bits.
     #[inline]
     pub fn unsigned_varlong(&mut self, mut value: u64) {
         while value >= 0x80 {
@@ -174,13 +174,13 @@ impl Writer {
         self.bytes.push(value as u8);
     }
 
-    /// A signed number of at most 32 bits, zigzag.
+    /// Writes a signed number of at most 32 bits, zigzag.
     #[inline]
     pub fn varint(&mut self, value: i32) {
         self.unsigned_varint((value << 1 ^ value >> 31).cast_unsigned());
     }
 
-    /// A signed number of at most 64 bits, zigzag.
+    /// Writes a signed number of at most 64 bits, zigzag.
     #[inline]
     pub fn varlong(&mut self, value: i64) {
         self.unsigned_varlong((value << 1 ^ value >> 63).cast_unsigned());
@@ -189,14 +189,14 @@ impl Writer {
 
 /// Strings, bytes and records.
 impl Writer {
-    /// A string.
+    /// Writes a string.
     pub fn string(&mut self, flex: bool, value: &str) -> Result<(), EncodeError> {
         self.string_len(flex, Some(value.len()))?;
         self.raw(value.as_bytes());
         Ok(())
     }
 
-    /// A string or null.
+    /// Writes a string or null.
     pub fn nullable_string(&mut self, flex: bool, value: Option<&str>) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.string(flex, value),
@@ -204,14 +204,14 @@ impl Writer {
         }
     }
 
-    /// Bytes.
+    /// Writes bytes.
     pub fn bytes(&mut self, flex: bool, value: &[u8]) -> Result<(), EncodeError> {
         self.len(flex, Some(value.len()), "bytes")?;
         self.raw(value);
         Ok(())
     }
 
-    /// Bytes or null.
+    /// Writes bytes or null.
     pub fn nullable_bytes(&mut self, flex: bool, value: Option<&[u8]>) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.bytes(flex, value),
@@ -219,7 +219,7 @@ impl Writer {
         }
     }
 
-    /// Record batches, or a gap for them.
+    /// Writes record batches, or a gap for them.
     pub fn records(&mut self, flex: bool, value: &Records<'_>) -> Result<(), EncodeError> {
         self.len(flex, Some(value.len()), "records")?;
         match value {
@@ -233,7 +233,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Record batches or null.
+    /// Writes record batches or null.
     pub fn nullable_records(
         &mut self,
         flex: bool,
@@ -250,6 +250,7 @@ impl Writer {
             self.has_long_string |= len.is_some_and(|len| len > crate::STRING_BYTES_MAX);
             return self.len(flex, len, "a string");
         }
+
         let plain = match len {
             Some(length) => i16::try_from(length).map_err(|_| EncodeError::TooLong {
                 what: "a string",
@@ -273,6 +274,7 @@ impl Writer {
             }
             None => -1,
         };
+
         if flex {
             self.unsigned_varint(plain.cast_unsigned().wrapping_add(1));
         } else {
@@ -284,7 +286,7 @@ impl Writer {
 
 /// Arrays, and structures that may be null.
 impl Writer {
-    /// An array; `element` writes one.
+    /// Writes an array; `element` writes one.
     #[inline]
     pub fn array<T>(
         &mut self,
@@ -296,7 +298,7 @@ impl Writer {
         value.iter().try_for_each(|item| element(self, item))
     }
 
-    /// An array or null; `element` writes one.
+    /// Writes an array or null; `element` writes one.
     #[inline]
     pub fn nullable_array<T>(
         &mut self,
@@ -310,16 +312,18 @@ impl Writer {
         }
     }
 
-    /// An array of values of fixed size.
+    /// Writes an array of values of fixed size.
     #[inline]
     pub fn fixed_array<T: Fixed>(&mut self, flex: bool, value: &[T]) -> Result<(), EncodeError> {
         self.len(flex, Some(value.len()), "an array")?;
         self.bytes.reserve(size_of_val(value));
-        value.iter().for_each(|item| item.to_wire(&mut self.bytes));
+        for element in value {
+            element.to_wire(&mut self.bytes);
+        }
         Ok(())
     }
 
-    /// An array of values of fixed size, or null.
+    /// Writes an array of values of fixed size, or null.
     #[inline]
     pub fn nullable_fixed_array<T: Fixed>(
         &mut self,
@@ -332,13 +336,13 @@ impl Writer {
         }
     }
 
-    /// Whether the structure that may be null is there.
+    /// Writes whether a nullable structure is present.
     #[inline]
     pub fn presence(&mut self, is_there: bool) {
         self.i8(if is_there { 1 } else { -1 });
     }
 
-    /// The same in a tagged field.
+    /// Writes whether a nullable structure in a tagged field is present.
     #[inline]
     pub fn tagged_presence(&mut self, is_there: bool) {
         self.unsigned_varint(u32::from(is_there));
@@ -369,7 +373,7 @@ impl Writer {
     }
 }
 
-/// The value of a field that may be null, but not in this version.
+/// Returns the value of a field that may be null, but not in this version.
 pub(crate) fn required<'t, T>(
     value: &'t Option<T>,
     message: &'static str,

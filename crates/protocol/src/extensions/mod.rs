@@ -55,7 +55,7 @@ impl ApiKey {
             .position(|extension| *extension == self)
     }
 
-    /// Whether this is one of Klamm's own requests.
+    /// Returns whether this is one of Klamm's own requests.
     pub fn is_extension(self) -> bool {
         self.extension_index().is_some()
     }

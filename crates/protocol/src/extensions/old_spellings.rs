@@ -52,7 +52,7 @@ pub mod mirror_write {
     /// From this version on Produce names topics by id.
     const TOPIC_IDS_SINCE: i16 = 13;
 
-    /// Whether a Produce request is a mirror's.
+    /// Returns whether a Produce request is a mirror's.
     #[inline]
     pub fn is_meant(request: &ProduceRequest<'_>, version: i16) -> bool {
         request.acks == ACKS && version >= TOPIC_IDS_SINCE
@@ -72,6 +72,7 @@ pub mod mirror_write {
                 name: "".into(),
             }
         });
+
         let timeout_ms = request.timeout_ms;
         let topic_data = topic_data.collect();
         ProduceRequest {
@@ -95,6 +96,7 @@ pub mod mirror_write {
                 partitions: partitions.collect(),
             }
         });
+
         MirrorWriteRequest {
             timeout_ms: request.timeout_ms,
             topics: topics.collect(),
@@ -121,6 +123,7 @@ pub mod mirror_write {
                 name: "".into(),
             }
         });
+
         let throttle_time_ms = response.throttle_time_ms;
         ProduceResponse {
             responses: responses.collect(),
@@ -146,6 +149,7 @@ pub mod mirror_write {
                 partitions: partitions.collect(),
             }
         });
+
         MirrorWriteResponse {
             throttle_time_ms: response.throttle_time_ms,
             topics: topics.collect(),
@@ -184,6 +188,7 @@ pub mod mirror_commit {
                 name: "".into(),
             }
         });
+
         let group_id = request.group_id.to_string().into();
         OffsetCommitRequest {
             group_id,
@@ -195,12 +200,12 @@ pub mod mirror_commit {
     /// Returns the leader epoch that stands for a mirror's epoch. An impossible epoch must not turn into the
     /// commit of a consumer, so it becomes the last one, which no topic reaches.
     pub fn leader_epoch(mirror_epoch: i32) -> i32 {
-        i32::MIN
-            + if (0..EPOCH_LIMIT).contains(&mirror_epoch) {
-                mirror_epoch
-            } else {
-                EPOCH_LIMIT - 1
-            }
+        let epoch = if (0..EPOCH_LIMIT).contains(&mirror_epoch) {
+            mirror_epoch
+        } else {
+            EPOCH_LIMIT - 1
+        };
+        i32::MIN + epoch
     }
 
     /// Returns the mirror's epoch if a mirror commits the offset that has this leader epoch.
@@ -254,6 +259,7 @@ pub mod list_record_times {
                 partitions: partitions.collect(),
             }
         });
+
         ListOffsetsRequest {
             replica_id: -1,
             topics: topics.collect(),
@@ -308,7 +314,7 @@ pub mod describe_node {
         })
     }
 
-    /// Whether a resource of the old request asks for this fact.
+    /// Returns whether a resource of the old request asks for this fact.
     pub fn is_meant(asked: &DescribeConfigsResource<'_>, fact: &str) -> bool {
         let mut names = asked.configuration_keys.iter().flatten();
         asked.resource_type == BROKER
@@ -341,6 +347,7 @@ pub mod describe_node {
         let document: String = pieces
             .filter_map(|setting| setting.value.as_deref())
             .collect();
+
         DescribeNodeResponse {
             throttle_time_ms: response.throttle_time_ms,
             error_code: result.error_code,
@@ -372,7 +379,7 @@ pub mod describe_scram_keys {
         })
     }
 
-    /// Whether a resource of the old request asks for the keys.
+    /// Returns whether a resource of the old request asks for the keys.
     pub fn is_meant(asked: &DescribeConfigsResource<'_>) -> bool {
         asked.resource_type == RESOURCE_TYPE
     }
@@ -395,6 +402,7 @@ pub mod describe_scram_keys {
         let credentials: Option<Vec<_>> = settings
             .map(|setting| read_setting(&setting.name, setting.value.as_deref()?))
             .collect();
+
         DescribeScramKeysResponse {
             throttle_time_ms: response.throttle_time_ms,
             error_code: if credentials.is_some() {
@@ -470,10 +478,9 @@ pub mod alter_scram_keys {
             size.is_some_and(|size| upsertion.salted_password.len() == 2 * size)
         });
         if has_keys {
-            request
-                .upsertions
-                .iter_mut()
-                .for_each(|upsertion| upsertion.mechanism = -upsertion.mechanism);
+            for upsertion in &mut request.upsertions {
+                upsertion.mechanism = -upsertion.mechanism;
+            }
         }
         has_keys
     }
@@ -517,7 +524,7 @@ pub mod balancer_rates {
         rate.min(1 << 60) / 1000 * 1000 + ENDING
     }
 
-    /// Whether a setting's value has the ending.
+    /// Returns whether a setting's value has the ending.
     pub fn has_ending(rate: &str) -> bool {
         rate.parse::<u64>().is_ok_and(|rate| rate % 1000 == ENDING)
     }
