@@ -1,4 +1,4 @@
-//! A batch on its way into a log.
+//! A batch that has been accepted for a log.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use crate::{BatchHeader, TimestampType, crc_shift};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcceptedBatch<'a> {
     header: BatchHeader,
-    /// The whole batch; what stands in the header's place is not looked at.
+    /// The whole batch. Its first bytes are ignored, since `header` replaces them.
     bytes: Cow<'a, [u8]>,
 }
 
@@ -19,12 +19,12 @@ impl<'a> AcceptedBatch<'a> {
         Self { header, bytes }
     }
 
-    /// The header as it will be written.
+    /// Returns the header as it will be written.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The records as they will be written.
+    /// Returns the records as they will be written.
     pub fn body(&self) -> &[u8] {
         &self.bytes[BatchHeader::SIZE..]
     }
@@ -34,18 +34,18 @@ impl<'a> AcceptedBatch<'a> {
         self.bytes.len()
     }
 
-    /// Whether the records were rewritten, and not taken over as they came.
+    /// Returns whether the records were rewritten, and not taken over as they came.
     pub fn is_rebuilt(&self) -> bool {
         matches!(self.bytes, Cow::Owned(_))
     }
 
-    /// Gives the batch its place in the log. The CRC does not cover these fields.
+    /// Sets the batch's base offset and leader epoch. The CRC does not cover these fields.
     pub fn stamp(&mut self, base_offset: i64, partition_leader_epoch: i32) {
         self.header.base_offset = base_offset;
         self.header.partition_leader_epoch = partition_leader_epoch;
     }
 
-    /// The whole batch, copied unless its buffer is its own.
+    /// Returns the whole batch, copied unless its buffer is its own.
     pub fn into_bytes(self) -> Vec<u8> {
         let mut bytes = self.bytes.into_owned();
         bytes[..BatchHeader::SIZE].copy_from_slice(&self.header.write());

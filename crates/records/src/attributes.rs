@@ -22,17 +22,17 @@ impl Compression {
     /// All codecs, in the order of their numbers.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The number in the attributes.
+    /// Returns the number in the attributes.
     pub fn id(self) -> u8 {
         self as u8
     }
 
-    /// The codec with this number; numbers 5–7 are not assigned.
+    /// Returns the codec with this number; numbers 5–7 are not assigned.
     pub fn from_id(id: u8) -> Option<Self> {
         Self::ALL.get(usize::from(id)).copied()
     }
 
-    /// Kafka's name for it, as producers configure it.
+    /// Returns Kafka's name for it, as producers configure it.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -43,7 +43,7 @@ impl Compression {
         }
     }
 
-    /// The codec of this name; `uncompressed` is what brokers and topics call `none`.
+    /// Returns the codec of this name; `uncompressed` is what brokers and topics call `none`.
     pub fn from_name(name: &str) -> Option<Self> {
         if name == "uncompressed" {
             return Some(Self::None);
@@ -58,7 +58,7 @@ impl fmt::Display for Compression {
     }
 }
 
-/// Who set the timestamps of a batch: attribute bit 3.
+/// The source of a batch's timestamps: attribute bit 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum TimestampType {
     /// The producer; each record has its own.
@@ -79,17 +79,17 @@ impl Attributes {
     const CONTROL: i16 = 0x20;
     const DELETE_HORIZON: i16 = 0x40;
 
-    /// The codec's number, which may be one that is not assigned.
+    /// Returns the codec's number, which may be one that is not assigned.
     pub fn compression_id(self) -> u8 {
         (self.0 & Self::COMPRESSION) as u8
     }
 
-    /// The codec; `None` for a number that is not assigned.
+    /// Returns the codec; `None` for a number that is not assigned.
     pub fn compression(self) -> Option<Compression> {
         Compression::from_id(self.compression_id())
     }
 
-    /// Who set the timestamps.
+    /// Returns whether the producer or the broker has set the timestamps.
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -98,28 +98,28 @@ impl Attributes {
         }
     }
 
-    /// Whether the batch belongs to a transaction.
+    /// Returns whether the batch belongs to a transaction.
     pub fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Whether the records are control records, which only brokers and controllers write.
+    /// Returns whether the records are control records, which only brokers and controllers write.
     pub fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
 
-    /// Whether the base timestamp holds a delete horizon (KIP-534).
+    /// Returns whether the base timestamp holds a delete horizon (KIP-534).
     pub fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// The same with another codec.
+    /// Returns the attributes with another codec.
     #[must_use]
     pub fn with_compression(self, compression: Compression) -> Self {
         Self(self.0 & !Self::COMPRESSION | i16::from(compression.id()))
     }
 
-    /// The same with another timestamp type.
+    /// Returns the attributes with another timestamp type.
     #[must_use]
     pub fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         self.with(
@@ -128,19 +128,19 @@ impl Attributes {
         )
     }
 
-    /// The same with the transactional bit set or cleared.
+    /// Returns the attributes with the transactional bit set or cleared.
     #[must_use]
     pub fn with_transactional(self, transactional: bool) -> Self {
         self.with(Self::TRANSACTIONAL, transactional)
     }
 
-    /// The same with the control bit set or cleared.
+    /// Returns the attributes with the control bit set or cleared.
     #[must_use]
     pub fn with_control(self, control: bool) -> Self {
         self.with(Self::CONTROL, control)
     }
 
-    /// The same with the delete horizon bit set or cleared.
+    /// Returns the attributes with the delete horizon bit set or cleared.
     #[must_use]
     pub fn with_delete_horizon(self, delete_horizon: bool) -> Self {
         self.with(Self::DELETE_HORIZON, delete_horizon)

@@ -10,7 +10,7 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the front of `bytes`; what follows it is left alone.
+    /// Returns the batch at the front of `bytes`; what follows it is left alone.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let truncated = BatchError::Truncated {
@@ -21,17 +21,17 @@ impl<'a> Batch<'a> {
         Ok(Self { header, bytes })
     }
 
-    /// The header.
+    /// Returns the header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The whole batch, header included.
+    /// Returns the whole batch, header included.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// The body as it is stored: compressed, if the attributes say so.
+    /// Returns the body as it is stored: compressed, if the attributes say so.
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[BatchHeader::SIZE..]
     }
@@ -48,8 +48,8 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The complete v2 batches in `bytes`, in order. A partial batch at the end, as fetches return them, ends the
-/// iteration; anything else that is no v2 batch is an error, and ends it too.
+/// Returns the complete v2 batches in `bytes`, in order. A partial batch at the end, as fetches
+/// return them, ends the iteration; anything else that is no v2 batch is an error, and ends it too.
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { bytes }
 }
@@ -61,7 +61,8 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// What has not been iterated: after the last batch, the bytes of the partial one.
+    /// Returns the bytes that have not been iterated. After the last batch, those are the partial
+    /// one's.
     pub fn rest(&self) -> &'a [u8] {
         self.bytes
     }

@@ -8,6 +8,9 @@ use crate::{
     AcceptedBatch, BatchHeader, Codec, Compression, Header, NO_TIMESTAMP, Record, TimestampType,
 };
 
+/// The longest length prefix of a record.
+const VARINT_BYTES_MAX: usize = 5;
+
 /// A record to be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NewRecord<'a> {
@@ -35,7 +38,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A batch that begins at `base_offset`: 0 for a producer.
+    /// Returns a builder of a batch that begins at `base_offset`, which is 0 for a producer.
     pub fn new(base_offset: i64) -> Self {
         Self::with_header(BatchHeader {
             base_offset,
@@ -44,8 +47,9 @@ impl BatchBuilder {
         })
     }
 
-    /// A batch that takes the place of another, for compaction: same offsets, producer, epoch, flags and
-    /// codec, and whichever of its records are appended. Without any it becomes an empty batch.
+    /// Returns a builder of a batch that replaces another, for compaction. It has the same offsets,
+    /// producer, epoch, flags and codec, and whichever of its records are appended. Without any it
+    /// becomes an empty batch.
     pub fn rewriting(header: &BatchHeader) -> Self {
         let append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
         let attributes = header.attributes.with_delete_horizon(false);
@@ -57,6 +61,7 @@ impl BatchBuilder {
             count: 0,
             ..*header
         };
+
         Self {
             append_time: append_time.then_some(header.max_timestamp),
             last_offset: Some(header.last_offset()),
@@ -86,7 +91,7 @@ impl BatchBuilder {
         self
     }
 
-    /// The idempotent or transactional producer and the sequence number of the first record.
+    /// Sets the idempotent or transactional producer, and the sequence number of the first record.
     #[must_use]
     pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> Self {
         self.header.producer_id = id;
@@ -109,7 +114,7 @@ impl BatchBuilder {
         self
     }
 
-    /// The epoch of the leader that appends the batch.
+    /// Sets the epoch of the leader that appends the batch.
     #[must_use]
     pub fn partition_leader_epoch(mut self, epoch: i32) -> Self {
         self.header.partition_leader_epoch = epoch;
@@ -127,8 +132,8 @@ impl BatchBuilder {
         self
     }
 
-    /// Sets when the batch's tombstones and markers may go, in milliseconds (KIP-534). To be called before
-    /// the first record: timestamps become relative to it.
+    /// Sets when the batch's tombstones and markers may be removed, in milliseconds (KIP-534). Call
+    /// it before the first record, since timestamps become relative to it.
     #[must_use]
     pub fn delete_horizon_ms(mut self, horizon_ms: i64) -> Self {
         debug_assert!(
@@ -165,6 +170,7 @@ impl BatchBuilder {
             self.header.max_timestamp = NO_TIMESTAMP;
             self.header.base_timestamp = self.base_timestamp(fields);
         }
+
         debug_assert!(offset >= self.header.next_offset(), "offsets ascend");
         let offset_delta = (offset - self.header.base_offset) as i32;
         fields.write(&mut self.buffer, offset_delta, self.header.base_timestamp);
@@ -173,7 +179,7 @@ impl BatchBuilder {
         self.header.count += 1;
     }
 
-    /// What timestamps are relative to if `fields` is the next record.
+    /// Returns the timestamp that deltas are relative to if `fields` is the next record.
     fn base_timestamp(&self, fields: &Fields<'_>) -> i64 {
         if self.is_empty() && !self.header.attributes.has_delete_horizon() {
             fields.timestamp
@@ -182,22 +188,22 @@ impl BatchBuilder {
         }
     }
 
-    /// Number of records so far.
+    /// Returns the number of records so far.
     pub fn count(&self) -> i32 {
         self.header.count
     }
 
-    /// Whether no record was appended yet.
+    /// Returns whether no record was appended yet.
     pub fn is_empty(&self) -> bool {
         self.header.count == 0
     }
 
-    /// Size of the batch so far in bytes, before compression.
+    /// Returns the size of the batch so far in bytes, before compression.
     pub fn size(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Size of the batch in bytes, before compression, if `record` were appended.
+    /// Returns the size of the batch in bytes, before compression, if `record` were appended.
     pub fn size_with(&self, record: &NewRecord<'_>) -> usize {
         let fields = Fields::from(record);
         let body = fields.size(
@@ -207,7 +213,7 @@ impl BatchBuilder {
         self.buffer.len() + varint_size(body as i32) + body
     }
 
-    /// The batch, ready to be stamped and appended to a log.
+    /// Returns the batch, ready to be stamped and appended to a log.
     pub fn finish(mut self) -> AcceptedBatch<'static> {
         if self.is_empty() {
             self.header.attributes = self
@@ -220,14 +226,16 @@ impl BatchBuilder {
         } else {
             self.compress();
         }
+
         if let Some(last_offset) = self.last_offset {
             self.header.last_offset_delta = (last_offset - self.header.base_offset) as i32;
         }
         self.seal()
     }
 
-    /// The batch of the records of another one, whose uncompressed `body` is taken as it is: their offsets
-    /// have no gaps, and their timestamps are relative to that of the first.
+    /// Returns a batch with the records of another one, whose uncompressed `body` is taken as it
+    /// is. Their offsets must have no gaps, and their timestamps must be relative to that of the
+    /// first.
     pub(crate) fn finish_encoded(
         mut self,
         body: &[u8],
@@ -243,7 +251,7 @@ impl BatchBuilder {
         self.seal()
     }
 
-    /// Fills in what follows from the rest.
+    /// Fills in the fields that follow from the others: the length, the CRC and an append time.
     fn seal(mut self) -> AcceptedBatch<'static> {
         self.header.max_timestamp = self.append_time.unwrap_or(self.header.max_timestamp);
         self.header.length = (self.buffer.len() - BatchHeader::LOG_OVERHEAD) as i32;
@@ -261,13 +269,13 @@ impl BatchBuilder {
         }
     }
 
-    /// The batch's bytes.
+    /// Returns the batch's bytes.
     pub fn build(self) -> Vec<u8> {
         self.finish().into_bytes()
     }
 }
 
-/// A record as it is written, from wherever it comes.
+/// The fields that are written of a record, whether it is new or from another batch.
 struct Fields<'a> {
     timestamp: i64,
     key: Option<&'a [u8]>,
@@ -319,8 +327,9 @@ impl Fields<'_> {
     /// Appends the record with its length prefix.
     fn write(&self, out: &mut Vec<u8>, offset_delta: i32, base_timestamp: i64) {
         let size = self.size(offset_delta, base_timestamp);
-        out.reserve(size + 5);
+        out.reserve(size + VARINT_BYTES_MAX);
         write_varint(out, size as i32);
+        // Kafka uses none of a record's attributes.
         out.push(0);
         write_varlong(out, self.timestamp.wrapping_sub(base_timestamp));
         write_varint(out, offset_delta);
@@ -329,7 +338,7 @@ impl Fields<'_> {
         self.headers.write(out);
     }
 
-    /// Size without the length prefix.
+    /// Returns the record's size without its length prefix.
     fn size(&self, offset_delta: i32, base_timestamp: i64) -> usize {
         1 + varlong_size(self.timestamp.wrapping_sub(base_timestamp))
             + varint_size(offset_delta)

@@ -19,7 +19,7 @@ pub struct Codec {
 }
 
 impl Codec {
-    /// The codec at Kafka's default level.
+    /// Returns the codec at Kafka's default level.
     pub fn new(compression: Compression) -> Self {
         let level = match compression {
             Compression::None | Compression::Snappy => 0,
@@ -30,8 +30,8 @@ impl Codec {
         Self { compression, level }
     }
 
-    /// The codec at another level: gzip −1 or 1–9, zstd −131072 to 22, lz4 1–17, of which 9 is the fast one,
-    /// as in Kafka. Levels out of range are brought into it.
+    /// Returns the codec at another level: gzip −1 or 1–9, zstd −131072 to 22, lz4 1–17, of which 9
+    /// is the fast one, as in Kafka. Levels out of range are brought into it.
     #[must_use]
     pub fn with_level(self, level: i32) -> Self {
         let level = match self.compression {
@@ -44,7 +44,7 @@ impl Codec {
         Self { level, ..self }
     }
 
-    /// Which codec it is.
+    /// Returns which codec it is.
     pub fn compression(self) -> Compression {
         self.compression
     }
@@ -67,7 +67,7 @@ impl From<Compression> for Codec {
     }
 }
 
-/// Why compressed bytes cannot be read: the codec and what it met.
+/// Why compressed bytes cannot be read: the codec's name and its error.
 pub(crate) type InflateError = String;
 
 /// Decompresses a body step by step.
@@ -81,8 +81,8 @@ pub(crate) enum Inflater<'a> {
 }
 
 impl<'a> Inflater<'a> {
-    /// A decompressor of `body`. Old producers wrote LZ4 frames with a wrong header checksum into batches of
-    /// magic 0, where it is therefore not looked at.
+    /// Returns a decompressor of `body`. Old producers wrote LZ4 frames with a wrong header
+    /// checksum into batches of magic 0, where it is therefore not looked at.
     pub(crate) fn new(
         compression: Compression,
         body: &'a [u8],
@@ -111,7 +111,7 @@ impl<'a> Inflater<'a> {
     }
 }
 
-/// Room for a step of gzip or zstd: what a body of this size may become, within reason.
+/// Returns the room for a step of gzip or zstd: eight times the input, from 1 to 64 KiB.
 fn step_bytes(input_bytes: usize) -> usize {
     input_bytes.saturating_mul(8).clamp(1024, 64 * 1024)
 }

@@ -4,16 +4,16 @@ use thiserror::Error;
 
 use crate::{AcceptedBatch, BatchBuilder, NO_SEQUENCE, NewRecord, Record};
 
-/// What a control record says: the int16 after the version in its key.
+/// The type of a control record: the int16 after the version in its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ControlType {
-    /// End of a transaction whose records count for nothing.
+    /// The end of an aborted transaction.
     Abort,
-    /// End of a transaction whose records count.
+    /// The end of a committed transaction.
     Commit,
     /// A KRaft leader begins its epoch.
     LeaderChange,
-    /// Begin of a metadata snapshot.
+    /// The start of a metadata snapshot.
     SnapshotHeader,
     /// End of a metadata snapshot.
     SnapshotFooter,
@@ -21,7 +21,7 @@ pub enum ControlType {
     KRaftVersion,
     /// The voters (KIP-853).
     KRaftVoters,
-    /// One that is not known here and is to be passed over.
+    /// A type that is not known here. Readers skip it.
     Unknown(i16),
 }
 
@@ -40,7 +40,7 @@ pub enum ControlError {
 }
 
 impl ControlType {
-    /// The type of a record of a control batch. Versions above 0 are read as version 0.
+    /// Returns the type of a record of a control batch. Versions above 0 are read as version 0.
     pub fn of(record: &Record<'_>) -> Result<Self, ControlError> {
         let key = record
             .key
@@ -53,13 +53,13 @@ impl ControlType {
         Ok(Self::from_id(i16::from_be_bytes([key[2], key[3]])))
     }
 
-    /// The key of a control record of this type.
+    /// Returns the key of a control record of this type.
     pub fn key(self) -> [u8; 4] {
         let [high, low] = self.id().to_be_bytes();
         [0, 0, high, low]
     }
 
-    /// The number of the type.
+    /// Returns the number of the type.
     pub fn id(self) -> i16 {
         match self {
             Self::Abort => 0,
@@ -73,7 +73,7 @@ impl ControlType {
         }
     }
 
-    /// The type of this number.
+    /// Returns the type of this number.
     pub fn from_id(id: i16) -> Self {
         match id {
             0 => Self::Abort,
@@ -91,7 +91,7 @@ impl ControlType {
 /// The end of a producer's transaction on a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EndTxnMarker {
-    /// Whether the transaction's records count.
+    /// Whether the transaction is committed.
     pub committed: bool,
     /// Epoch of the transaction coordinator that ends it.
     pub coordinator_epoch: i32,
@@ -105,6 +105,7 @@ impl EndTxnMarker {
             ControlType::Abort => false,
             _ => return Err(ControlError::NoMarker),
         };
+
         let value = record
             .value
             .and_then(|value| value.first_chunk::<6>())
@@ -120,7 +121,7 @@ impl EndTxnMarker {
         })
     }
 
-    /// Which control record it is.
+    /// Returns its control type.
     pub fn control_type(&self) -> ControlType {
         if self.committed {
             ControlType::Commit
@@ -129,7 +130,8 @@ impl EndTxnMarker {
         }
     }
 
-    /// The batch that ends the transaction of this producer, stamped with the time in milliseconds.
+    /// Returns the batch that ends the transaction of this producer, stamped with the time in
+    /// milliseconds.
     pub fn to_batch(
         &self,
         producer_id: i64,
@@ -139,6 +141,7 @@ impl EndTxnMarker {
         let mut value = [0; 6];
         value[2..].copy_from_slice(&self.coordinator_epoch.to_be_bytes());
         let key = self.control_type().key();
+
         let mut builder = BatchBuilder::new(0)
             .producer(producer_id, producer_epoch, NO_SEQUENCE)
             .transactional(true)

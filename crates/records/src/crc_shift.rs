@@ -9,7 +9,7 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 /// x to the power of 8·2ⁿ, for every n.
 const POWERS: [u32; 32] = powers();
 
-/// `difference` times x to the power of 8·`len`.
+/// Returns `difference` times x to the power of 8·`len`.
 pub(crate) fn shifted(difference: u32, len: usize) -> u32 {
     if difference == 0 {
         return 0;
@@ -18,7 +18,7 @@ pub(crate) fn shifted(difference: u32, len: usize) -> u32 {
     bits.fold(difference, |shifted, bit| multiply(POWERS[bit], shifted))
 }
 
-/// Product of two polynomials modulo the CRC's.
+/// Returns the product of two polynomials modulo the CRC's.
 const fn multiply(a: u32, mut b: u32) -> u32 {
     let mut product = 0;
     let mut bit = 32;

@@ -69,7 +69,8 @@ pub struct BatchHeader {
 }
 
 impl Default for BatchHeader {
-    /// The header of an empty batch without producer, epoch and timestamps; its CRC is not computed.
+    /// Returns the header of an empty batch without producer, epoch and timestamps; its CRC is not
+    /// computed.
     fn default() -> Self {
         Self {
             base_offset: 0,
@@ -115,6 +116,7 @@ impl BatchHeader {
                 available: bytes.len(),
             });
         };
+
         let header = Self::read(bytes);
         if header.length < Self::LENGTH_MIN {
             return Err(BatchError::Length {
@@ -142,7 +144,7 @@ impl BatchHeader {
         }
     }
 
-    /// The header's bytes, with the CRC as it stands in `self`.
+    /// Returns the header's bytes, with the CRC as it stands in `self`.
     pub fn write(&self) -> [u8; Self::SIZE] {
         let mut out = [0; Self::SIZE];
         out[0..8].copy_from_slice(&self.base_offset.to_be_bytes());
@@ -161,28 +163,28 @@ impl BatchHeader {
         out
     }
 
-    /// The CRC-32C of a batch of this header and `body`.
+    /// Returns the CRC-32C of a batch of this header and `body`.
     pub fn compute_crc(&self, body: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c(&self.write()[Self::ATTRIBUTES_AT..]), body)
     }
 
-    /// Size of the whole batch in bytes.
+    /// Returns the size of the whole batch in bytes.
     pub fn size(&self) -> usize {
         Self::LOG_OVERHEAD + self.length.max(0) as usize
     }
 
-    /// Offset of the last record that the batch was made with.
+    /// Returns the offset of the last record that the batch was made with.
     pub fn last_offset(&self) -> i64 {
         self.base_offset
             .wrapping_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset behind the batch.
+    /// Returns the offset behind the batch.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().wrapping_add(1)
     }
 
-    /// Sequence number of the last record, or [`NO_SEQUENCE`].
+    /// Returns the sequence number of the last record, or [`NO_SEQUENCE`].
     pub fn last_sequence(&self) -> i32 {
         match self.base_sequence {
             NO_SEQUENCE => NO_SEQUENCE,
@@ -190,12 +192,12 @@ impl BatchHeader {
         }
     }
 
-    /// Whether an idempotent or transactional producer wrote the batch.
+    /// Returns whether an idempotent or transactional producer wrote the batch.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// When tombstones and markers of this batch may go, in milliseconds (KIP-534).
+    /// Returns when tombstones and markers of this batch may be removed, in milliseconds (KIP-534).
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.attributes
             .has_delete_horizon()
@@ -203,7 +205,7 @@ impl BatchHeader {
     }
 }
 
-/// The sequence number `increment` behind `sequence`: after `i32::MAX` comes 0.
+/// Returns the sequence number `increment` behind `sequence`: after `i32::MAX` comes 0.
 pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
     (i64::from(sequence) + i64::from(increment)).rem_euclid(1 << 31) as i32
 }

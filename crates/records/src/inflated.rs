@@ -4,10 +4,11 @@ use crate::codec::Inflater;
 use crate::varint::Cursor;
 use crate::{BatchHeader, Compression, RecordError};
 
-/// Records up to this size are looked at in one piece, larger ones in passing.
+/// Records up to this size are parsed in one piece. Larger ones are skimmed while they are
+/// decompressed.
 pub(crate) const PIECE_BYTES: usize = 64 * 1024;
 
-/// How much decompression may bring forth.
+/// The limits on the output of decompression.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecompressLimits {
     /// Largest record of a compressed batch in bytes: `max.decompressed.message.bytes` (Kafka 4.4).
@@ -72,7 +73,7 @@ impl<'a> Stream<'a> {
         }
     }
 
-    /// Everything, in one piece.
+    /// Decompresses everything, and returns it in one piece.
     pub(crate) fn into_whole(mut self) -> Result<Vec<u8>, RecordError> {
         while self.fill()? {}
         Ok(self.buffer)
@@ -86,17 +87,20 @@ impl<'a> Stream<'a> {
         self.position += len;
     }
 
-    /// Decompresses the next piece. What was consumed makes room first, once that costs little.
+    /// Decompresses the next piece. Consumed bytes are dropped first, once they fill half of the
+    /// buffer.
     fn fill(&mut self) -> Result<bool, RecordError> {
         if !self.keeps && self.position >= self.buffer.len() / 2 {
             self.buffer.drain(..self.position);
             self.position = 0;
         }
+
         let before = self.buffer.len();
         let more = self
             .inflater
             .fill(&mut self.buffer)
             .map_err(RecordError::Decompress)?;
+
         self.inflated += self.buffer.len() - before;
         if self.inflated > self.limits.batch_bytes_max {
             return Err(RecordError::BatchTooLarge {

@@ -20,7 +20,7 @@ pub enum AnyBatch<'a> {
 }
 
 impl<'a> AnyBatch<'a> {
-    /// The batch at the front of `bytes`.
+    /// Returns the batch at the front of `bytes`.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         match bytes.get(BatchHeader::MAGIC_AT) {
             Some(0 | 1) => LegacyBatch::parse(bytes).map(Self::Legacy),
@@ -28,7 +28,7 @@ impl<'a> AnyBatch<'a> {
         }
     }
 
-    /// The whole batch.
+    /// Returns the whole batch.
     pub fn bytes(&self) -> &'a [u8] {
         match self {
             Self::V2(batch) => batch.bytes(),
@@ -36,7 +36,7 @@ impl<'a> AnyBatch<'a> {
         }
     }
 
-    /// Offset of the last record.
+    /// Returns the offset of the last record.
     pub fn last_offset(&self) -> i64 {
         match self {
             Self::V2(batch) => batch.header().last_offset(),
@@ -44,7 +44,7 @@ impl<'a> AnyBatch<'a> {
         }
     }
 
-    /// Largest timestamp in milliseconds, −1 in magic 0.
+    /// Returns the largest timestamp in milliseconds; −1 in magic 0.
     pub fn max_timestamp(&self) -> i64 {
         match self {
             Self::V2(batch) => batch.header().max_timestamp,
@@ -61,7 +61,7 @@ impl<'a> AnyBatch<'a> {
     }
 }
 
-/// The complete batches in `bytes`, of whichever magic. Ends as [`crate::batches`] does.
+/// Returns the complete batches in `bytes`, of whichever magic. Ends as [`crate::batches`] does.
 pub fn any_batches(bytes: &[u8]) -> AnyBatches<'_> {
     AnyBatches { bytes }
 }
@@ -110,7 +110,7 @@ pub struct LegacyBatch<'a> {
 }
 
 impl<'a> LegacyBatch<'a> {
-    /// The message at the front of `bytes`.
+    /// Returns the message at the front of `bytes`.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let truncated = |needed| BatchError::Truncated {
             needed,
@@ -118,6 +118,9 @@ impl<'a> LegacyBatch<'a> {
         };
         let mut fields = bytes;
         let head = Head::read(&mut fields).ok_or(truncated(Head::SIZE))?;
+
+        // The least length has the CRC, magic, attributes and two lengths, and in magic 1 a
+        // timestamp.
         let minimum = match head.magic {
             0 => 14,
             1 => 22,
@@ -130,6 +133,7 @@ impl<'a> LegacyBatch<'a> {
         if head.length < minimum {
             return Err(invalid);
         }
+
         let size = BatchHeader::LOG_OVERHEAD + head.length as usize;
         let bytes = bytes.get(..size).ok_or(truncated(size))?;
         Self::read(&head, bytes).ok_or(invalid)
@@ -181,7 +185,7 @@ impl<'a> LegacyBatch<'a> {
     }
 }
 
-/// What both magics begin with. The CRC covers everything from the magic byte on.
+/// The fields that both magics begin with. The CRC covers everything from the magic byte on.
 struct Head {
     offset: i64,
     length: i32,
@@ -209,7 +213,7 @@ pub(crate) struct WrappedSet {
     set: Vec<u8>,
     position: usize,
     index: i32,
-    /// What the offsets in the set are relative to.
+    /// The offset that those in the set are relative to.
     base_offset: i64,
     append_time: Option<i64>,
 }
@@ -227,6 +231,7 @@ impl WrappedSet {
         let inflater =
             Inflater::new(codec, value, wrapper.magic).map_err(RecordError::Decompress)?;
         let set = Stream::over(inflater, limits).into_whole()?;
+
         let last = messages(&set)
             .last()
             .ok_or(structure("a compressed message set is empty"))??;
@@ -252,6 +257,7 @@ impl WrappedSet {
                 what,
             });
         }
+
         self.position += message.bytes.len();
         self.index += 1;
         Ok(Some(message.record(
@@ -261,8 +267,8 @@ impl WrappedSet {
     }
 }
 
-/// What the offsets within a wrapper are relative to. A magic 1 wrapper of offset 0 comes from old clients,
-/// which did not set it.
+/// Returns the offset that those within a wrapper are relative to. A magic 1 wrapper of offset 0
+/// comes from old clients, which did not set it.
 fn base_offset(wrapper: &LegacyBatch<'_>, last_inner_offset: i64) -> Option<i64> {
     if wrapper.magic == 0 || wrapper.offset == 0 {
         return Some(0);

@@ -19,6 +19,9 @@ use crate::codec::Inflater;
 use crate::{BatchHeader, Codec, Compression};
 
 const HEAD_BYTES: usize = 22;
+const PROBE: u8 = 0;
+const APPEND: u8 = 1;
+const TRUNCATE: u8 = 2;
 /// Fewer bytes than this are not worth compressing.
 const COMPRESSED_BYTES_MIN: usize = 256;
 
@@ -63,14 +66,15 @@ impl<'a> MirrorWrite<'a> {
     /// Returns the bytes. Batches are compressed with `codec` unless their producer has compressed them.
     pub fn encode(&self, codec: Codec) -> Vec<u8> {
         let (action, end_offset, offset, batches): (u8, i64, i64, &[u8]) = match &self.action {
-            MirrorAction::Probe => (0, -1, -1, &[]),
+            MirrorAction::Probe => (PROBE, -1, -1, &[]),
             MirrorAction::Append {
                 end_offset,
                 log_start_offset,
                 batches,
-            } => (1, *end_offset, *log_start_offset, batches),
-            MirrorAction::Truncate { end_offset, offset } => (2, *end_offset, *offset, &[]),
+            } => (APPEND, *end_offset, *log_start_offset, batches),
+            MirrorAction::Truncate { end_offset, offset } => (TRUNCATE, *end_offset, *offset, &[]),
         };
+
         let is_plain =
             BatchHeader::parse(batches).is_ok_and(|first| first.attributes.compression_id() == 0);
         let codec = if is_plain && batches.len() >= COMPRESSED_BYTES_MIN {
@@ -78,6 +82,7 @@ impl<'a> MirrorWrite<'a> {
         } else {
             Compression::None.into()
         };
+
         let mut bytes = Vec::with_capacity(HEAD_BYTES + batches.len());
         bytes.extend([action, codec.compression().id()]);
         bytes.extend(self.mirror_epoch.to_be_bytes());
@@ -87,9 +92,10 @@ impl<'a> MirrorWrite<'a> {
         bytes
     }
 
-    /// Whether the bytes ask for no change. Rights are checked by this before anything is inflated.
+    /// Returns whether the bytes ask for no change. Rights are checked by this before anything is
+    /// inflated.
     pub fn is_probe(bytes: &[u8]) -> bool {
-        bytes.first() == Some(&0)
+        bytes.first() == Some(&PROBE)
     }
 
     /// Reads a write whose batches inflate to at most `bytes_max`.
@@ -98,9 +104,10 @@ impl<'a> MirrorWrite<'a> {
         let mirror_epoch = i32::from_be_bytes(take(&mut bytes)?);
         let end_offset = i64::from_be_bytes(take(&mut bytes)?);
         let offset = i64::from_be_bytes(take(&mut bytes)?);
+
         let action = match action {
-            0 => MirrorAction::Probe,
-            1 => {
+            PROBE => MirrorAction::Probe,
+            APPEND => {
                 let batches = inflate(codec, bytes, bytes_max).map_err(MirrorWriteError)?;
                 MirrorAction::Append {
                     end_offset,
@@ -108,7 +115,7 @@ impl<'a> MirrorWrite<'a> {
                     batches,
                 }
             }
-            2 => MirrorAction::Truncate { end_offset, offset },
+            TRUNCATE => MirrorAction::Truncate { end_offset, offset },
             _ => return Err(MirrorWriteError(format!("unknown action {action}"))),
         };
         Ok(Self {
@@ -132,6 +139,7 @@ fn inflate(codec: u8, bytes: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, S
     if compression == Compression::None {
         return Ok(bytes.into());
     }
+
     let mut inflater = Inflater::new(compression, bytes, BatchHeader::MAGIC)?;
     let mut batches = Vec::new();
     while inflater.fill(&mut batches)? {

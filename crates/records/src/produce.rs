@@ -17,12 +17,12 @@ use crate::{
     NO_TIMESTAMP, Record, RecordError, RecordIter, TimestampType, batches,
 };
 
-/// What a topic and a request demand of a batch.
+/// The requirements of a topic and a request on a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProduceRules {
     /// Largest batch in bytes: `max.message.bytes`.
     pub max_message_bytes: usize,
-    /// Who sets timestamps: `message.timestamp.type`.
+    /// Whether the producer or the broker sets timestamps: `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// How far back a CreateTime timestamp may lie, in milliseconds: `message.timestamp.before.max.ms`.
     pub timestamp_before_max_ms: i64,
@@ -52,7 +52,7 @@ pub enum ProduceError {
     /// The batch is of an old format (INVALID_RECORD).
     #[error("batch has magic {0}, only magic 2 may be produced")]
     OldMagic(i8),
-    /// The bytes are no batch, or were changed under way (CORRUPT_MESSAGE).
+    /// The bytes are no batch, or were changed in transit (CORRUPT_MESSAGE).
     #[error(transparent)]
     Corrupt(BatchError),
     /// The batch, or what it became when rebuilt, is too large (MESSAGE_TOO_LARGE).
@@ -100,7 +100,7 @@ pub enum RefusalReason {
 }
 
 impl RefusalReason {
-    /// Whether it makes the whole batch INVALID_TIMESTAMP.
+    /// Returns whether it makes the whole batch INVALID_TIMESTAMP.
     pub fn is_timestamp(self) -> bool {
         self != Self::NoKey
     }
@@ -131,6 +131,7 @@ pub fn validate_produce<'a>(
 ) -> Result<AcceptedBatch<'a>, ProduceError> {
     let batch = only_batch(bytes)?;
     check_header(&batch, rules)?;
+
     let source = compression(batch.header()).map_err(ProduceError::Records)?;
     let target = rules.codec.unwrap_or(Codec::new(source));
     if target.compression() != source {
@@ -139,8 +140,9 @@ pub fn validate_produce<'a>(
     accept(&batch, &check_records(&batch, rules)?, target, rules)
 }
 
-/// The same, and shows each record to `inspect` in the same pass, so that a batch is decompressed once.
-/// `inspect` may have seen some of the records of a batch that is refused.
+/// Checks as [`validate_produce`] does, and shows each record to `inspect` in the same pass, so
+/// that a batch is decompressed once. `inspect` may have seen some of the records of a batch that
+/// is refused.
 pub fn validate_and_inspect<'a>(
     bytes: &'a [u8],
     rules: &ProduceRules,
@@ -149,6 +151,7 @@ pub fn validate_and_inspect<'a>(
     let batch = only_batch(bytes)?;
     check_header(&batch, rules)?;
     let source = compression(batch.header()).map_err(ProduceError::Records)?;
+
     let mut checks = RecordChecks::new(batch.header(), rules);
     // A closure for both loops would not be inlined, and the call costs more than the look at an id.
     if source == Compression::None {
@@ -164,6 +167,7 @@ pub fn validate_and_inspect<'a>(
             inspect(&record);
         }
     }
+
     let checked = checks.verdict()?;
     let target = rules.codec.unwrap_or(Codec::new(source));
     if target.compression() != source {
@@ -181,6 +185,7 @@ fn accept<'a>(
     if !checked.consecutive {
         return rebuild::rewrite(batch, target, rules);
     }
+
     let mut accepted = AcceptedBatch::new(*batch.header(), Cow::Borrowed(batch.bytes()));
     let max_timestamp = match rules.timestamp_type {
         TimestampType::CreateTime => checked.max_timestamp,
@@ -220,6 +225,7 @@ fn check_header(batch: &Batch<'_>, rules: &ProduceRules) -> Result<(), ProduceEr
     }
     check_size(header, rules)?;
     batch.check_crc().map_err(ProduceError::Corrupt)?;
+
     if header.count <= 0 {
         return Err(ProduceError::Header("the record count is not positive"));
     }
@@ -255,7 +261,7 @@ fn check_records(batch: &Batch<'_>, rules: &ProduceRules) -> Result<RecordChecks
     checks.verdict()
 }
 
-/// What is learnt from looking at the records of a batch.
+/// The results of checking the records of a batch.
 struct RecordChecks {
     key_needed: bool,
     timestamps: TimestampCheck,
@@ -273,8 +279,8 @@ const REFUSED_MAX: usize = 1000;
 enum TimestampCheck {
     /// The broker sets the time: whatever the producer set is overwritten.
     None,
-    /// `now - before ..= now + after`, with Java's wrapping arithmetic. Where the producer claims
-    /// LogAppendTime, which a batch does that is sent on as it was read, the records must have a time.
+    /// `now - before ..= now + after`, with Java's wrapping arithmetic. A batch that is sent on as
+    /// it was read may claim LogAppendTime, and then its records must have a time.
     Range {
         now_ms: i64,
         before_max_ms: i64,
@@ -316,6 +322,7 @@ impl RecordChecks {
             }
             return Ok(());
         }
+
         let mut scan = Scan::new(batch, rules.limits)?;
         while let Some(summary) = scan.next_summary()? {
             self.see(&summary);
@@ -323,7 +330,7 @@ impl RecordChecks {
         Ok(())
     }
 
-    /// Itself, unless a record is refused.
+    /// Returns the checks, unless a record is refused.
     fn verdict(self) -> Result<Self, ProduceError> {
         if self.refused.is_empty() {
             Ok(self)

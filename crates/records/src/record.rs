@@ -84,7 +84,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// What stands in front of a record's key.
+/// The fields in front of a record's key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Prelude {
     pub(crate) timestamp_delta: i64,
@@ -103,7 +103,7 @@ impl Prelude {
     }
 }
 
-/// What the deltas of a batch's records are relative to.
+/// The offset and the timestamp that the deltas of a batch's records are relative to.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin {
     pub(crate) base_offset: i64,
@@ -131,14 +131,15 @@ impl Origin {
 /// A header of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// The name's bytes: UTF-8 from well-behaved producers, but nobody checks. Names may repeat.
+    /// The name's bytes. Well-behaved producers send UTF-8, but that is not checked. Names may
+    /// repeat.
     pub key: &'a [u8],
     /// The value; an empty value is not the same as none.
     pub value: Option<&'a [u8]>,
 }
 
 impl<'a> Header<'a> {
-    /// The name as text, with U+FFFD for what is not UTF-8.
+    /// Returns the name as text, with U+FFFD for what is not UTF-8.
     pub fn key_str(&self) -> Cow<'a, str> {
         String::from_utf8_lossy(self.key)
     }
@@ -160,22 +161,22 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// Number of headers not yet iterated.
+    /// Returns the number of headers not yet iterated.
     pub fn len(&self) -> usize {
         self.remaining
     }
 
-    /// Whether there is none.
+    /// Returns whether there is none.
     pub fn is_empty(&self) -> bool {
         self.remaining == 0
     }
 
-    /// The headers' bytes, without their count.
+    /// Returns the headers' bytes, without their count.
     pub(crate) fn encoded(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// The last header of this name, as Kafka's `lastHeader` finds it.
+    /// Returns the last header of this name, as Kafka's `lastHeader` finds it.
     pub fn last(&self, key: &str) -> Option<Header<'a>> {
         self.filter(|header| header.key == key.as_bytes()).last()
     }
@@ -224,7 +225,7 @@ pub struct RecordIter<'a> {
 }
 
 impl<'a> RecordIter<'a> {
-    /// The records in `body`, which is what the batch of this `header` holds, uncompressed.
+    /// Returns the records in `body`, which is what the batch of this `header` holds, uncompressed.
     pub fn new(header: &BatchHeader, body: &'a [u8]) -> Self {
         Self {
             cursor: Cursor::new(body),
@@ -248,7 +249,8 @@ impl<'a> RecordIter<'a> {
     /// Ends the iteration with an error.
     #[cold]
     fn fail(&mut self, error: RecordError) -> Option<Result<Record<'a>, RecordError>> {
-        (self.count, self.index) = (0, 0);
+        self.count = 0;
+        self.index = 0;
         Some(Err(error))
     }
 }
@@ -265,6 +267,7 @@ impl<'a> Iterator for RecordIter<'a> {
                 None
             };
         }
+
         let record = match self.read() {
             Ok(record) => record,
             Err(what) => {
@@ -274,6 +277,7 @@ impl<'a> Iterator for RecordIter<'a> {
                 });
             }
         };
+
         self.index += 1;
         if self.index == self.count && !self.cursor.bytes.is_empty() {
             return self.fail(RecordError::Remaining(self.count));

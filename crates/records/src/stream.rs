@@ -11,17 +11,18 @@ use crate::varint::Cursor;
 use crate::{Batch, BatchHeader, Compression, Record, RecordError, RecordIter};
 
 impl<'a> Batch<'a> {
-    /// The records, each borrowed until the next is read. Memory follows the largest record.
+    /// Returns the records, each borrowed until the next is read. Memory follows the largest
+    /// record.
     pub fn records(&self, limits: DecompressLimits) -> Result<Records<'a>, RecordError> {
-        let inner = match compression(self.header())? {
-            Compression::None => Inner::Stored(RecordIter::new(self.header(), self.body())),
-            _ => Inner::Compressed(Box::new(Scan::new(self, limits)?)),
+        let source = match compression(self.header())? {
+            Compression::None => RecordSource::Stored(RecordIter::new(self.header(), self.body())),
+            _ => RecordSource::Compressed(Box::new(Scan::new(self, limits)?)),
         };
-        Ok(Records { inner })
+        Ok(Records { source })
     }
 
-    /// The whole body uncompressed, to be iterated with [`RecordIter`]: for readers that keep many records at
-    /// a time.
+    /// Returns the whole body uncompressed, to be iterated with [`RecordIter`]: for readers that
+    /// keep many records at a time.
     pub fn decompress(&self, limits: DecompressLimits) -> Result<Cow<'a, [u8]>, RecordError> {
         match compression(self.header())? {
             Compression::None => Ok(Cow::Borrowed(self.body())),
@@ -60,10 +61,10 @@ pub(crate) fn compression(header: &BatchHeader) -> Result<Compression, RecordErr
 
 /// The records of one batch, read one after the other with [`Records::next_record`].
 pub struct Records<'a> {
-    inner: Inner<'a>,
+    source: RecordSource<'a>,
 }
 
-enum Inner<'a> {
+enum RecordSource<'a> {
     Stored(RecordIter<'a>),
     Compressed(Box<Scan<'a>>),
     Single(Option<Record<'a>>),
@@ -71,32 +72,32 @@ enum Inner<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// The record of a message of an old format.
+    /// Returns the record of a message of an old format.
     pub(crate) fn single(record: Record<'a>) -> Self {
         Self {
-            inner: Inner::Single(Some(record)),
+            source: RecordSource::Single(Some(record)),
         }
     }
 
-    /// The records of a compressed message set.
+    /// Returns the records of a compressed message set.
     pub(crate) fn wrapped(set: WrappedSet) -> Self {
         Self {
-            inner: Inner::Wrapped(set),
+            source: RecordSource::Wrapped(set),
         }
     }
 
-    /// The next record, or none behind the last. After an error nothing more is to be had.
+    /// Returns the next record, or `None` behind the last. Do not read on after an error.
     pub fn next_record(&mut self) -> Result<Option<Record<'_>>, RecordError> {
-        match &mut self.inner {
-            Inner::Stored(records) => records.next().transpose(),
-            Inner::Compressed(scan) => scan.next_record(),
-            Inner::Single(record) => Ok(record.take()),
-            Inner::Wrapped(set) => set.next_record(),
+        match &mut self.source {
+            RecordSource::Stored(records) => records.next().transpose(),
+            RecordSource::Compressed(scan) => scan.next_record(),
+            RecordSource::Single(record) => Ok(record.take()),
+            RecordSource::Wrapped(set) => set.next_record(),
         }
     }
 }
 
-/// What validation asks of a record.
+/// The fields of a record that validation needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) offset: i64,
@@ -147,7 +148,7 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// The same, but all that is decompressed stays in memory for [`Scan::kept`].
+    /// Returns a scan that keeps all decompressed bytes in memory for [`Scan::kept`].
     pub(crate) fn keeping(
         batch: &Batch<'a>,
         limits: DecompressLimits,
@@ -157,17 +158,18 @@ impl<'a> Scan<'a> {
         Ok(scan)
     }
 
-    /// The records read so far, uncompressed; the whole body once all are read.
+    /// Returns the records read so far, uncompressed; the whole body once all are read.
     pub(crate) fn kept(&self) -> &[u8] {
         debug_assert!(self.stream.keeps, "only a scan made to keep them has them");
         &self.stream.buffer[..self.stream.position]
     }
 
-    /// The next record, whole.
+    /// Returns the next record, whole.
     pub(crate) fn next_record(&mut self) -> Result<Option<Record<'_>>, RecordError> {
         let Some(size) = self.begin()? else {
             return Ok(None);
         };
+
         self.stream.require(size)?;
         let index = self.index;
         self.end(size)?;
@@ -179,7 +181,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// The next record, without keeping it in memory. Its structure is checked all the same.
+    /// Returns the next record, without keeping it in memory. Its structure is checked all the
+    /// same.
     pub(crate) fn next_summary(&mut self) -> Result<Option<Summary>, RecordError> {
         let Some(size) = self.begin()? else {
             return Ok(None);
@@ -187,6 +190,7 @@ impl<'a> Scan<'a> {
         if size > PIECE_BYTES && self.stream.available().len() < size {
             return self.skim(size).map(Some);
         }
+
         self.stream.require(size)?;
         let record = Record::parse(&self.stream.available()[..size], &self.origin);
         let summary = record
@@ -206,6 +210,7 @@ impl<'a> Scan<'a> {
         let length = length.ok_or_else(|| self.structure("its length does not fit"))?;
         let size =
             usize::try_from(length.value).map_err(|_| self.structure("its length is negative"))?;
+
         let max = self.stream.limits.record_bytes_max;
         if size > max {
             return Err(RecordError::TooLarge {
@@ -222,6 +227,7 @@ impl<'a> Scan<'a> {
     fn end(&mut self, size: usize) -> Result<(), RecordError> {
         self.index += 1;
         if self.index == self.count {
+            // One byte more than the last record shows whether bytes follow it.
             self.stream.require_or_end(size + 1)?;
             if self.stream.available().len() > size {
                 return Err(RecordError::Remaining(self.count));
@@ -231,11 +237,13 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
+    /// Checks a large record field by field, without holding it in memory.
     fn skim(&mut self, size: usize) -> Result<Summary, RecordError> {
         let mut left = size;
         let prelude = self.skim_field(&mut left, Prelude::parse)?;
         let has_key = self.skim_bytes(&mut left)?;
         self.skim_bytes(&mut left)?;
+
         let headers = self.skim_field(&mut left, |cursor| cursor.varint())?;
         if headers < 0 {
             return Err(self.structure("its header count is negative"));
@@ -246,6 +254,7 @@ impl<'a> Scan<'a> {
             }
             self.skim_bytes(&mut left)?;
         }
+
         if left != 0 {
             return Err(self.structure("bytes remain at its end"));
         }
@@ -271,7 +280,7 @@ impl<'a> Scan<'a> {
         Ok(field.value)
     }
 
-    /// Passes over nullable bytes and says whether they are there.
+    /// Skips nullable bytes. Returns whether they are not null.
     fn skim_bytes(&mut self, left: &mut usize) -> Result<bool, RecordError> {
         let Ok(size) = usize::try_from(self.skim_field(left, |cursor| cursor.varint())?) else {
             return Ok(false);
@@ -302,7 +311,7 @@ impl Drop for Scan<'_> {
 }
 
 impl<'a> AnyBatch<'a> {
-    /// The records, each borrowed until the next is read.
+    /// Returns the records, each borrowed until the next is read.
     pub fn records(&self, limits: DecompressLimits) -> Result<Records<'a>, RecordError> {
         match self {
             Self::V2(batch) => batch.records(limits),

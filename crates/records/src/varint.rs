@@ -25,21 +25,21 @@ impl<'a> Cursor<'a> {
         Some(taken)
     }
 
-    /// A zigzag int32 of at most five bytes; bits beyond the 32nd are dropped, as Kafka does.
+    /// Reads a zigzag int32 of at most five bytes. Bits beyond the 32nd are dropped, as Kafka does.
     #[inline]
     pub(crate) fn varint(&mut self) -> Option<i32> {
         let raw = self.unsigned(5)? as u32;
         Some((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
-    /// A zigzag int64 of at most ten bytes.
+    /// Reads a zigzag int64 of at most ten bytes.
     #[inline]
     pub(crate) fn varlong(&mut self) -> Option<i64> {
         let raw = self.unsigned(10)?;
         Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
-    /// Bytes behind a varint length; any negative length is null, as Kafka reads it.
+    /// Reads bytes behind a varint length. Any negative length is null, as Kafka reads it.
     #[inline]
     pub(crate) fn nullable_bytes(&mut self) -> Option<Option<&'a [u8]>> {
         match usize::try_from(self.varint()?) {
@@ -86,12 +86,12 @@ pub(crate) fn write_varlong(out: &mut Vec<u8>, value: i64) {
     write_unsigned(out, zigzag64(value));
 }
 
-/// Bytes that [`write_varint`] needs.
+/// Returns the number of bytes that [`write_varint`] needs.
 pub(crate) fn varint_size(value: i32) -> usize {
     unsigned_size(u64::from(zigzag32(value)))
 }
 
-/// Bytes that [`write_varlong`] needs.
+/// Returns the number of bytes that [`write_varlong`] needs.
 pub(crate) fn varlong_size(value: i64) -> usize {
     unsigned_size(zigzag64(value))
 }

@@ -28,6 +28,7 @@ pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
         ),
     };
     context.reset();
+
     loop {
         out.reserve(input.len() / 4 + 1024);
         let consumed = context.total_in() as usize;
@@ -62,6 +63,7 @@ impl<'a> Inflate<'a> {
             let status = status.map_err(|error| format!("gzip: {error}"))?;
             let consumed = (context.total_in() - consumed_before) as usize;
             self.input = &self.input[consumed..];
+
             if status == Status::StreamEnd {
                 self.next_member();
             } else if out.len() == before && consumed == 0 {
@@ -74,7 +76,8 @@ impl<'a> Inflate<'a> {
         Ok(())
     }
 
-    /// Goes on with another member, or to the end; bytes that begin no member are ignored, as Java does.
+    /// Continues with another member, or ends. Bytes that begin no member are ignored, as Java
+    /// does.
     fn next_member(&mut self) {
         match &mut self.context {
             Some(context) if self.input.starts_with(&MAGIC) => context.reset(true),

@@ -1,8 +1,8 @@
 //! LZ4 frames with independent blocks, as Kafka's clients read and write them.
 //!
-//! Written are blocks of 64 KiB without checksums. Read are all block sizes, block checksums are verified, a
-//! content checksum is skipped. Frames whose blocks depend on each other are refused: Java clients cannot
-//! read them.
+//! The encoder writes blocks of 64 KiB without checksums. The decoder reads all block sizes,
+//! verifies block checksums and skips a content checksum. It refuses frames whose blocks depend on
+//! each other, since Java clients cannot read them.
 
 mod high;
 
@@ -19,7 +19,12 @@ const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 /// Magic, version 1 with independent blocks, blocks of 64 KiB, and the checksum of those two bytes.
 const HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
 const BLOCK_BYTES: usize = 64 * 1024;
+/// The bit of a block's length that says that it is not compressed.
 const STORED: u32 = 0x8000_0000;
+/// Flags of the frame descriptor.
+const INDEPENDENT_BLOCKS: u8 = 0x20;
+const BLOCK_CHECKSUMS: u8 = 0x10;
+const CONTENT_SIZE: u8 = 0x08;
 /// A block cannot grow by more: a byte of match length stands for 255.
 const EXPANSION_MAX: usize = 256;
 
@@ -36,6 +41,7 @@ pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
     for block in input.chunks(BLOCK_BYTES) {
         compress_block(block, high.as_mut(), out);
     }
+    // A length of 0 ends the frame.
     out.extend_from_slice(&[0; 4]);
 }
 
@@ -55,6 +61,8 @@ fn compress_block(block: &[u8], high: Option<&mut high::Encoder>, out: &mut Vec<
             size.expect("the buffer holds the largest possible block")
         }
     };
+
+    // A block that compression has not made smaller is stored as it is.
     let length = if size < block.len() {
         out.truncate(start + size);
         size as u32
@@ -89,20 +97,25 @@ impl<'a> Inflate<'a> {
         if self.take(4)? != MAGIC {
             return Err("lz4: not a frame".to_owned());
         }
+
         let descriptor = self.input;
         let [flags, sizes]: [u8; 2] = self.array()?;
+        // Supported are version 1, no dictionary, no reserved bits, and the block size codes 4 to
+        // 7.
         if flags >> 6 != 1 || flags & 0x03 != 0 || sizes & 0x8f != 0 || sizes >> 4 < 4 {
             return Err(format!(
                 "lz4: frame descriptor {flags:02x} {sizes:02x} is not supported"
             ));
         }
-        if flags & 0x20 == 0 {
+        if flags & INDEPENDENT_BLOCKS == 0 {
             return Err("lz4: dependent blocks are not supported".to_owned());
         }
-        self.block_checksums = flags & 0x10 != 0;
+
+        self.block_checksums = flags & BLOCK_CHECKSUMS != 0;
         self.block_bytes_max = 1 << (8 + 2 * (sizes >> 4));
-        let content_size = if flags & 0x08 != 0 { 8 } else { 0 };
+        let content_size = if flags & CONTENT_SIZE != 0 { 8 } else { 0 };
         self.take(content_size)?;
+
         let [checksum] = self.array()?;
         let computed = (XxHash32::oneshot(0, &descriptor[..2 + content_size]) >> 8) as u8;
         if check && checksum != computed {
@@ -132,6 +145,7 @@ impl<'a> Inflate<'a> {
                 self.block_bytes_max
             ));
         }
+
         let block = self.take(size)?;
         if self.block_checksums && u32::from_le_bytes(self.array()?) != XxHash32::oneshot(0, block)
         {

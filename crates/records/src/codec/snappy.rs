@@ -90,6 +90,7 @@ fn append_block(block: &[u8], out: &mut Vec<u8>) -> Result<(), InflateError> {
             block.len()
         ));
     }
+
     let start = out.len();
     out.resize(start + size, 0);
     let result = snap::raw::Decoder::new().decompress(block, &mut out[start..]);

@@ -21,12 +21,14 @@ pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
     context
         .set_parameter(CParameter::CompressionLevel(level))
         .expect("the level is in range");
+
     let start = out.len();
     out.resize(start + compress_bound(input.len()), 0);
     let size = context
         .compress2(&mut out[start..], input)
         .expect("the buffer holds the largest possible frame");
     out.truncate(start + size);
+
     if context.sizeof() <= IDLE_CONTEXT_BYTES_MAX {
         IDLE_COMPRESS.set(Some(context));
     }
@@ -54,6 +56,7 @@ impl<'a> Inflate<'a> {
         let Some(context) = &mut self.context else {
             return Ok(());
         };
+
         let before = out.len();
         out.reserve(step_bytes(self.input.src.len()));
         while out.len() == before && (self.within_frame || self.input.pos() < self.input.src.len())

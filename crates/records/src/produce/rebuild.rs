@@ -1,4 +1,4 @@
-//! Writing a produced batch anew: with the topic's codec, or because its offsets have gaps.
+//! Rebuilds a produced batch: with the topic's codec, or because its offsets have gaps.
 
 use super::{ProduceError, ProduceRules, RecordChecks, check_records, check_size};
 use crate::stream::{Scan, compression};
@@ -6,8 +6,8 @@ use crate::{
     AcceptedBatch, Batch, BatchBuilder, BatchHeader, Codec, Compression, RecordIter, TimestampType,
 };
 
-/// The records under another codec. They are decompressed once, looked at, and compressed from the same
-/// memory.
+/// Returns the records under another codec. They are decompressed once, checked, and compressed
+/// from the same memory.
 pub(super) fn recompress(
     batch: &Batch<'_>,
     target: Codec,
@@ -17,6 +17,7 @@ pub(super) fn recompress(
         let checks = check_records(batch, rules)?;
         return encode(batch, batch.body(), &checks, target, rules);
     }
+
     let mut checks = RecordChecks::new(batch.header(), rules);
     let mut scan = Scan::keeping(batch, rules.limits).map_err(ProduceError::Records)?;
     while let Some(summary) = scan.next_summary().map_err(ProduceError::Records)? {
@@ -43,14 +44,14 @@ fn encode(
     Ok(rebuilt)
 }
 
-/// Whether timestamps are relative to the first record's, as those of a new batch are.
+/// Returns whether timestamps are relative to the first record's, as those of a new batch are.
 fn has_usual_base(header: &BatchHeader, body: &[u8]) -> bool {
     let first = RecordIter::new(header, body).next().and_then(Result::ok);
     !header.attributes.has_delete_horizon()
         && first.is_some_and(|record| record.timestamp == header.base_timestamp)
 }
 
-/// The records at offsets without gaps, written one by one.
+/// Writes the records one by one, at offsets without gaps.
 pub(super) fn rewrite(
     batch: &Batch<'_>,
     target: Codec,

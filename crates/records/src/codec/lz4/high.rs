@@ -1,5 +1,5 @@
-//! LZ4 blocks that take longer and become smaller: for every position the longest of many earlier places is
-//! looked for.
+//! LZ4 blocks that take longer and become smaller: each position is compared with many earlier
+//! ones, to find the longest match.
 //!
 //! A block is a row of sequences: literals, then a match, which repeats bytes from up to 65,535 before. The
 //! last sequence has literals only.
@@ -10,23 +10,24 @@ const LITERALS_AT_END: usize = 5;
 /// The last match begins so many bytes before the end of the block.
 const LAST_MATCH_BYTES: usize = 12;
 const HASH_BITS: u32 = 15;
-/// No earlier place.
+/// No earlier position.
 const NONE: u32 = u32::MAX;
-/// Places that are looked at for a match, whatever the level: what is made to have many takes no longer.
-const PLACES_MAX: u32 = 1 << 12;
+/// The most positions that are tried for a match, whatever the level. It bounds the time for input
+/// that is made to have many.
+const POSITIONS_MAX: u32 = 1 << 12;
 
 /// An encoder of blocks of at most 64 KiB.
 pub(super) struct Encoder {
-    places_max: u32,
-    /// The last place with bytes of this hash.
+    positions_max: u32,
+    /// The last position with bytes of this hash.
     last: Vec<u32>,
-    /// The place before this one with bytes of the same hash.
+    /// The position before this one with bytes of the same hash.
     previous: Vec<u32>,
-    /// Places before it are in the two tables.
+    /// Positions before this one are in the two tables.
     known_to: usize,
 }
 
-/// Bytes that were there before.
+/// Earlier bytes that repeat at the present position.
 #[derive(Clone, Copy)]
 struct Match {
     from: usize,
@@ -34,14 +35,15 @@ struct Match {
 }
 
 impl Encoder {
-    /// From 1 to 17: each level looks at twice as many places as the one before.
+    /// Returns an encoder for a level from 1 to 17. Each level tries twice as many positions as the
+    /// one before.
     pub(super) fn new(level: i32) -> Self {
-        let places_max = 1_u32
+        let positions_max = 1_u32
             .checked_shl(level.max(1) as u32)
-            .unwrap_or(PLACES_MAX)
-            .min(PLACES_MAX);
+            .unwrap_or(POSITIONS_MAX)
+            .min(POSITIONS_MAX);
         Self {
-            places_max,
+            positions_max,
             last: vec![NONE; 1 << HASH_BITS],
             previous: Vec::new(),
             known_to: 0,
@@ -54,6 +56,7 @@ impl Encoder {
         self.previous.clear();
         self.previous.resize(block.len(), NONE);
         self.known_to = 0;
+
         let mut written = 0;
         let mut at = 0;
         while at + LAST_MATCH_BYTES <= block.len() {
@@ -61,14 +64,17 @@ impl Encoder {
                 at += 1;
                 continue;
             };
+
             // A longer match a byte on is worth a literal.
             while at + 1 + LAST_MATCH_BYTES <= block.len()
                 && let Some(next) = self
                     .longest(block, at + 1)
                     .filter(|next| next.length > found.length)
             {
-                (at, found) = (at + 1, next);
+                at += 1;
+                found = next;
             }
+
             write_sequence(
                 &block[written..at],
                 Some((at - found.from, found.length)),
@@ -83,37 +89,38 @@ impl Encoder {
     fn longest(&mut self, block: &[u8], at: usize) -> Option<Match> {
         self.learn(block, at);
         let ahead = &block[at..block.len() - LITERALS_AT_END];
+
         let mut best: Option<Match> = None;
         let mut from = self.last[hash(block, at)];
-        for _ in 0..self.places_max {
+        for _ in 0..self.positions_max {
             if from == NONE {
                 break;
             }
-            let place = from as usize;
+            let position = from as usize;
             let length = ahead
                 .iter()
-                .zip(&block[place..])
+                .zip(&block[position..])
                 .take_while(|(ahead, before)| ahead == before)
                 .count();
             if length >= MATCH_BYTES_MIN && best.is_none_or(|best| length > best.length) {
                 best = Some(Match {
-                    from: place,
+                    from: position,
                     length,
                 });
                 if length == ahead.len() {
                     break;
                 }
             }
-            from = self.previous[place];
+            from = self.previous[position];
         }
         best
     }
 
-    /// Puts the places before `at` into the tables.
+    /// Puts the positions before `at` into the tables.
     fn learn(&mut self, block: &[u8], at: usize) {
-        for place in self.known_to..at {
-            let hash = hash(block, place);
-            self.previous[place] = std::mem::replace(&mut self.last[hash], place as u32);
+        for position in self.known_to..at {
+            let hash = hash(block, position);
+            self.previous[position] = std::mem::replace(&mut self.last[hash], position as u32);
         }
         self.known_to = self.known_to.max(at);
     }
@@ -124,7 +131,7 @@ fn hash(block: &[u8], at: usize) -> usize {
     (u32::from_le_bytes(bytes).wrapping_mul(2_654_435_761) >> (32 - HASH_BITS)) as usize
 }
 
-/// Literals, and how far back and how long the match behind them is.
+/// Writes literals, and the distance and the length of the match behind them.
 fn write_sequence(literals: &[u8], repeat: Option<(usize, usize)>, out: &mut Vec<u8>) {
     let beyond = repeat.map_or(0, |(_, length)| length - MATCH_BYTES_MIN);
     out.push((literals.len().min(15) << 4 | beyond.min(15)) as u8);
@@ -136,8 +143,8 @@ fn write_sequence(literals: &[u8], repeat: Option<(usize, usize)>, out: &mut Vec
     }
 }
 
-/// What of a length did not fit into its half of the token, in bytes of which each 255 says that another
-/// follows.
+/// Writes the part of a length that did not fit into its half of the token. Each byte of 255 says
+/// that another follows.
 fn write_rest(length: usize, out: &mut Vec<u8>) {
     let Some(mut rest) = length.checked_sub(15) else {
         return;
