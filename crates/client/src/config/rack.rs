@@ -36,7 +36,8 @@ pub(super) const ENDS: Setting<ConsumerConfig> = Setting {
 };
 
 impl ConsumerConfig {
-    /// Whether a follower may be read. Its end is behind the leader's, so the consumer must not rely on ends.
+    /// Returns whether a follower may be read. Its end is behind the leader's, so the consumer must
+    /// not rely on ends.
     pub(crate) fn may_read_followers(&self) -> bool {
         !self.enable_partition_eof || self.client.security.is_true(FOLLOWER_EOF)
     }

@@ -205,7 +205,7 @@ impl Membership {
         Some(self.identity.member_id.as_str()).filter(|id| !id.is_empty())
     }
 
-    /// Whether the group is settled and we have our part.
+    /// Returns whether the group is settled and we have our part.
     #[cfg(test)]
     pub(crate) fn is_stable(&self) -> bool {
         self.phase == Phase::Stable
