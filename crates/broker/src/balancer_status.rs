@@ -11,9 +11,9 @@ pub struct BalancerStatus {
     pub bytes_left: u64,
     /// The steps of all waves that have ended.
     pub steps_total: u64,
-    /// Why its last look at the cluster failed; empty if it did not.
+    /// Why its last check of the cluster failed; empty if it succeeded.
     pub failure: String,
-    /// A sentence for each thing that its last plan leaves as it is.
+    /// A sentence for each thing that its last plan leaves unchanged.
     pub notes: Vec<String>,
     /// When it last reported, by the node's wall clock.
     pub looked_at_ms: i64,

@@ -55,6 +55,7 @@ impl Broker {
         let controllers = peers(security.transport().to_controllers.clone());
         let controller_client =
             Arc::new(ControllerClient::new(node.clone(), controller, controllers));
+
         let start_from_tier = tier.clone().map(TierState::follower_start);
         let store = tier.as_ref().map(|tier| tier.store().clone());
         let replicas = Arc::new(Replicas::new(
@@ -65,10 +66,12 @@ impl Broker {
             store,
         ));
         let tier = tier.map(|state| Tier::new(replicas.clone(), state));
+
         let coordinators = Arc::new(Coordinators::new(replicas.clone()));
         let shared_partitions = Arc::new(SharedPartitions::new(coordinators.clone(), tier.clone()));
         let connections = Arc::new(ConnectionCount::default());
         let security = Arc::new(security);
+
         let metrics = Metrics::new(
             coordinators.clone(),
             shared_partitions.clone(),
@@ -77,6 +80,7 @@ impl Broker {
             security.clone(),
         );
         let metrics = Arc::new(metrics);
+
         Self {
             validation: Arc::new(Validation::new(node.clone())),
             node,
@@ -117,7 +121,7 @@ impl Broker {
         &self.coordinators
     }
 
-    /// What share groups have of the partitions that are led here.
+    /// Returns the share partitions of the partitions that this broker leads.
     pub(crate) fn shared_partitions(&self) -> &Arc<SharedPartitions> {
         &self.shared_partitions
     }

@@ -13,9 +13,9 @@ use crate::limits::{OWN_DESCRIPTORS_MAX, OWN_DESCRIPTORS_SHARE};
 #[derive(Default)]
 pub(crate) struct ConnectionCount {
     open: AtomicUsize,
-    /// Those that `max.connections` is about.
+    /// The connections that count against `max.connections`.
     limited: AtomicUsize,
-    /// Wakes who waits for a place.
+    /// Wakes the listeners that wait for a free slot.
     freed: Notify,
     next_id: AtomicU64,
     closed: AtomicU64,
@@ -63,22 +63,26 @@ impl ConnectionCount {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Has those who wait for a place look whether there are more now.
+    /// Wakes the listeners that wait for a slot, since the limit may have changed.
     pub(crate) fn look_again(&self) {
         self.freed.notify_waiters();
     }
 
-    /// Waits until fewer than `max` connections are open, as long as that takes, and takes a place.
+    /// Waits until fewer than `max` connections are open, however long that takes, and takes a
+    /// slot.
     pub(crate) async fn place(&self, max: impl Fn() -> usize) {
         let take = |open: usize| (open < max()).then_some(open + 1);
         let mut is_told = false;
         loop {
+            // It is created before the check, so that it sees a slot that is freed in between.
             let freed = self.freed.notified();
             let taken = self
                 .limited
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
             let Err(open) = taken else { return };
-            if !std::mem::replace(&mut is_told, true) {
+
+            if !is_told {
+                is_told = true;
                 tracing::warn!(
                     "{open} connections are open, and the next one waits for a place. The limit is \
                      max.connections, or unless that is set, almost half of the limit of open files (ulimit -n)"
@@ -99,12 +103,13 @@ impl ConnectionCount {
             self.count_refused();
             return Err(Refused(*count));
         }
+
         *count += 1;
         self.open.fetch_add(1, Ordering::Relaxed);
         Ok(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Gives a place back.
+    /// Frees a slot.
     pub(crate) fn give_back(&self) {
         self.limited.fetch_sub(1, Ordering::Relaxed);
         self.freed.notify_waiters();
@@ -114,6 +119,7 @@ impl ConnectionCount {
     pub(crate) fn leave(&self, ip: IpAddr) {
         self.open.fetch_sub(1, Ordering::Relaxed);
         self.closed.fetch_add(1, Ordering::Relaxed);
+
         let mut per_ip = self
             .per_ip
             .lock()

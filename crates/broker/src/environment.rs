@@ -32,7 +32,7 @@ pub enum Place {
     Control,
     /// The thread that never waits for a disk: it accepts connections, and notices when the others hang.
     Watch,
-    /// A thread that is idle as a rule. It serves the followers of a leader whose workers hang.
+    /// A thread that is usually idle. It serves the followers of a leader whose workers hang.
     Spare,
 }
 
@@ -46,11 +46,11 @@ pub trait Executors: Send + Sync {
     }
     /// Runs a task on a thread. A task of an executor that has stopped is dropped.
     fn spawn(&self, place: Place, task: TaskMaker);
-    /// Runs the task of a request that would hold a worker's other connections up.
+    /// Runs the task of a request that would delay a worker's other connections.
     fn spawn_heavy(&self, task: TaskMaker) {
         self.spawn(Place::Worker(0), task);
     }
-    /// Of so many threads that are wanted to open or close logs, how many there may be at once.
+    /// Returns how many threads may open or close logs at once, given that `wanted` could be used.
     fn disk_threads(&self, wanted: usize) -> usize {
         wanted
     }
@@ -78,13 +78,13 @@ pub trait Executors: Send + Sync {
     }
 }
 
-/// Two clocks: one that says what time it is and may be set at any moment, and one for intervals.
+/// A wall clock, which may be set at any moment, and a monotonic clock for intervals.
 pub trait Clock: Send + Sync {
-    /// Milliseconds since 1970 UTC by the wall clock: for what is written down, and for what is compared with
-    /// that.
+    /// Returns milliseconds since 1970 UTC by the wall clock, for stored times and comparisons with
+    /// them.
     fn now_ms(&self) -> i64;
-    /// Milliseconds on a clock that is never set: for timeouts, sessions and whatever else lasts a while.
-    /// Where it begins means nothing, but it is positive, and only this process reads it.
+    /// Returns milliseconds on a monotonic clock, for timeouts, sessions and other intervals. Its
+    /// origin has no meaning, but it is positive, and only this process reads it.
     fn monotonic_ms(&self) -> i64;
 }
 
@@ -125,8 +125,8 @@ impl Environment {
         })
     }
 
-    /// The host that others dial for a listener that is advertised. One that names no host is found under
-    /// this machine's name, as in Kafka, and on the machine itself where that has none.
+    /// Returns the host that others dial for an advertised listener. A listener without a host gets
+    /// this machine's name, as in Kafka, or `localhost` if the machine has none.
     pub(crate) fn advertised_host(&self, listener: &Listener) -> String {
         let named = listener.host.clone().or_else(|| self.network.host_name());
         named.unwrap_or_else(|| "localhost".to_owned())
@@ -175,7 +175,7 @@ impl Clock for SystemClock {
     }
 
     fn monotonic_ms(&self) -> i64 {
-        // It begins at the wall clock's time, so that it is as large as one expects of a time.
+        // It starts at the wall clock's time, so that its values have the usual magnitude.
         static START: OnceLock<(Instant, i64)> = OnceLock::new();
         let (start, start_ms) = START.get_or_init(|| (Instant::now(), self.now_ms().max(1)));
         start_ms + start.elapsed().as_millis() as i64
@@ -197,6 +197,7 @@ impl Random for SystemRandom {
 /// A random id whose text does not begin with a dash, which command lines would take for an option.
 pub(crate) fn random_uuid(environment: &Environment) -> Uuid {
     loop {
+        // Sets the bits that mark a random UUID: version 4, variant 1.
         let versioned =
             environment.random.next_u128() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62;
         let id = Uuid(versioned.to_be_bytes());

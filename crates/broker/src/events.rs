@@ -118,7 +118,10 @@ impl Events {
         }
         of_kind.kept.push_back((at_ms, event));
         of_kind.count += 1;
-        if std::mem::replace(&mut of_kind.second, at_ms / 1000) != at_ms / 1000 {
+
+        let second = at_ms / 1000;
+        if of_kind.second != second {
+            of_kind.second = second;
             of_kind.lines_in_second = 0;
         }
         of_kind.lines_in_second += 1;

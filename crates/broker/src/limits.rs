@@ -1,6 +1,7 @@
 //! Every bound of the broker that is not a Kafka setting, and what happens at it.
 
-/// The bounds that a simulation draws, since its few clients and partitions would never reach the real ones.
+/// The bounds that a simulation chooses at random, since its few clients and partitions would never
+/// reach the real ones.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
     /// Requests of one connection that may wait for their answers at the same time. At the bound the connection
@@ -9,8 +10,9 @@ pub struct Bounds {
     /// Bytes of answers that may wait in memory for a slow peer. At the bound the connection's requests are not
     /// handled until some of them have left.
     pub unsent_bytes_max: usize,
-    /// Connections to one other node that rest. At the bound the one that rests longest is closed. Transactions and
-    /// share groups have dozens of requests under way at once, and a lower bound would have them dial all the time.
+    /// Idle connections to one other node. At the bound the one that is idle longest is closed.
+    /// Transactions and share groups have dozens of requests in flight, and a lower bound would
+    /// make them dial all the time.
     pub peer_connections_idle_max: usize,
     /// Images of the metadata that wait to be published. Beyond the bound those in between are left out, and the
     /// node goes on with the last.
@@ -70,8 +72,8 @@ pub(crate) const BLOCKING_THREADS_MAX: usize = 16;
 /// How long a blocking thread without work is kept.
 pub(crate) const BLOCKING_THREAD_IDLE_MS: u64 = 5_000;
 
-/// How long a stopping process waits for helper threads that are still at work. What they were at is found
-/// and mended on the next start.
+/// How long a stopping process waits for helper threads that are still working. The next start
+/// finds and repairs their unfinished work.
 pub(crate) const STOP_MS_MAX: u64 = 300;
 
 /// How long a connection that is being shut down may take to receive the answers that are ready.
@@ -114,8 +116,8 @@ pub(crate) const TRACES_PER_REQUEST_MAX: usize = 64;
 /// Bytes of a batch that are decompressed for that search.
 pub(crate) const TRACED_BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// How long the controller is asked to change in-sync replicas before the request is made anew from what is
-/// proposed then.
+/// How long the controller is asked for an ISR change before the request is built again from the
+/// latest proposals.
 pub(crate) const ISR_CHANGE_MS_MAX: u64 = 10_000;
 
 /// The wait before in-sync replicas are proposed again that the controller refused or did not answer.
@@ -157,8 +159,8 @@ pub(crate) const OWN_DESCRIPTORS_MAX: u64 = 2048;
 /// Threads that load partitions on start, and close them on stop, for all log directories together.
 pub(crate) const LOAD_THREADS_MAX: usize = 256;
 
-/// How long a stopping broker waits for the controller's leave when no other broker could take its
-/// leaderships. After that it stops all the same.
+/// How long a stopping broker waits for the controller's permission when no other broker could take
+/// its leaderships. After that it stops anyway.
 pub(crate) const CONTROLLED_SHUTDOWN_ALONE_MS_MAX: u64 = 400;
 
 /// That wait is a millisecond longer for every so many partitions, since each needs a record.
@@ -168,11 +170,11 @@ pub(crate) const CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS: usize = 50;
 /// the connection.
 pub(crate) const PEER_FRAME_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Other nodes to which connections rest. At the bound those to one of them are closed.
+/// Other nodes to which idle connections are kept. At the bound those to one node are closed.
 pub(crate) const PEERS_IDLE_MAX: usize = 256;
 
-/// How long a connection may rest. The network may have dropped an older one in silence, and a request on it
-/// would wait for its whole time-out.
+/// How long a connection may be idle. The network may have silently dropped an older one, and a
+/// request on it would wait for its whole time-out.
 pub(crate) const PEER_CONNECTION_IDLE_MS_MAX: u64 = 10_000;
 
 /// How long an answer waits for metadata that another node's controller has committed and that is not here
@@ -197,8 +199,8 @@ pub(crate) const NEW_LEADER_MS: u64 = 10;
 /// Bytes of a metadata snapshot. A larger one is neither read nor loaded from the leader.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
-/// How long a stopping leader of the metadata quorum waits until the others know that it steps down. After
-/// that it stops all the same, and they notice by themselves.
+/// How long a stopping leader of the metadata quorum waits until the others know that it steps
+/// down. After that it stops anyway, and they notice by themselves.
 pub(crate) const RESIGNATION_MS_MAX: u64 = 200;
 
 /// Users, client ids or addresses whose use of one quota is counted separately. Beyond the bound new ones
@@ -238,7 +240,8 @@ pub(crate) const JWKS_FETCH_INTERVAL_MS_MIN: u64 = 10_000;
 /// How often a node logs that its authentication with other nodes fails.
 pub(crate) const PEER_REFUSAL_LOG_INTERVAL_MS: u64 = 10_000;
 
-/// How often a share coordinator is asked that moves, loads or cannot be reached. Then whoever asked is told.
+/// How often a share coordinator is asked while it moves, loads or cannot be reached. Then the
+/// caller gets the error.
 pub(crate) const SHARE_COORDINATOR_ATTEMPTS_MAX: usize = 9;
 
 /// The first wait before it is asked again; each further one is twice as long.
@@ -280,8 +283,9 @@ pub(crate) const TIER_UNCLAIMED_MS_MAX: u64 = 10_000;
 /// Records that a partition of `__remote_log_metadata` keeps before that of its oldest segment.
 pub(crate) const TIER_HISTORY_RECORDS_MAX: i64 = 10_000;
 
-/// By how much a write of a coordinator's timer may exceed `max.message.bytes`. A transaction that just fitted
-/// must still time out, and nobody could be told of a refusal. A larger write is logged and tried again.
+/// By how much a write of a coordinator's timer may exceed `max.message.bytes`. A transaction that
+/// just fitted must still time out, and there is no client to refuse. A larger write is logged and
+/// tried again.
 pub(crate) const TIMER_WRITE_EXTRA_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes of a Produce or Fetch request that its connection's worker handles. The first has mostly records, and the
@@ -360,7 +364,7 @@ pub(crate) const DISK_PROBE_MS: i64 = 500;
 /// A disk with less room takes hardly any batch.
 pub(crate) const FULL_DISK_BYTES: u64 = 4 << 20;
 
-/// How long the refusal of a full disk is held back, so that the replica has given way by then.
+/// How long the refusal of a full disk is delayed, so that the replica has stepped down by then.
 pub(crate) const FULL_DISK_ANSWER_MS: u64 = 1200;
 
 /// A device that completes this much while a probe waits is busy, and not sick. With the default time-out, a
@@ -376,7 +380,7 @@ pub(crate) const DISK_CALM_FACTOR_MAX: u32 = 128;
 pub(crate) const GROWTH_SAMPLE_MS: i64 = 60_000;
 pub(crate) const GROWTH_SAMPLES_MAX: usize = 360;
 
-/// Brokers at which one knocks in each direction, fenced ones included.
+/// Brokers that a broker knocks at in each direction, including fenced ones.
 pub(crate) const KNOCKS_EACH_WAY_MAX: usize = 4;
 
 /// A timer that is so late shows that its thread has not run, and so has heard of no other node.

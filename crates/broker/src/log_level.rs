@@ -21,14 +21,14 @@ const LEVELS: [(&str, LevelFilter); 6] = [
 /// Changes what is logged.
 type Apply = Box<dyn Fn(LevelFilter) + Send + Sync>;
 
-/// The level from which on the process logs. It ends with the process.
+/// The lowest level that the process logs. A change lasts until the process ends.
 pub struct LogLevel {
     current: Mutex<LevelFilter>,
     apply: Apply,
 }
 
 impl LogLevel {
-    /// The level at the start, and what changes it.
+    /// Takes the level at the start, and the function that applies a new level.
     pub fn new(current: LevelFilter, apply: impl Fn(LevelFilter) + Send + Sync + 'static) -> Self {
         Self {
             current: Mutex::new(current),

@@ -120,7 +120,7 @@ impl Node {
             && serving.min_by_key(|&id| (id != controller_id, id)) == Some(self.node_id)
     }
 
-    /// Drawn at each start.
+    /// Returns the id of this run of the node, which is random at each start.
     pub(crate) fn incarnation_id(&self) -> Uuid {
         self.incarnation_id
     }
@@ -218,8 +218,8 @@ impl Node {
         self.image_changes.subscribe()
     }
 
-    /// Waits until the metadata here is what was asked for, as it soon is where the controller that changed
-    /// it is another node's.
+    /// Waits until the local metadata satisfies `is_awaited`, for a bounded time. A change by
+    /// another node's controller arrives a moment later.
     pub(crate) async fn wait_for_image(&self, is_awaited: impl Fn(&MetadataImage) -> bool) {
         let mut changes = self.image_changes.subscribe();
         let awaited = async {
@@ -253,8 +253,8 @@ impl Node {
         Duration::from_millis(self.config().controller_socket_timeout_ms.max(1) as u64)
     }
 
-    /// The sizes of sockets' buffers, where the settings name them. Kafka's default, 100 KiB, is not applied:
-    /// the kernel does better when it is left alone.
+    /// Returns the socket buffer sizes that are set explicitly. Kafka's default, 100 KiB, is not
+    /// applied, since the kernel's own tuning does better.
     pub(crate) fn socket_buffers(&self) -> SocketBuffers {
         let layers = self.layers();
         let config = self.config();

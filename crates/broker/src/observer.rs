@@ -15,24 +15,24 @@ use crate::events::{Event, EventKind};
 use crate::replicas::partition::Partition;
 use crate::replicas::traffic::Route;
 
-/// A look into a running node. Clones look into the same one.
+/// A view of a running node. Clones view the same node.
 #[derive(Clone)]
 pub struct Observer(Weak<Broker>);
 
-/// How a replica stands.
+/// The status of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// The epoch of the leader that it knows.
+    /// The leader epoch that the replica knows.
     pub leader_epoch: i32,
-    /// The partition's epoch as its leader machine has it; none where this broker does not lead.
+    /// The partition epoch that the leader has; `None` if this broker does not lead.
     pub led_in: Option<i32>,
     /// The first offset that may be read.
     pub log_start_offset: i64,
-    /// What is below this is committed.
+    /// The records below this offset are committed.
     pub high_watermark: i64,
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub log_end_offset: i64,
-    /// The disk has failed it.
+    /// Whether a disk error has failed the replica.
     pub is_failed: bool,
 }
 
@@ -41,7 +41,7 @@ impl Observer {
         Self(Arc::downgrade(broker))
     }
 
-    /// The metadata by which the node answers now; none if it is gone.
+    /// Returns the metadata that the node answers from; `None` if the node is gone.
     pub fn image(&self) -> Option<Arc<MetadataImage>> {
         Some(Arc::clone(&self.0.upgrade()?.image()))
     }
@@ -147,7 +147,7 @@ impl Observer {
         })
     }
 
-    /// The replicas that are here, in the order of topic id and index; none if the node is gone.
+    /// Returns the local replicas, sorted by topic id and index; none if the node is gone.
     pub fn replicas(&self) -> Vec<(TopicIdPartition, ReplicaStatus)> {
         let Some(broker) = self.0.upgrade() else {
             return Vec::new();

@@ -1,7 +1,8 @@
 //! The open connections of the brokers' listeners: their traffic by user and client id, and a way to cut all
 //! of them from a thread that serves none.
 //!
-//! A request costs a few relaxed additions on its own connection's counters. They are summed when somebody asks.
+//! A request costs a few relaxed additions on its own connection's counters. They are summed on
+//! demand.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -55,14 +56,14 @@ impl Meter {
         let Some(name) = self.name.get().filter(|_| !self.is_follower()) else {
             return;
         };
+
         let sum = clients.entry(name.clone()).or_default();
         sum.requests += self.requests.load(Relaxed);
         sum.bytes_in += self.bytes_in.load(Relaxed);
         sum.bytes_out += self.bytes_out.load(Relaxed);
-        self.topics_written
-            .lock()
-            .iter()
-            .for_each(|topic| remember(&mut sum.topics_written, topic));
+        for topic in self.topics_written.lock().iter() {
+            remember(&mut sum.topics_written, topic);
+        }
     }
 }
 
@@ -82,12 +83,12 @@ pub(crate) struct ClientTraffic {
     pub(crate) topics_written: Vec<Arc<str>>,
 }
 
-/// All of them.
+/// The open connections of the brokers' listeners.
 #[derive(Default)]
-pub(crate) struct OpenConnections(Mutex<State>);
+pub(crate) struct OpenConnections(Mutex<Connections>);
 
 #[derive(Default)]
-struct State {
+struct Connections {
     open: BTreeMap<u64, (Arc<Meter>, Option<Cutter>)>,
     /// The traffic of connections that have ended.
     ended: BTreeMap<ClientName, ClientTraffic>,
@@ -111,23 +112,26 @@ impl OpenConnections {
         }
     }
 
-    /// Shows every peer the end of its connection.
+    /// Cuts every connection, so that each peer sees it end.
     pub(crate) fn cut_all(&self) {
-        self.0
-            .lock()
-            .open
-            .values()
-            .filter_map(|(_, cutter)| cutter.as_ref())
-            .for_each(Cutter::cut);
+        let state = self.0.lock();
+        for (_, cutter) in state.open.values() {
+            if let Some(cutter) = cutter {
+                cutter.cut();
+            }
+        }
     }
 
     /// The same for the connections of followers alone.
     pub(crate) fn cut_followers(&self) {
         let state = self.0.lock();
-        let followers = state.open.values().filter(|(meter, _)| meter.is_follower());
-        followers
-            .filter_map(|(_, cutter)| cutter.as_ref())
-            .for_each(Cutter::cut);
+        for (meter, cutter) in state.open.values() {
+            if meter.is_follower()
+                && let Some(cutter) = cutter
+            {
+                cutter.cut();
+            }
+        }
     }
 
     /// Returns the clients with the most bytes, the busiest first.
@@ -143,7 +147,10 @@ impl OpenConnections {
                     .collect::<Vec<_>>(),
             )
         };
-        open.iter().for_each(|meter| meter.add_to(&mut clients));
+
+        for meter in &open {
+            meter.add_to(&mut clients);
+        }
         busiest(clients)
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct Response {
 /// The answer to a request that had to wait.
 pub(crate) type LaterResponse = Pin<Box<dyn Future<Output = Result<Response, RequestError>>>>;
 
-/// What a handler made of a request.
+/// The outcome of a handler.
 pub(crate) enum Outcome {
     /// The answer is there.
     Respond(Response),
@@ -167,6 +167,7 @@ impl Responder {
         } = *self;
         frame::encode_response(&mut writer, api, version, correlation_id, message)
             .map_err(|error| RequestError::Answer { api, error })?;
+
         let error_codes = writer.take_error_codes();
         let (bytes, gaps) = writer.into_parts();
         debug_assert_eq!(gaps.len(), slices.len());

@@ -15,7 +15,7 @@ pub trait Schemas: Send + Sync {
     fn look_up(&self, question: Question) -> BoxFuture<'static, Answer>;
 }
 
-/// Whether the keys or values of a topic may name a schema.
+/// Asks whether the keys or values of a topic may use a schema.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Question {
     /// The topic.
@@ -30,21 +30,22 @@ pub struct Question {
     pub id: SchemaId,
 }
 
-/// The name that a record has for its schema.
+/// The id by which a record refers to its schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SchemaId {
-    /// The number behind a byte 0.
+    /// The number that follows magic byte 0.
     Id(i32),
-    /// The hash behind a byte 1.
+    /// The hash that follows magic byte 1.
     Guid([u8; 16]),
 }
 
 /// The registry's answer to a [`Question`].
 #[derive(Clone)]
 pub enum Answer {
-    /// They may, if they pass the check. Without `checks_content` the check takes next to no time.
+    /// The records may use the schema if they pass the check. Without `checks_content` the check
+    /// takes next to no time.
     Registered(Option<Check>),
-    /// They may not, for this reason.
+    /// The records may not use the schema, for this reason.
     Refused(String),
     /// The registry cannot tell, for this reason.
     Unavailable(String),
@@ -53,7 +54,8 @@ pub enum Answer {
 /// Takes the header that names the schema, if the record has one, and the key or value. Fails with the reason.
 pub type Check = Arc<dyn Fn(Option<&[u8]>, &[u8]) -> Result<(), String> + Send + Sync>;
 
-/// A broker's place for its registry. While it is empty, topics that validate give a retriable error.
+/// The slot for a broker's registry. While it is empty, topics that validate give a retriable
+/// error.
 #[derive(Clone, Default)]
 pub struct SchemasSlot(Arc<Mutex<Option<Arc<dyn Schemas>>>>);
 

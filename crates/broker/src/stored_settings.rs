@@ -18,9 +18,9 @@ fn stored(image: &MetadataImage, resource: &ConfigResource) -> Values {
 
 /// Returns a topic's settings, also if it has no replica here.
 pub(crate) fn of_topic(image: &MetadataImage, topic: &str, layers: &Layers) -> TopicConfig {
-    TopicConfig::defaults(layers)
-        .with_valid_overrides(&stored(image, &ConfigResource::topic(topic)))
-        .0
+    let stored = stored(image, &ConfigResource::topic(topic));
+    let (config, _) = TopicConfig::defaults(layers).with_valid_overrides(&stored);
+    config
 }
 
 /// Whether a topic is relayed. Each transaction asks this, so it reads no other setting.
@@ -45,6 +45,7 @@ pub(crate) fn of_group(image: &MetadataImage, group_id: &str) -> Result<GroupCon
             name: group_id.into(),
         },
     );
+
     if let Some(unset) = UNSET.as_ref().filter(|_| stored.is_empty()) {
         return Ok(unset.clone());
     }
@@ -59,6 +60,7 @@ pub(crate) fn group_overrides(image: &MetadataImage, group_id: &str) -> GroupOve
     let Ok(own) = of_group(image, group_id) else {
         return GroupOverrides::default();
     };
+
     let for_all = |name| {
         let text = image.configs.get(&ConfigResource::all_brokers(), name)?;
         match table::find(Scope::Broker, name)?.parse(text) {
@@ -66,6 +68,7 @@ pub(crate) fn group_overrides(image: &MetadataImage, group_id: &str) -> GroupOve
             _ => None,
         }
     };
+
     GroupOverrides {
         consumer_session_timeout_ms: own.consumer_session_timeout_ms,
         consumer_heartbeat_interval_ms: own.consumer_heartbeat_interval_ms,

@@ -19,7 +19,8 @@ const HEAVY_PERCENT: u64 = 50;
 /// A heavy load becomes light below this one.
 const LIGHT_PERCENT: u64 = 40;
 
-/// The load on the workers. Those who ask for the verdict renew it, so an idle node needs no timer for it.
+/// The load on the workers. Callers that ask for the verdict renew it, so an idle node needs no
+/// timer.
 pub(crate) struct WorkerLoad {
     workers: Vec<RuntimeMetrics>,
     origin: Instant,
@@ -31,7 +32,7 @@ pub(crate) struct WorkerLoad {
 /// The counters of a worker, since its start.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
-    /// It does not have the stretch of work that is under way.
+    /// The busy time, without the stretch of work in progress.
     busy: Duration,
     /// How often it has fallen asleep or woken up, which is even while it works.
     changes: u64,
@@ -99,6 +100,7 @@ impl Judge {
             }
         });
         let busy: Duration = busy.sum();
+
         let percent = |busy: Duration, ms: u64| busy.as_millis() as u64 * 100 / ms;
         let is_burst = percent(busy, now_ms - self.looked_ms) >= BURST_PERCENT;
         let period_ms = now_ms - self.period_start_ms;
@@ -110,9 +112,12 @@ impl Judge {
                 HEAVY_PERCENT
             };
             self.is_heavy = is_burst || percent(self.period_busy, period_ms) >= limit;
-            (self.period_start_ms, self.period_busy) = (now_ms, Duration::ZERO);
+            self.period_start_ms = now_ms;
+            self.period_busy = Duration::ZERO;
         }
-        (self.looked_ms, self.samples) = (now_ms, samples);
+
+        self.looked_ms = now_ms;
+        self.samples = samples;
         !self.is_heavy
     }
 }

@@ -43,6 +43,7 @@ impl WorkerThreads {
             0 => std::thread::available_parallelism().map_or(1, |cores| cores.get()),
             count => count,
         };
+
         let (stopping, _) = tokio::sync::watch::channel(false);
         let mut threads = Vec::new();
         let mut start = |name: String| start_thread(name, &stopping, &mut threads);
@@ -52,6 +53,7 @@ impl WorkerThreads {
         let (workers, runtimes): (_, Vec<_>) = (0..workers)
             .map(|index| start(format!("klamm-worker-{index}")))
             .collect::<io::Result<_>>()?;
+
         Ok(Self {
             workers,
             load: WorkerLoad::new(runtimes.iter().map(Handle::metrics).collect()),
@@ -119,6 +121,7 @@ impl Executors for WorkerThreads {
                 .spawn_scoped(scope, lowered)
                 .is_ok()
         });
+
         if !has_run {
             work();
         }
@@ -145,6 +148,7 @@ fn start_thread(
     let (sender, mut tasks) = unbounded_channel::<TaskMaker>();
     let (started, handle) = std::sync::mpsc::channel();
     let mut stopping = stopping.subscribe();
+
     // A runtime for tasks that stay on their thread has to be built on it.
     threads.push(std::thread::Builder::new().name(name).spawn(move || {
         klamm_invariants::watch_this_thread();
@@ -160,6 +164,7 @@ fn start_thread(
             Err(error) => return drop(started.send(Err(error))),
         };
         let _ = started.send(Ok(runtime.handle().clone()));
+
         runtime.block_on(async move {
             let serve = async {
                 while let Some(task) = tasks.recv().await {
@@ -173,5 +178,6 @@ fn start_thread(
         });
         runtime.shutdown_timeout(Duration::from_millis(STOP_MS_MAX));
     })?);
+
     Ok((sender, handle.recv().map_err(io::Error::other)??))
 }

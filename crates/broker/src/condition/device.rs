@@ -52,6 +52,8 @@ impl Device {
             .metadata()
             .ok()?
             .dev();
+
+        // This is how Linux packs the major and minor number into `st_dev`.
         let major = number >> 8 & 0xfff;
         let minor = number & 0xff | number >> 12 & 0xf_ff00;
         let device = Self(format!("/sys/dev/block/{major}:{minor}/stat").into());

@@ -38,7 +38,7 @@ impl HandOver {
         self.holds.load(SeqCst) > 0
     }
 
-    /// Has those who wait in [`HandOver::released`] look again.
+    /// Wakes the callers of [`HandOver::released`], so that they check again.
     pub(crate) fn wake(&self) {
         self.released.notify_waiters();
     }

@@ -136,8 +136,11 @@ impl Condition {
     }
 
     pub(crate) fn set_verdicts(&self, verdicts: Verdicts) {
-        self.verdicts
-            .send_if_modified(|known| std::mem::replace(known, verdicts) != *known);
+        self.verdicts.send_if_modified(|known| {
+            let has_changed = *known != verdicts;
+            *known = verdicts;
+            has_changed
+        });
     }
 
     pub(crate) fn disks(&self) -> Vec<DiskReport> {
@@ -155,6 +158,7 @@ impl Condition {
             .into_iter()
             .map(|disk| disk.trouble)
             .filter(|trouble| !trouble.is_empty());
+
         let verdicts = self.verdicts.borrow().clone();
         let others = [
             (verdicts.is_stuck(), STUCK),
@@ -164,7 +168,7 @@ impl Condition {
             .chain(
                 others
                     .into_iter()
-                    .filter(|(is, _)| *is)
+                    .filter(|(applies, _)| *applies)
                     .map(|(_, text)| text.to_owned()),
             )
             .collect()

@@ -28,6 +28,7 @@ pub(crate) fn keep(
     let path = dir.join(FILE_NAME);
     let wanted = bytes_max.min(space.total_bytes / 50);
     let size = disk.metadata(&path).map_or(0, |found| found.size);
+
     // A volume whose size follows its use, as with ZFS, must not make each call a write.
     if size > wanted + wanted / 8 {
         disk.open(&path, Access::Write)?
@@ -55,11 +56,10 @@ struct Reserve {
 
 impl ReserveDisk {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path, log_folder: &str) -> Self {
-        let (dir, log_folder) = (dir.to_owned(), dir.join(log_folder));
         Self(Arc::new(Reserve {
             disk,
-            dir,
-            log_folder,
+            dir: dir.to_owned(),
+            log_folder: dir.join(log_folder),
             has_warned: AtomicBool::new(false),
         }))
     }

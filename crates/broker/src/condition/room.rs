@@ -23,6 +23,7 @@ impl Room {
     pub(crate) fn measured(&mut self, now_ms: i64, space: Space, free_bytes_min: u64) {
         self.limit_bytes = free_bytes_min.min(space.total_bytes / 20);
         let full_bytes = FULL_DISK_BYTES.min(self.limit_bytes / 4);
+
         // Leaving a state takes more room than entering it, so that catching up does not bring it back at once.
         let is_below = |bytes, state| {
             space.usable_bytes
@@ -39,7 +40,9 @@ impl Room {
         } else {
             DiskState::Well
         };
-        (self.space, self.measured_ms) = (Some(space), now_ms);
+
+        self.space = Some(space);
+        self.measured_ms = now_ms;
         if self
             .samples
             .back()

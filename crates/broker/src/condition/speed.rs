@@ -1,7 +1,7 @@
 //! Judges from probes whether a disk is slow or silent.
 //!
-//! A probe also waits on a disk that is merely busy. So waiting counts only since the device last did a fair
-//! amount of work for anybody: load alone never makes a disk sick.
+//! A probe also waits on a disk that is merely busy. So waiting counts only from when the device
+//! last completed a fair amount of any work. Load alone never makes a disk sick.
 
 use klamm_controller::Health;
 
@@ -61,8 +61,10 @@ impl Speed {
         if let Some(work) = probe.work
             && work.is_much_since(*self.work_then.get_or_insert(work))
         {
-            (self.late_since_ms, self.work_then) = (Some(now_ms), Some(work));
+            self.late_since_ms = Some(now_ms);
+            self.work_then = Some(work);
         }
+
         let late_since_ms = *self.late_since_ms.get_or_insert(probe.began_ms);
         let waited_ms = now_ms - probe.began_ms.max(late_since_ms);
         if waited_ms >= timeout_ms / 3 {
@@ -85,10 +87,13 @@ impl Speed {
             self.prompt_since_ms = None;
             return;
         }
-        (self.late_since_ms, self.work_then) = (None, None);
+
+        self.late_since_ms = None;
+        self.work_then = None;
         let prompt_ms = now_ms - *self.prompt_since_ms.get_or_insert(now_ms);
         if self.state != DiskState::Well && prompt_ms >= (2 * timeout_ms) << self.relapses {
-            (self.state, self.recovered_ms) = (DiskState::Well, Some(now_ms));
+            self.state = DiskState::Well;
+            self.recovered_ms = Some(now_ms);
         }
     }
 

@@ -75,6 +75,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     let resetter = Resetter::of(&stream);
     let role = peer.role;
     let mut connection = Connection::new(broker.clone(), seat, stream, peer, unread);
+
     let ended = {
         let mut hung_up = pin!(hang_up(&broker, &mut hang_ups, role));
         poll_fn(|cx| match hung_up.as_mut().poll(cx) {
@@ -83,6 +84,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         })
         .await
     };
+
     let closed = match ended {
         Ok(place) => {
             let Connection {
@@ -103,13 +105,14 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         }
         Err(closed) => closed,
     };
-    // Requests before the one that ends the connection are answered, as they are where they come one at a
-    // time.
+
+    // Requests before the one that ends the connection are still answered, as they would be if they
+    // came one at a time.
     if matches!(
         closed,
         Closed::Unauthenticated | Closed::Request(RequestError::LoginFailed(_))
     ) {
-        // Whoever tries passwords gets few answers.
+        // The delay slows down password guessing.
         tokio::time::sleep(connection.failed_login_delay()).await;
     }
     if matches!(
@@ -118,6 +121,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     ) {
         connection.send_what_is_ready().await;
     }
+
     connection.report(&closed);
     broker
         .shared_partitions()
@@ -162,11 +166,11 @@ struct Connection {
     unanswered: VecDeque<Answer>,
     /// The time by which the client has to log in; its frames are small until then. `None` once it has.
     login_deadline: Option<Instant>,
-    /// The wait that a quota has earned the client.
+    /// The throttle time that the client has to wait out.
     muted: Option<Pin<Box<Sleep>>>,
-    /// True while one of them holds later requests back.
+    /// Whether an unanswered request holds later requests back.
     is_held: bool,
-    /// Bytes of those of them that are ready.
+    /// The bytes of the ready answers in `unanswered`.
     ready_bytes: usize,
     requests_in_flight_max: usize,
     unsent_bytes_max: usize,
@@ -204,6 +208,7 @@ impl Connection {
         };
         let login_limit =
             awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));
+
         Self {
             inbound: Inbound::resume(worker_pool(), frame_bytes_max.max(0) as usize, unread),
             peer,
@@ -297,8 +302,8 @@ impl Connection {
         Ok(false)
     }
 
-    /// Looks whether a quota keeps the connection from being read, and has the task woken when it no longer
-    /// does.
+    /// Checks whether a quota keeps the connection from being read, and has the task woken when
+    /// that ends.
     fn poll_muted(&mut self, cx: &mut Context<'_>) {
         if let Some(until) = self.peer.muted_until.lock().take() {
             let until = self
@@ -307,6 +312,7 @@ impl Connection {
                 .map_or(until, |wait| wait.deadline().max(until));
             self.muted = Some(Box::pin(tokio::time::sleep_until(until)));
         }
+
         if self
             .muted
             .as_mut()
@@ -340,6 +346,7 @@ impl Connection {
                 outcome,
             );
         }
+
         match outcome {
             Outcome::Respond(response) if self.unanswered.is_empty() => self.queue(response),
             Outcome::Respond(response) => {
@@ -358,6 +365,7 @@ impl Connection {
             }
             Outcome::Silent => {}
         }
+
         if self.login_deadline.is_some() && !self.peer.session.awaits_login() {
             self.login_deadline = None;
             self.inbound
@@ -388,15 +396,18 @@ impl Connection {
             let response = match response {
                 Ok(response) => response,
                 Err(fault) => {
-                    // Those before it may still be answered; it must not be asked again.
+                    // Earlier requests may still be answered. The failed future must not be polled
+                    // again.
                     self.unanswered.truncate(at);
                     return Err(fault.into());
                 }
             };
+
             self.is_held &= !matches!(answer, Answer::Holding(_));
             self.ready_bytes += response.bytes.len();
             *answer = Answer::Ready(response);
         }
+
         let is_ready = |answer: &mut Answer| matches!(answer, Answer::Ready(_));
         while let Some(Answer::Ready(response)) = self.unanswered.pop_front_if(is_ready) {
             self.ready_bytes -= response.bytes.len();
@@ -413,6 +424,7 @@ impl Connection {
             received_at,
             error_codes,
         } = response;
+
         self.broker
             .metrics()
             .answered(api, received_at.elapsed(), &error_codes);
@@ -425,6 +437,7 @@ impl Connection {
                 .replicated_out
                 .fetch_add(record_bytes as u64, Relaxed);
         }
+
         let mut sent = 0;
         for (at, slice) in slices {
             self.outbound.push_bytes(&bytes[sent..at]);
@@ -447,7 +460,7 @@ impl Connection {
         Poll::Pending
     }
 
-    /// At the broker's end of a connection: the answers that are there leave, within a short time.
+    /// Sends the ready answers, for a short time at most, before the broker closes the connection.
     async fn send_what_is_ready(&mut self) {
         let send = poll_fn(|cx| {
             if self.poll_answers(cx).is_err() {
@@ -465,7 +478,7 @@ impl Connection {
         }
     }
 
-    /// One log line where the peer did something wrong, none where it only left.
+    /// Logs the end of the connection: as a warning if the peer did something wrong.
     fn report(&self, closed: &Closed) {
         let peer = self.peer.address;
         match closed {

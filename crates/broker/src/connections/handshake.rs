@@ -18,9 +18,11 @@ pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> 
     let Some(tls) = &security.tls else {
         return Some(stream);
     };
+
     let idle_ms = u64::try_from(broker.config().connections_max_idle_ms).unwrap_or(u64::MAX);
     let limit = Duration::from_millis(AUTHENTICATION_MS_MAX.min(idle_ms));
     let accepted = tokio::time::timeout(limit, Box::pin(tls.acceptor.accept(stream))).await;
+
     let address = peer.address;
     let audit = broker.security().audit();
     let (stream, subject) = (accepted.unwrap_or_else(|late| Err(late.into())))
@@ -29,6 +31,7 @@ pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> 
             None => tracing::debug!("the TLS handshake with {address} was not finished: {error}"),
         })
         .ok()?;
+
     if let Some(subject) = subject.filter(|_| !security.protocol.has_sasl()) {
         let principal = tls.principal(&subject);
         let principal =

@@ -21,7 +21,7 @@ use crate::security::authentication::Session;
 use crate::security::connection_rates::Pacer;
 use crate::security::peer::{ListenerRole, Peer};
 
-/// A connection's place in the count, given back when dropped.
+/// A connection's slot in the count, which is freed when this is dropped.
 pub(crate) struct ConnectionPermit {
     broker: Arc<Broker>,
     connection_id: u64,
@@ -65,6 +65,7 @@ pub(crate) async fn accept_all(
                 else {
                     continue;
                 };
+
                 if is_limited {
                     broker
                         .connections()
@@ -105,6 +106,7 @@ fn hand_over(
         Ok(admitted) => admitted,
         Err(refused) => return tracing::warn!("refused a connection from {address}: {refused}"),
     };
+
     let security = broker.security().listener(name);
     let is_on_spare_thread = role == ListenerRole::Broker && broker.condition().is_rescuing();
     let mut peer = Peer {
@@ -120,6 +122,7 @@ fn hand_over(
         heartbeats_of: Default::default(),
         meter: Default::default(),
     };
+
     let note = move |broker: &Broker, peer: &Peer, cutter| {
         if role == ListenerRole::Broker {
             broker
@@ -130,6 +133,7 @@ fn hand_over(
     // The worker may be stuck already, and never take the connection.
     let cutter = accepted.cutter();
     note(broker, &peer, cutter.clone());
+
     let broker = broker.clone();
     let place = if is_on_spare_thread {
         Place::Spare
@@ -179,6 +183,7 @@ fn admit(
     let ip = address.ip();
     let of_this_ip = config.max_connections_per_ip_overrides.get(&ip.to_string());
     let max_per_ip = of_this_ip.unwrap_or(config.max_connections_per_ip).max(0) as usize;
+
     let admitted = broker.connections().admit(ip, max_per_ip);
     if admitted.is_err() && is_limited {
         broker.connections().give_back();
@@ -208,6 +213,7 @@ pub(crate) async fn open(
     environment.spawn(Place::Watch, move || async move {
         _ = done.send(network.listen(address, backlog).await)
     });
+
     let opened = opened
         .await
         .unwrap_or_else(|_| Err(io::Error::other(ExecutorStopped)));

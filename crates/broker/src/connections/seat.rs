@@ -55,6 +55,7 @@ impl Client {
                     );
                     self.unread.clear();
                 }
+
                 if let (Some(cutter), ListenerRole::Broker) = (self.stream.cutter(), self.peer.role)
                 {
                     broker.open_connections().insert(
@@ -63,6 +64,7 @@ impl Client {
                         Some(cutter),
                     );
                 }
+
                 connection::serve(broker, self).await;
             });
     }

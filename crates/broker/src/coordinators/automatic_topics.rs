@@ -83,7 +83,7 @@ impl Coordinators {
                 ],
             ),
             _ => {
-                // What this broker's file does not say is for the controller's.
+                // Settings that this broker does not set are left to the controller's defaults.
                 let is_set = |setting| self.node().layers().text(setting).is_some();
                 let partitions = if is_set("num.partitions") {
                     config.num_partitions

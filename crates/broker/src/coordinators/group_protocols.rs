@@ -28,6 +28,7 @@ impl GroupProtocol {
                 "the cluster's feature {feature} is at level 0; upgrade it to 1"
             ));
         }
+
         let name = name?;
         let config = node.config();
         let is_served = config

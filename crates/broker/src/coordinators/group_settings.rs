@@ -45,7 +45,7 @@ fn share(config: &BrokerConfig) -> ShareGroupSettings {
     }
 }
 
-/// What the share coordinator is told.
+/// Returns the share coordinator's settings.
 pub(crate) fn read_share_state(config: &BrokerConfig) -> ShareStateSettings {
     ShareStateSettings {
         updates_per_snapshot: config.share_coordinator_snapshot_update_records_per_snapshot,
@@ -119,7 +119,8 @@ fn streams(config: &BrokerConfig) -> StreamsGroupSettings {
     }
 }
 
-/// Kafka also takes the names of Java classes, of which those of its own assignors have a meaning here.
+/// Returns the assignors with these names. Kafka also takes the names of Java classes; those of its
+/// built-in assignors are accepted here.
 fn assignors(names: &[String]) -> Vec<ConsumerAssignor> {
     let known = names.iter().filter_map(|name| {
         let short = match name.as_str() {

@@ -58,7 +58,8 @@ impl GroupCoordinator {
     }
 }
 
-/// What became of [`GroupCoordinator::end_transaction`], in the words of a partition's leader.
+/// Returns the result of [`GroupCoordinator::end_transaction`], with the error codes of a
+/// partition's leader.
 pub(crate) fn transaction_ended(response: Response) -> Result<(), ErrorCode> {
     match response {
         Response::TransactionEnded(ErrorCode::NONE) => Ok(()),
@@ -157,6 +158,7 @@ impl Machine for Shard {
             }
             None => {}
         }
+
         for record in &write.records {
             append_record(
                 &mut builder,

@@ -101,8 +101,8 @@ pub(crate) trait Machine: Sized + Send + 'static {
     /// Does one thing that is due.
     fn on_timer(&mut self, now: Moment) -> Step<'static, Self>;
 
-    /// This broker is no longer the partition's leader: everybody who waits is told to look for the new
-    /// coordinator.
+    /// Drops the state after this broker has lost the partition. Returns answers that send every
+    /// waiting client to look for the new coordinator.
     fn unload(&mut self, now: Moment) -> Answers<Self>;
 
     /// The cluster's metadata is `image` now; `delta` lies between it and the image before. The first image
@@ -137,6 +137,7 @@ pub(crate) fn append_record(
     let mut value = Writer::new();
     encode_key(&mut key)?;
     let has_value = encode_value(&mut value)?;
+
     if has_value && (key.has_long_string() || value.has_long_string()) {
         let length = key.total_len() + value.total_len();
         return Err(EncodeError::TooLong {
@@ -144,6 +145,7 @@ pub(crate) fn append_record(
             length,
         });
     }
+
     let key = Some(key.as_bytes());
     let value = has_value.then_some(value.as_bytes());
     builder.append(&NewRecord {

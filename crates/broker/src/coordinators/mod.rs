@@ -54,13 +54,12 @@ impl Coordinators {
     /// Returns coordinators that lead no partition yet.
     pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
         let machines = Machines::new(replicas.node(), &replicas.node().config());
-        let (producer_ids, producer_id_takers, commit_hold) = Default::default();
         Self {
             replicas,
             machines,
-            producer_ids,
-            producer_id_takers,
-            commit_hold,
+            producer_ids: ProducerIds::default(),
+            producer_id_takers: ProducerIdTakers::default(),
+            commit_hold: CommitHold::default(),
         }
     }
 
@@ -111,7 +110,7 @@ impl Coordinators {
         &self.commit_hold
     }
 
-    /// Producer ids that nobody has.
+    /// Returns the supply of unused producer ids.
     pub(crate) fn producer_ids(&self) -> &ProducerIds {
         &self.producer_ids
     }
@@ -136,6 +135,7 @@ impl Machines {
             transactions::settings(config),
             config.transaction_state_log_num_partitions,
         );
+
         Self {
             groups: Arc::new(groups.with_events(node.events().clone())),
             share_states: Arc::new(share_states),
@@ -169,14 +169,15 @@ impl Machines {
         self.transactions.follow_metadata(image, delta);
     }
 
-    /// Topics are gone, internal ones perhaps among them. To be called before [`Machines::led`]: a topic
-    /// may have been made anew under the same name at once.
+    /// Reports deleted topics, which may include internal ones. Must be called before
+    /// [`Machines::led`], since a topic may have been created again under the same name at once.
     pub(crate) fn topics_deleted(&self, deleted: &BTreeMap<Uuid, Arc<Topic>>) {
         for topic in deleted.values().filter(|topic| is_internal(&topic.name)) {
-            topic
-                .partitions()
-                .for_each(|(index, _)| self.lost(&topic.name, index));
+            for (index, _) in topic.partitions() {
+                self.lost(&topic.name, index);
+            }
         }
+
         let gone: Vec<(Uuid, &str)> = deleted
             .values()
             .map(|topic| (topic.id, &*topic.name))

@@ -86,6 +86,7 @@ impl ProducerIdTakers {
                 takers.remove(&least);
             }
         }
+
         let taken = takers.entry(name).or_insert(Taken {
             since_ms: now_ms,
             ..Taken::default()
@@ -97,8 +98,10 @@ impl ProducerIdTakers {
                 is_first: taken.refused == 1,
             });
         }
-        // The limit may have been raised.
-        (taken.count, taken.refused) = (taken.count + 1, 0);
+
+        taken.count += 1;
+        // Earlier refusals no longer count, since the limit may have been raised.
+        taken.refused = 0;
         Ok(())
     }
 
@@ -115,6 +118,7 @@ impl ProducerIdTakers {
                 refused: taken.refused,
             }
         };
+
         let mut all: Vec<_> = self
             .0
             .lock()

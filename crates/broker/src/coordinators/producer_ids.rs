@@ -19,7 +19,7 @@ impl ProducerIds {
         self.block.lock().next()
     }
 
-    /// The next id, from a new block if need be. Those who wait for a block share it.
+    /// Returns the next id, from a new block if needed. Callers that wait for a block share it.
     ///
     /// # Errors
     /// The controller's refusal, or `COORDINATOR_LOAD_IN_PROGRESS` while there is no controller; both can be
@@ -42,6 +42,7 @@ async fn allocate(controller: &ControllerClient) -> Result<std::ops::Range<i64>,
     if controller.node().is_cut_off() {
         return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
     }
+
     let request = AllocateProducerIdsRequest {
         broker_id: controller.node().node_id(),
         broker_epoch: controller.node().epoch(),

@@ -40,6 +40,7 @@ impl Coordinators {
                 state_epoch,
                 start_offset,
             };
+
             let outcome = match self.ask_share_coordinator(&key, request).await {
                 Ok(_) => &mut done,
                 Err(error) => {
@@ -52,6 +53,7 @@ impl Coordinators {
                 .or_default()
                 .insert(key.partition);
         }
+
         for (partitions, is_done) in [(done, true), (failed, false)] {
             if !partitions.is_empty() {
                 self.tell_group_coordinator(&start.group_id, |shard, context| {
@@ -85,10 +87,12 @@ impl Coordinators {
                     errors.insert((topic_id, partition), error);
                 }
             }
+
             if errors.len() == before {
                 ended.push(*topic_id);
             }
         }
+
         if !ended.is_empty() {
             self.tell_group_coordinator(&end.group_id, |shard, context| {
                 shard.share_state_ended(context, &end.group_id, &ended)
@@ -116,6 +120,7 @@ impl Coordinators {
             Reply::Now(response) => Some(response),
             Reply::Later(receiver) => receiver.await.ok(),
         };
+
         if let Some(Response::ShareStateNoted(Err(error))) = reply {
             tracing::warn!(
                 "share group {group_id}: its coordinator could not store the partitions' states: {error}"

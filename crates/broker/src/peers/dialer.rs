@@ -72,6 +72,7 @@ impl Dialer {
             timeout,
         )
         .await;
+
         let address = PeerAddress {
             host: host.to_owned(),
             port,
@@ -84,6 +85,7 @@ impl Dialer {
                 }
             }
         }
+
         Ok(PeerConnection::resume(
             link?,
             worker_pool(),
@@ -112,6 +114,7 @@ impl Dialer {
         let mut failures = self.failures.lock();
         failures
             .retain(|_, failure| began.saturating_duration_since(failure.last_at) < REPEAT_AFTER);
+
         let first = Failure {
             since: began,
             last_at: now,
@@ -119,7 +122,9 @@ impl Dialer {
             last_error: String::new(),
         };
         let failure = failures.entry(address).or_insert(first);
-        (failure.last_at, failure.last_error) = (now, error.to_string());
+        failure.last_at = now;
+        failure.last_error = error.to_string();
+
         let has_rested = |interval| failure.warned_at.is_none_or(|at| now - at >= interval);
         let lasted = now - failure.since;
         let warning = match error {

@@ -1,7 +1,7 @@
 //! Connections to the cluster's other nodes.
 //!
-//! A connection that rests in the pool holds no buffer, and is looked at before it is used again: one that
-//! its peer has closed meanwhile is not taken for a dead peer.
+//! An idle connection in the pool holds no buffer. It is checked before it is used again, so one
+//! that its peer has closed meanwhile is not mistaken for a dead peer.
 
 mod dialer;
 mod pool;

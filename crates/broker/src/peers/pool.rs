@@ -1,4 +1,4 @@
-//! Connections that rest between requests.
+//! The pool of idle connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::environment::Environment;
 use crate::limits::{PEER_CONNECTION_IDLE_MS_MAX, PEER_FRAME_BYTES_MAX, PEERS_IDLE_MAX};
 use crate::worker_threads::worker_pool;
 
-/// The connections to other nodes that nobody uses right now.
+/// The idle connections to other nodes.
 pub(crate) struct Peers {
     environment: Environment,
     dialer: Arc<Dialer>,
@@ -49,8 +49,8 @@ impl Peers {
         &self.dialer
     }
 
-    /// Sends a request over a connection that rests, or over a new one, and waits up to `timeout` for the
-    /// response.
+    /// Sends a request over an idle connection, or over a new one, and waits up to `timeout` for
+    /// the response.
     pub(crate) async fn call<R: Request>(
         &self,
         host: &str,
@@ -71,12 +71,14 @@ impl Peers {
                     .await?
             }
         };
+
         let left = deadline.saturating_duration_since(Instant::now());
         let response = connection.call(request, left).await;
         match response {
             // An unsupported request was not sent.
             Ok(_) | Err(PeerError::Unsupported { .. }) => self.give_back(address, connection),
-            // The resting ones may be as dead, and each would cost a whole time-out to find that.
+            // The idle connections may be dead too, and each would cost a whole time-out to find
+            // that.
             Err(_) => drop(self.idle.lock().remove(&address)),
         }
         response
@@ -98,6 +100,7 @@ impl Peers {
         let Some(link) = connection.rest() else {
             return;
         };
+
         let mut idle = self.idle.lock();
         if idle.len() >= PEERS_IDLE_MAX && !idle.contains_key(&address) {
             idle.pop_first();
@@ -107,8 +110,9 @@ impl Peers {
             link,
             since: Instant::now(),
         });
+
         let idle_max = self.environment.bounds().peer_connections_idle_max;
-        while links.len() > idle_max || links.front().is_some_and(|it| !it.is_fresh()) {
+        while links.len() > idle_max || links.front().is_some_and(|oldest| !oldest.is_fresh()) {
             links.pop_front();
         }
     }

@@ -1,5 +1,5 @@
-//! Tries whether a port can be reached. The other machine's kernel answers that, so a process that is busy or
-//! paused is reached all the same.
+//! Tests whether a port can be reached. The other machine's kernel answers that, so a process that
+//! is busy or paused still counts as reachable.
 
 use std::io;
 use std::time::Duration;

@@ -160,6 +160,7 @@ pub(crate) fn check(
     if context.broker.security().authorizer().is_none() {
         return Ok(Ok(()));
     }
+
     let api = context.responder().api;
     let first_text = || {
         let text = body
@@ -168,6 +169,7 @@ pub(crate) fn check(
         text.map(Option::unwrap_or_default)
             .map_err(|error| RequestError::Body { api, error })
     };
+
     Ok(match need(api, context.version, context.peer.role) {
         Need::Nothing | Need::EachResource => Ok(()),
         Need::Cluster(operation) => context.check(operation, Resource::Cluster),

@@ -28,6 +28,7 @@ pub(crate) fn audited(
         return handler(context, body);
     }
     let outcome = handler(context, body)?;
+
     let security = context.broker.security().clone();
     let principal = context.peer.session.client().principal;
     let is_minor = security.authorizer().is_none() && *principal == Principal::anonymous();
@@ -44,6 +45,7 @@ pub(crate) fn audited(
         version: context.version,
         errors: None,
     };
+
     Ok(match outcome {
         Outcome::Later(later) => Outcome::Later(pending.until(later)),
         Outcome::BlocksConnection(later) => Outcome::BlocksConnection(pending.until(later)),
@@ -61,7 +63,7 @@ struct Pending {
     security: Arc<Security>,
     change: Change,
     version: i16,
-    /// Those of the answer, once there is one.
+    /// The errors of the answer, once there is one.
     errors: Option<Vec<ErrorCode>>,
 }
 
@@ -75,7 +77,10 @@ impl Pending {
 
     /// CreateTopics also has an error for a topic that was created, if the client may not see its settings.
     fn errors_of_topics(&self, response: &Response) -> Option<Vec<ErrorCode>> {
-        (response.api == ApiKey::CreateTopics).then_some(())?;
+        if response.api != ApiKey::CreateTopics {
+            return None;
+        }
+
         let mut reader = Reader::new(response.bytes.get(frame::PREFIX_LEN..)?);
         header::decode_response(&mut reader, response.api, self.version).ok()?;
         let topics = messages::CreateTopicsResponse::decode(&mut reader, self.version)
@@ -119,132 +124,131 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
     }
     Ok(match context.responder().api {
         ApiKey::CreateTopics => {
-            of!(CreateTopicsRequest<'_>, |it| real(
-                it.validate_only,
-                &it.topics
-            )
-            .map(|it| &it.name))
+            of!(CreateTopicsRequest<'_>, |request| {
+                real(request.validate_only, &request.topics).map(|topic| &topic.name)
+            })
         }
         ApiKey::CreatePartitions => {
-            of!(CreatePartitionsRequest<'_>, |it| real(
-                it.validate_only,
-                &it.topics
-            )
-            .map(|it| &it.name))
+            of!(CreatePartitionsRequest<'_>, |request| {
+                real(request.validate_only, &request.topics).map(|topic| &topic.name)
+            })
         }
         ApiKey::DeleteTopics => deleted_topics(context, context.decode(body)?),
         // Kafka Streams trims its repartition topics all the time.
-        ApiKey::DeleteRecords => of!(DeleteRecordsRequest<'_>, |it| {
-            let topics = it
+        ApiKey::DeleteRecords => of!(DeleteRecordsRequest<'_>, |request| {
+            let topics = request
                 .topics
                 .iter()
                 .filter(|topic| !topic.name.ends_with("-repartition"));
             topics.flat_map(|topic| {
-                topic.partitions.iter().map(move |it| {
+                topic.partitions.iter().map(move |partition| {
                     format!(
                         "{:.249}-{} before {}",
-                        topic.name, it.partition_index, it.offset
+                        topic.name, partition.partition_index, partition.offset
                     )
                 })
             })
         }),
-        ApiKey::CreateAcls => of!(CreateAclsRequest<'_>, |it| it.creations.iter().map(|it| {
-            let codes = [
-                it.permission_type,
-                it.operation,
-                it.resource_type,
-                it.resource_pattern_type,
-            ];
-            acl(
-                codes,
-                [
-                    Some(&*it.principal),
-                    Some(&*it.host),
-                    Some(&*it.resource_name),
-                ],
-            )
-        })),
-        ApiKey::DeleteAcls => of!(DeleteAclsRequest<'_>, |it| it.filters.iter().map(|it| {
-            let codes = [
-                it.permission_type,
-                it.operation,
-                it.resource_type_filter,
-                it.pattern_type_filter,
-            ];
-            acl(
-                codes,
-                [
-                    &it.principal_filter,
-                    &it.host_filter,
-                    &it.resource_name_filter,
-                ]
-                .map(Option::as_deref),
-            )
-        })),
-        ApiKey::AlterConfigs => {
-            of!(AlterConfigsRequest<'_>, |it| real(
-                it.validate_only,
-                &it.resources
-            )
-            .map(|it| {
-                settings(
-                    it.resource_type,
-                    &it.resource_name,
-                    it.configs.iter().map(|it| &it.name),
-                )
-            }))
-        }
-        ApiKey::IncrementalAlterConfigs => {
-            of!(IncrementalAlterConfigsRequest<'_>, |it| real(
-                it.validate_only,
-                &it.resources
-            )
-            .map(|it| {
-                settings(
-                    it.resource_type,
-                    &it.resource_name,
-                    it.configs.iter().map(|it| &it.name),
-                )
-            }))
-        }
-        ApiKey::AlterClientQuotas => {
-            of!(AlterClientQuotasRequest<'_>, |it| real(
-                it.validate_only,
-                &it.entries
-            )
-            .map(|it| {
-                list(it.entity.iter().map(|it| {
-                    format!(
-                        "{}={}",
-                        it.entity_type,
-                        it.entity_name.as_deref().unwrap_or("<default>")
-                    )
-                }))
-            }))
-        }
-        ApiKey::AlterUserScramCredentials => of!(AlterUserScramCredentialsRequest<'_>, |it| {
-            let deleted = it.deletions.iter().map(|it| format!("delete {}", it.name));
-            deleted.chain(it.upsertions.iter().map(|it| format!("set {}", it.name)))
-        }),
-        ApiKey::CreateDelegationToken => {
-            of!(CreateDelegationTokenRequest<'_>, |it| once(
-                it.owner_principal_name.unwrap_or_default()
-            ))
-        }
-        ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken => once("a token").collect(),
-        ApiKey::AlterPartitionReassignments => of!(AlterPartitionReassignmentsRequest<'_>, |it| {
-            it.topics.iter().flat_map(|topic| {
-                partitions(
-                    &topic.name,
-                    topic.partitions.iter().map(|it| it.partition_index),
+        ApiKey::CreateAcls => of!(CreateAclsRequest<'_>, |request| {
+            request.creations.iter().map(|creation| {
+                let codes = [
+                    creation.permission_type,
+                    creation.operation,
+                    creation.resource_type,
+                    creation.resource_pattern_type,
+                ];
+                acl(
+                    codes,
+                    [
+                        Some(&*creation.principal),
+                        Some(&*creation.host),
+                        Some(&*creation.resource_name),
+                    ],
                 )
             })
         }),
-        ApiKey::AlterReplicaLogDirs => of!(AlterReplicaLogDirsRequest<'_>, |it| {
-            it.dirs
+        ApiKey::DeleteAcls => of!(DeleteAclsRequest<'_>, |request| {
+            request.filters.iter().map(|filter| {
+                let codes = [
+                    filter.permission_type,
+                    filter.operation,
+                    filter.resource_type_filter,
+                    filter.pattern_type_filter,
+                ];
+                acl(
+                    codes,
+                    [
+                        &filter.principal_filter,
+                        &filter.host_filter,
+                        &filter.resource_name_filter,
+                    ]
+                    .map(Option::as_deref),
+                )
+            })
+        }),
+        ApiKey::AlterConfigs => {
+            of!(AlterConfigsRequest<'_>, |request| {
+                real(request.validate_only, &request.resources).map(|resource| {
+                    let names = resource.configs.iter().map(|config| &config.name);
+                    settings(resource.resource_type, &resource.resource_name, names)
+                })
+            })
+        }
+        ApiKey::IncrementalAlterConfigs => {
+            of!(IncrementalAlterConfigsRequest<'_>, |request| {
+                real(request.validate_only, &request.resources).map(|resource| {
+                    let names = resource.configs.iter().map(|config| &config.name);
+                    settings(resource.resource_type, &resource.resource_name, names)
+                })
+            })
+        }
+        ApiKey::AlterClientQuotas => {
+            of!(AlterClientQuotasRequest<'_>, |request| {
+                real(request.validate_only, &request.entries).map(|entry| {
+                    list(entry.entity.iter().map(|entity| {
+                        let name = entity.entity_name.as_deref().unwrap_or("<default>");
+                        format!("{}={name}", entity.entity_type)
+                    }))
+                })
+            })
+        }
+        ApiKey::AlterUserScramCredentials => of!(AlterUserScramCredentialsRequest<'_>, |request| {
+            let deleted = request
+                .deletions
+                .iter()
+                .map(|deletion| format!("delete {}", deletion.name));
+            deleted.chain(
+                request
+                    .upsertions
+                    .iter()
+                    .map(|upsertion| format!("set {}", upsertion.name)),
+            )
+        }),
+        ApiKey::CreateDelegationToken => {
+            of!(CreateDelegationTokenRequest<'_>, |request| {
+                once(request.owner_principal_name.unwrap_or_default())
+            })
+        }
+        ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken => once("a token").collect(),
+        ApiKey::AlterPartitionReassignments => {
+            of!(AlterPartitionReassignmentsRequest<'_>, |request| {
+                request.topics.iter().flat_map(|topic| {
+                    partitions(
+                        &topic.name,
+                        topic
+                            .partitions
+                            .iter()
+                            .map(|partition| partition.partition_index),
+                    )
+                })
+            })
+        }
+        ApiKey::AlterReplicaLogDirs => of!(AlterReplicaLogDirsRequest<'_>, |request| {
+            request
+                .dirs
                 .iter()
                 .flat_map(|dir| &dir.topics)
-                .flat_map(|it| partitions(&it.name, it.partitions.iter().copied()))
+                .flat_map(|topic| partitions(&topic.name, topic.partitions.iter().copied()))
         }),
         ApiKey::ElectLeaders => {
             match context
@@ -253,28 +257,38 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
             {
                 Some(topics) => topics
                     .iter()
-                    .flat_map(|it| partitions(&it.topic, it.partitions.iter().copied()))
+                    .flat_map(|topic| partitions(&topic.topic, topic.partitions.iter().copied()))
                     .collect(),
                 None => once("all partitions").collect(),
             }
         }
-        ApiKey::UpdateFeatures => of!(UpdateFeaturesRequest<'_>, |it| {
-            real(it.validate_only, &it.feature_updates)
-                .map(|it| format!("{}={}", it.feature, it.max_version_level))
+        ApiKey::UpdateFeatures => of!(UpdateFeaturesRequest<'_>, |request| {
+            real(request.validate_only, &request.feature_updates)
+                .map(|update| format!("{}={}", update.feature, update.max_version_level))
         }),
-        ApiKey::UnregisterBroker => of!(UnregisterBrokerRequest, |it| once(it.broker_id)),
+        ApiKey::UnregisterBroker => of!(UnregisterBrokerRequest, |request| once(request.broker_id)),
         ApiKey::UnregisterController => {
-            of!(UnregisterControllerRequest, |it| once(it.controller_id))
+            of!(UnregisterControllerRequest, |request| {
+                once(request.controller_id)
+            })
         }
-        ApiKey::AddRaftVoter => of!(AddRaftVoterRequest<'_>, |it| once(it.voter_id)),
-        ApiKey::RemoveRaftVoter => of!(RemoveRaftVoterRequest<'_>, |it| once(it.voter_id)),
-        ApiKey::DeleteGroups => of!(DeleteGroupsRequest<'_>, |it| it.groups_names.iter()),
-        ApiKey::OffsetDelete => of!(OffsetDeleteRequest<'_>, |it| once(it.group_id)),
+        ApiKey::AddRaftVoter => of!(AddRaftVoterRequest<'_>, |request| once(request.voter_id)),
+        ApiKey::RemoveRaftVoter => {
+            of!(RemoveRaftVoterRequest<'_>, |request| once(request.voter_id))
+        }
+        ApiKey::DeleteGroups => of!(DeleteGroupsRequest<'_>, |request| {
+            request.groups_names.iter()
+        }),
+        ApiKey::OffsetDelete => of!(OffsetDeleteRequest<'_>, |request| once(request.group_id)),
         ApiKey::AlterShareGroupOffsets => {
-            of!(AlterShareGroupOffsetsRequest<'_>, |it| once(it.group_id))
+            of!(AlterShareGroupOffsetsRequest<'_>, |request| {
+                once(request.group_id)
+            })
         }
         ApiKey::DeleteShareGroupOffsets => {
-            of!(DeleteShareGroupOffsetsRequest<'_>, |it| once(it.group_id))
+            of!(DeleteShareGroupOffsetsRequest<'_>, |request| {
+                once(request.group_id)
+            })
         }
         _ => Subjects::default(),
     })
@@ -298,6 +312,7 @@ fn deleted_topics(
             .or(known)
             .map_or_else(|| topic.topic_id.to_string(), str::to_owned)
     });
+
     request
         .topic_names
         .iter()
@@ -333,7 +348,7 @@ fn settings(kind: i8, name: &str, settings: impl Iterator<Item = impl Display>) 
 
 fn list(items: impl Iterator<Item = impl Display>) -> String {
     items
-        .map(|item| item.to_string())
+        .map(|name| name.to_string())
         .collect::<Vec<_>>()
         .join(",")
 }

@@ -25,7 +25,7 @@ use crate::security::peer::Peer;
 pub(crate) struct RequestContext<'c> {
     /// The broker.
     pub(crate) broker: &'c Arc<Broker>,
-    /// Who asks.
+    /// The sender.
     pub(crate) peer: &'c Arc<Peer>,
     /// The client's id for itself, empty when it gives none.
     pub(crate) client_id: &'c str,
@@ -122,12 +122,13 @@ impl<'c> RequestContext<'c> {
         names: impl Iterator<Item = T>,
     ) -> Result<(), RequestError> {
         let mut seen = HashSet::new();
-        let repeats = names.map(|name| seen.insert(name)).filter(|is_new| !is_new);
-        self.check_count(
-            repeats.count(),
-            REPEATS_MAX,
-            "names that it has named before",
-        )
+        let mut repeats = 0;
+        for name in names {
+            if !seen.insert(name) {
+                repeats += 1;
+            }
+        }
+        self.check_count(repeats, REPEATS_MAX, "names that it has named before")
     }
 
     /// Refuses a request with more than `max` of something.
@@ -203,6 +204,7 @@ impl<'c> RequestContext<'c> {
         let cause = Cause::Request(self.responder.api);
         let decide = Arc::new(decide);
         let plan = decide.clone();
+
         let announce = move |controller: &mut Controller, _: &mut Step<'_>| {
             let Decision { records, response } = plan(controller);
             match controller.announcements(&records) {
@@ -216,11 +218,13 @@ impl<'c> RequestContext<'c> {
                 },
             }
         };
+
         self.respond_after(async move {
             let announced = controller.decide_because(cause, announce).await;
             if let Some(response) = announced.map_err(|_| RequestError::NotController)? {
                 return Ok(response);
             }
+
             tokio::time::sleep(Duration::from_millis(ANNOUNCEMENT_MS)).await;
             let decided = controller.decide_because(cause, move |controller, _| decide(controller));
             decided.await.map_err(|_| RequestError::NotController)
@@ -251,6 +255,7 @@ impl<'c> RequestContext<'c> {
         if !self.peer.meter.is_follower() && may_follow() {
             self.peer.meter.note_follower();
         }
+
         if !self.peer.meter.is_follower() {
             return;
         }
@@ -274,7 +279,7 @@ impl<'c> RequestContext<'c> {
         self.responder.received_at
     }
 
-    /// What answers this request later.
+    /// Returns the responder that can answer this request later.
     pub(crate) fn responder(&self) -> Responder {
         self.responder
     }

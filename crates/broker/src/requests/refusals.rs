@@ -203,6 +203,7 @@ fn refuse_reassignments(
         ReassignablePartitionResponse, ReassignableTopicResponse,
     };
     let request: AlterPartitionReassignmentsRequest<'_> = context.decode(&mut body)?;
+
     let message = || Some(reason(error_code).into());
     let refused = |partition_index| ReassignablePartitionResponse {
         partition_index,
@@ -220,6 +221,7 @@ fn refuse_reassignments(
                 .map(|partition| refused(partition.partition_index))
                 .collect(),
         });
+
     context.respond(&AlterPartitionReassignmentsResponse {
         error_code,
         error_message: message(),
@@ -259,6 +261,7 @@ fn refuse_moves(
         AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
     };
     let request: AlterReplicaLogDirsRequest<'_> = context.decode(&mut body)?;
+
     let refused = |partition_index| AlterReplicaLogDirPartitionResult {
         partition_index,
         error_code,
@@ -283,6 +286,7 @@ fn refuse_markers(
         WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     };
     let request: WriteTxnMarkersRequest<'_> = context.decode(&mut body)?;
+
     let refused = |partition_index| WritableTxnMarkerPartitionResult {
         partition_index,
         error_code,

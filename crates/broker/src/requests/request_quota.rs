@@ -25,6 +25,7 @@ pub(crate) fn metered(
     else {
         return handle();
     };
+
     let began = Instant::now();
     let outcome = handle()?;
     let meter = Meter {
@@ -32,6 +33,7 @@ pub(crate) fn metered(
         version: context.version,
         used: began.elapsed(),
     };
+
     Ok(match outcome {
         _ if context.is_exempt.get() => outcome,
         Outcome::Respond(response) => Outcome::Respond(meter.settle(response)),

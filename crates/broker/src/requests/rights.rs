@@ -46,12 +46,11 @@ impl RequestContext<'_> {
             return Ok(());
         }
         let image = self.broker.image();
-        image
+        let topic = image
             .topics
             .by_id(topic_id)
-            .map_or(Err(ErrorCode::UNKNOWN_TOPIC_ID), |topic| {
-                self.check(operation, Resource::Topic(&topic.name))
-            })
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        self.check(operation, Resource::Topic(&topic.name))
     }
 
     /// Checks that the client may describe all of these topics.

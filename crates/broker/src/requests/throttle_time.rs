@@ -18,10 +18,12 @@ pub(crate) fn raise(response: &mut Response, version: i16, wait_ms: i32) -> Opti
     if version < first_version(api)? {
         return None;
     }
+
     let mut reader = Reader::new(&response.bytes[frame::PREFIX_LEN..]);
     header::decode_response(&mut reader, api, version).ok()?;
     let start = frame::PREFIX_LEN + reader.position();
     let body = &mut response.bytes[start..];
+
     macro_rules! rewrite {
         ($response:ident) => {{
             let mut message = $response::decode(&mut Reader::new(body), version).ok()?;
@@ -36,6 +38,7 @@ pub(crate) fn raise(response: &mut Response, version: i16, wait_ms: i32) -> Opti
             Some(raised)
         }};
     }
+
     match api {
         ApiKey::Produce => rewrite!(ProduceResponse),
         ApiKey::ApiVersions => rewrite!(ApiVersionsResponse),

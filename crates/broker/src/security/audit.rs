@@ -25,7 +25,7 @@ use crate::limits::{
 const TARGET: &str = "klamm::audit";
 
 /// One decision of the authorizer.
-pub(super) struct Entry<'e> {
+pub(super) struct AuditedDecision<'e> {
     pub(super) principal: &'e Principal,
     pub(super) host: IpAddr,
     pub(super) api: ApiKey,
@@ -40,7 +40,8 @@ pub(crate) struct Change {
     pub(crate) host: IpAddr,
     pub(crate) api: ApiKey,
     pub(crate) subjects: Subjects,
-    /// Set where nobody logs in and nothing is checked, so that such a node stays quiet by default.
+    /// Set if clients neither log in nor are authorized, so that such a node stays quiet by
+    /// default.
     pub(crate) is_minor: bool,
 }
 
@@ -76,18 +77,17 @@ struct Second {
 
 impl AuditLog {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        let (refusals, logins, flawed_changes, failed_logins, changes) = Default::default();
         Self {
             clock,
-            refusals,
-            logins,
-            flawed_changes,
-            failed_logins,
-            changes,
+            refusals: Mutex::default(),
+            logins: Mutex::default(),
+            flawed_changes: Mutex::default(),
+            failed_logins: Tally::default(),
+            changes: Tally::default(),
         }
     }
 
-    pub(super) fn write(&self, entry: &Entry<'_>) {
+    pub(super) fn write(&self, entry: &AuditedDecision<'_>) {
         if entry.decision.allowed {
             tracing::debug!(target: TARGET, "allowed {entry}");
         } else if self.has_room(&self.refusals, "refusals") {
@@ -131,6 +131,7 @@ impl AuditLog {
                 )
             }
         };
+
         if change.is_minor {
             tracing::debug!(target: TARGET, "change {change} result={result:?}");
         } else if matches!(errors, Some([]))
@@ -156,7 +157,7 @@ impl Tally {
         let mut counts = self.0.lock();
         let mut key = (name.to_owned(), Some(address));
         if counts.len() >= AUDIT_SERIES_MAX && !counts.contains_key(&key) {
-            key.1 = None;
+            key = (name.to_owned(), None);
         }
         *counts.entry(key).or_default() += 1;
     }
@@ -216,7 +217,7 @@ impl Second {
     }
 }
 
-impl Display for Entry<'_> {
+impl Display for AuditedDecision<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             principal,
@@ -255,7 +256,7 @@ mod tests {
     #[test]
     fn a_name_cannot_forge_a_line() {
         let name = format!("a\"\nallowed{}", "x".repeat(30_000));
-        let entry = Entry {
+        let entry = AuditedDecision {
             principal: &Principal::user("eve\n"),
             host: [127, 0, 0, 1].into(),
             api: ApiKey::JoinGroup,

@@ -25,10 +25,10 @@ const RELOGIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The session of one connection.
 #[derive(Debug)]
-pub(crate) struct Session(Mutex<State>);
+pub(crate) struct Session(Mutex<SessionState>);
 
 #[derive(Debug)]
-enum State {
+enum SessionState {
     /// The client is known, or need not be.
     Open(Client),
     /// It has to log in, and has not begun.
@@ -37,7 +37,7 @@ enum State {
     LoggingIn(Login),
 }
 
-/// Who a client is.
+/// The identity of a client.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     pub(crate) principal: Arc<Principal>,
@@ -56,7 +56,7 @@ struct Login {
     mechanism: Mechanism,
     /// Whether its messages come without headers.
     is_raw: bool,
-    /// Who the client was before, where it logs in again.
+    /// The client's previous identity, if it logs in again.
     previous: Option<Client>,
     begun_at: Instant,
     /// The user that its first message names, for the audit log.
@@ -74,7 +74,7 @@ pub(crate) enum Admission {
     Refused(ErrorCode),
 }
 
-/// What follows from a message of a login.
+/// The result of one message of a login.
 pub(crate) struct LoginStep {
     /// The answer's bytes.
     pub(crate) bytes: Vec<u8>,
@@ -100,9 +100,9 @@ impl Session {
     pub(crate) fn begin(listener: Option<&ListenerSecurity>, principal: Principal) -> Self {
         let needs_login = listener.is_some_and(|listener| listener.protocol.has_sasl());
         let state = if needs_login {
-            State::Closed
+            SessionState::Closed
         } else {
-            State::Open(Client::unauthenticated(principal))
+            SessionState::Open(Client::unauthenticated(principal))
         };
         Self(Mutex::new(state))
     }
@@ -118,14 +118,14 @@ impl Session {
             by_delegation_token,
             ..Client::unauthenticated(principal)
         };
-        Self(Mutex::new(State::Open(client)))
+        Self(Mutex::new(SessionState::Open(client)))
     }
 
-    /// Who the client is; anonymous until its first login is complete.
+    /// Returns the client's identity; anonymous until its first login is complete.
     pub(crate) fn client(&self) -> Client {
         match &*self.0.lock() {
-            State::Open(client)
-            | State::LoggingIn(Login {
+            SessionState::Open(client)
+            | SessionState::LoggingIn(Login {
                 previous: Some(client),
                 ..
             }) => client.clone(),
@@ -135,14 +135,14 @@ impl Session {
 
     /// Whether the client still has to log in.
     pub(crate) fn awaits_login(&self) -> bool {
-        !matches!(&*self.0.lock(), State::Open(_))
+        !matches!(&*self.0.lock(), SessionState::Open(_))
     }
 
     /// Whether the next frame is a message of a login without a header.
     pub(crate) fn awaits_raw_message(&self) -> bool {
         matches!(
             &*self.0.lock(),
-            State::LoggingIn(Login { is_raw: true, .. })
+            SessionState::LoggingIn(Login { is_raw: true, .. })
         )
     }
 
@@ -150,18 +150,18 @@ impl Session {
     pub(crate) fn admit(&self, api: ApiKey) -> Result<Admission, RequestError> {
         let is_login = matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         match &*self.0.lock() {
-            State::Open(client)
+            SessionState::Open(client)
                 if is_login || client.expires.is_none_or(|end| Instant::now() < end) =>
             {
                 Ok(Admission::Granted)
             }
-            State::Open(_) => Err(RequestError::SessionExpired),
-            State::Closed if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
+            SessionState::Open(_) => Err(RequestError::SessionExpired),
+            SessionState::Closed if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
                 Ok(Admission::Granted)
             }
-            State::Closed => Err(RequestError::NotAuthenticated(api)),
-            State::LoggingIn(_) if api == ApiKey::SaslAuthenticate => Ok(Admission::Granted),
-            State::LoggingIn(_) => Ok(Admission::Refused(ErrorCode::ILLEGAL_SASL_STATE)),
+            SessionState::Closed => Err(RequestError::NotAuthenticated(api)),
+            SessionState::LoggingIn(_) if api == ApiKey::SaslAuthenticate => Ok(Admission::Granted),
+            SessionState::LoggingIn(_) => Ok(Admission::Refused(ErrorCode::ILLEGAL_SASL_STATE)),
         }
     }
 
@@ -169,14 +169,15 @@ impl Session {
     pub(crate) fn choose(&self, mechanism: Mechanism, server: Server, is_raw: bool) -> bool {
         let mut state = self.0.lock();
         let previous = match &*state {
-            State::Closed => None,
-            State::Open(client) => match client.login {
+            SessionState::Closed => None,
+            SessionState::Open(client) => match client.login {
                 Some((_, renewable_at)) if Instant::now() >= renewable_at => Some(client.clone()),
                 _ => return false,
             },
-            State::LoggingIn(_) => return false,
+            SessionState::LoggingIn(_) => return false,
         };
-        *state = State::LoggingIn(Login {
+
+        *state = SessionState::LoggingIn(Login {
             server,
             mechanism,
             is_raw,
@@ -196,9 +197,10 @@ impl Session {
         message: &[u8],
     ) -> Option<Result<LoginStep, String>> {
         let mut state = self.0.lock();
-        let State::LoggingIn(login) = &mut *state else {
+        let SessionState::LoggingIn(login) = &mut *state else {
             return None;
         };
+
         let listener = &*security.listener(&peer.listener)?;
         let now_ms = security.node().environment().clock.now_ms();
         let credentials = ListenerCredentials {
@@ -210,6 +212,7 @@ impl Session {
         if login.claimed_user.is_none() {
             login.claimed_user = claimed_user(mechanism, message);
         }
+
         let step = match login.server.respond(message, &credentials, now_ms) {
             Ok(Step::Done(bytes, identity)) => login
                 .finish(identity, listener, now_ms)
@@ -217,6 +220,7 @@ impl Session {
             Ok(Step::Challenge(bytes)) => Ok((bytes, None)),
             Err(refusal) => Err(refusal),
         };
+
         let failure = credentials
             .token_refusal
             .take()
@@ -230,6 +234,7 @@ impl Session {
                 &reason,
             );
         }
+
         Some(match step {
             Ok((bytes, None)) => Ok(LoginStep {
                 bytes,
@@ -246,11 +251,11 @@ impl Session {
                     peer.address,
                     client.principal
                 );
-                *state = State::Open(client);
+                *state = SessionState::Open(client);
                 Ok(LoginStep { bytes, lifetime_ms })
             }
             Err(refusal) => {
-                *state = State::Closed;
+                *state = SessionState::Closed;
                 Err(refusal.message(mechanism))
             }
         })
@@ -258,7 +263,7 @@ impl Session {
 }
 
 impl Login {
-    /// The client, and how long its session may last.
+    /// Returns the client, and how long its session may last.
     fn finish(
         &self,
         identity: Identity,
@@ -271,6 +276,7 @@ impl Login {
                 identity.user
             ))
         })?;
+
         if let Some(previous) = &self.previous {
             if *previous.principal != principal {
                 return Err(Refusal::Told(format!(
@@ -287,6 +293,7 @@ impl Login {
                 ));
             }
         }
+
         let of_credential = identity
             .expires_ms
             .map(|expires_ms| (expires_ms - now_ms).max(0));

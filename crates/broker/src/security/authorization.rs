@@ -131,6 +131,7 @@ impl Security {
         let Some(authorizer) = self.authorizer() else {
             return true;
         };
+
         let client = peer.session.client();
         let principal = &*client.principal;
         let host = peer.address.ip();
@@ -142,6 +143,7 @@ impl Security {
             resource.kind(),
             resource.name(),
         );
+
         match decision.rule {
             // Before the first image no resource has an ACL. Only elections cannot wait for it.
             Rule::Default if decision.allowed => {
@@ -161,8 +163,9 @@ impl Security {
             }
             _ => {}
         }
+
         if let Some(api) = audited {
-            let entry = audit::Entry {
+            let entry = audit::AuditedDecision {
                 principal,
                 host,
                 api,
@@ -200,6 +203,7 @@ impl Security {
             }
             _ => false,
         };
+
         is_needed
             && !peer.is_enveloped
             && !client.by_delegation_token

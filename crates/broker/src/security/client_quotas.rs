@@ -84,6 +84,7 @@ impl ClientQuotas {
 
     pub(super) fn follow(&self, image: &ClientQuotasImage) {
         self.connections.follow(image);
+
         let mut tables: [QuotaTable; 4] = Default::default();
         for (entity, quotas) in image.iter() {
             let level = |kind: &str| match entity.0.iter().find(|(known, _)| &**known == kind) {
@@ -96,6 +97,7 @@ impl ClientQuotas {
             if (&user, &client_id) == (&Level::Any, &Level::Any) {
                 continue;
             }
+
             for quota in Quota::ALL {
                 if let Some(limit) = quotas.get(quota.name()) {
                     tables[quota as usize].insert(user.clone(), client_id.clone(), *limit);
@@ -131,6 +133,7 @@ impl Security {
         let Applied { limit, shared_by } =
             table.find(&peer.session.client().principal.name, client_id);
         let limit = limit?;
+
         let key = quotas.hasher.hash_one(shared_by);
         Some(Account {
             security: self.clone(),
@@ -184,6 +187,7 @@ impl Account {
         } else {
             i64::MAX
         };
+
         let record = |rate: &mut Rate| {
             rate.record(amount, self.limit, quotas.windows, now_ms)
                 .min(wait_ms_max)
@@ -225,6 +229,7 @@ impl Mutations {
         else {
             return true;
         };
+
         let quotas = &security.quotas;
         let now_ms = security.node().environment().clock.monotonic_ms();
         let amount = partitions as f64;
@@ -238,6 +243,7 @@ impl Mutations {
             };
             bucket.wait_ms(*limit)
         });
+
         let (Ok(wait_ms) | Err(wait_ms)) = taken;
         self.wait_ms = self.wait_ms.max(throttle_time_ms(wait_ms));
         taken.is_ok()

@@ -116,6 +116,7 @@ impl Pacer {
             let limit = security.node().config().max_connection_creation_rate;
             wait_ms = rates.count(&mut rates.of_broker.lock(), limit.into(), now_ms);
         }
+
         if let Some(limit) = security
             .node()
             .layers()
@@ -124,6 +125,7 @@ impl Pacer {
         {
             wait_ms = wait_ms.max(rates.count(&mut self.rate, limit, now_ms));
         }
+
         if wait_ms > 0 {
             tokio::time::sleep(Duration::from_millis(wait_ms as u64)).await;
         }

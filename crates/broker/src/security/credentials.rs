@@ -52,12 +52,14 @@ impl Credentials for ListenerCredentials<'_> {
             .delegation_tokens
             .get(token_id)
             .filter(|token| token.expiration_timestamp > now_ms)?;
+
         let expires_ms = token.expiration_timestamp;
         let owner = token
             .owner
             .split_once(':')
             .map_or(&*token.owner, |(_, name)| name)
             .into();
+
         // The salt need not be secret, and one for each token is as good as one for each login.
         let salt = token_id.as_bytes();
         let credential = Arc::new(delegation_token::token_credential(

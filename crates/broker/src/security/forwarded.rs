@@ -20,6 +20,7 @@ pub(crate) fn encode(client: &Client) -> Result<Vec<u8>, EncodeError> {
         name: (&*client.principal.name).into(),
         token_authenticated: client.by_delegation_token,
     };
+
     let mut writer = Writer::new();
     writer.i16(if client.groups.is_empty() {
         0
@@ -40,6 +41,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Session> {
         .ok()
         .filter(|version| matches!(*version, 0 | WITH_GROUPS))?;
     let data = DefaultPrincipalData::decode(&mut reader, 0).ok()?;
+
     let mut groups = Vec::new();
     while version == WITH_GROUPS && !reader.remaining().is_empty() {
         groups.push(
@@ -49,6 +51,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Session> {
                 .filter(|_| groups.len() < Groups::COUNT_MAX)?,
         );
     }
+
     let principal = Principal {
         kind: Arc::from(&*data.r#type),
         name: Arc::from(&*data.name),

@@ -60,6 +60,7 @@ impl ListenerUse {
             .collect();
         settings.set("security.protocol", self.protocol.name());
         settings.set("sasl.mechanism", mechanism.unwrap_or_default());
+
         // As in Kafka, a SASL_SSL listener asks for certificates only by a setting with its own name
         // (KIP-684).
         if self.protocol.has_sasl() {
@@ -69,6 +70,7 @@ impl ListenerUse {
             ));
             settings.set(CLIENT_AUTH, own.unwrap_or("none"));
         }
+
         if asks_for_certificates(&settings)
             && let Some(value) = JavaOptions::of_process().get(CHECK_REVOCATION)
         {
@@ -149,6 +151,7 @@ impl ListenerSecurity {
         if protocol != SecurityProtocol::Plaintext {
             klamm_login::built_in_class(&own, "principal.builder.class")?;
         }
+
         let tls = (listener.listens && protocol.has_tls())
             .then(|| ListenerTls::new(listener.settings(layers, None)));
         let tls = tls.transpose()?;
@@ -157,11 +160,13 @@ impl ListenerSecurity {
         } else {
             Logins::default()
         };
+
         let own_principal = match &tls {
             _ if protocol.has_sasl() => logins.own_principal(&own),
             Some(tls) => tls.own_principal(),
             None => Some(Principal::anonymous()),
         };
+
         let outgoing = outgoing(listener, &own, &logins.mechanisms)?;
         let dialled = tls.as_ref().filter(|_| outgoing.tls.is_some());
         let own_refusal = dialled.and_then(|tls| tls.acceptor.check_accepts(&tls.settings).err());
@@ -180,13 +185,13 @@ impl ListenerSecurity {
         &self,
         settings: &SecuritySettings,
     ) -> Result<(), SettingError> {
-        self.tls
-            .as_ref()
-            .map_or(Ok(()), |tls| tls.acceptor.reload_revocations(settings))?;
-        self.outgoing
-            .tls
-            .as_ref()
-            .map_or(Ok(()), |connector| connector.reload_revocations(settings))
+        if let Some(tls) = &self.tls {
+            tls.acceptor.reload_revocations(settings)?;
+        }
+        if let Some(connector) = &self.outgoing.tls {
+            connector.reload_revocations(settings)?;
+        }
+        Ok(())
     }
 
     /// Returns whether every client has to show a certificate or log in.
@@ -228,6 +233,7 @@ impl ListenerSecurity {
         let (Some(tls), Some(before)) = (&self.tls, &before.tls) else {
             return Ok(());
         };
+
         let new = tls.acceptor.names();
         let old = before.acceptor.names();
         let refuse = |reason: String| Err(SettingError::new(KEY_STORE, reason));
@@ -237,6 +243,7 @@ impl ListenerSecurity {
         if new != old && new.begins_ms > now_ms && old.begins_ms <= now_ms {
             return refuse("the new certificate is not valid yet".to_owned());
         }
+
         if new.subject != old.subject && !tls.settings.is_true("ssl.allow.dn.changes") {
             let new = &new.subject;
             let old = &old.subject;
@@ -251,6 +258,7 @@ impl ListenerSecurity {
                 "the new certificate is not valid for {host}; ssl.allow.san.changes permits that"
             ));
         }
+
         match (&self.own_refusal, was_refused) {
             (Some(error), false) => Err(error.clone()),
             _ => Ok(()),
@@ -310,6 +318,7 @@ fn outgoing(
     let Some(setting) = listener.mechanism_setting.filter(|_| listener.dials) else {
         return Ok(LinkSecurity::default());
     };
+
     let chosen = own.get("sasl.mechanism").unwrap_or_default();
     let enabled: Vec<_> = enabled.iter().map(|mechanism| mechanism.name()).collect();
     if !enabled.is_empty() && !enabled.contains(&chosen) {
@@ -319,6 +328,7 @@ fn outgoing(
             format!("nodes cannot log in by {chosen}; choose from {enabled}"),
         ));
     }
+
     klamm_login::link_security(own).map_err(|error| match error.name {
         "sasl.mechanism" => SettingError {
             name: setting,

@@ -54,13 +54,15 @@ impl Logins {
             mechanisms: enabled(&config)?,
             ..Self::default()
         };
+
         for mechanism in logins.mechanisms.clone() {
             let settings = listener.sasl_settings(layers, mechanism)?;
             built_in_class(&settings, HANDLER)?;
             let limit_ms = settings.number("connections.max.reauth.ms", 0)?;
-            logins
-                .session_ms_max
-                .extend((limit_ms > 0).then_some((mechanism, limit_ms)));
+            if limit_ms > 0 {
+                logins.session_ms_max.insert(mechanism, limit_ms);
+            }
+
             match mechanism {
                 Mechanism::Plain => {
                     logins.passwords = login_module(&settings)?.options_under("user_")
@@ -73,6 +75,7 @@ impl Logins {
                 Mechanism::Scram(_) => {}
             }
         }
+
         if before.is_none() {
             logins.warn_of_surprises(layers, listener);
         }
@@ -86,6 +89,7 @@ impl Logins {
                 "listener {name} accepts unsecured bearer tokens, which anybody can make"
             );
         }
+
         let setting = format!("listener.name.{}.plain.{JAAS}", name.to_lowercase());
         let line = login_module(&listener.settings(layers, Some(Mechanism::Plain.name())));
         let is_shared = !listener.has_own_line(layers, Mechanism::Plain)
@@ -102,7 +106,7 @@ impl Logins {
         }
     }
 
-    /// Returns whether anybody could log in, given whether a SCRAM mechanism has credentials.
+    /// Returns whether any user could log in, given whether a SCRAM mechanism has credentials.
     pub(super) fn has_users(&self, has_credentials: impl Fn(Hash) -> bool) -> bool {
         self.mechanisms.iter().any(|mechanism| match mechanism {
             Mechanism::Plain => !self.passwords.is_empty(),
@@ -181,6 +185,7 @@ fn enabled(config: &SecurityConfig) -> Result<Vec<Mechanism>, SettingError> {
             format!("'{name}' is not one of {}", known.join(", ")),
         )
     };
+
     if config.sasl_enabled_mechanisms.is_empty() {
         return Err(unknown(""));
     }
@@ -222,6 +227,7 @@ fn token_policy(
             ));
         }
     };
+
     if keys.as_ref().map(|keys| &keys.provider) != signing_keys::provider(settings)?.as_ref() {
         return Err(SettingError::new(
             JAAS,
@@ -231,6 +237,7 @@ fn token_policy(
     if let Some(keys) = keys {
         return Ok(TokenPolicy::Signed(signed_policy(config, settings)?, keys));
     }
+
     // Neither a forgotten URL nor a removed plugin must turn into a listener that accepts everybody. Options
     // that Kafka's own module does not read were meant for a plugin.
     let module = login_module(settings)?;
@@ -246,6 +253,7 @@ fn token_policy(
                 && config.sasl_oauthbearer_expected_issuer.is_none()
         }
     };
+
     if !asks_for_unsecured {
         return Err(SettingError::new(
             JWKS_URL,
@@ -279,6 +287,7 @@ fn signed_policy(
         audiences: audience.unwrap_or(config.sasl_oauthbearer_expected_audience.clone()),
         requires_bearer_type: settings.is_true(strimzi::CHECKS_TYPE),
     };
+
     let require = |is_set: bool, name, waiver| {
         if is_set || settings.is_true(waiver) {
             Ok(())
@@ -289,6 +298,7 @@ fn signed_policy(
             ))
         }
     };
+
     require(
         policy.issuer.is_some(),
         "sasl.oauthbearer.expected.issuer",

@@ -68,7 +68,7 @@ pub enum SecurityError {
     /// `super.users` holds something that is no principal.
     #[error("super.users: {0}")]
     SuperUsers(#[from] InvalidPrincipal),
-    /// A listener cannot let anybody in.
+    /// A listener's security settings cannot be used.
     #[error(transparent)]
     Listener(#[from] ListenerSecurityError),
 }
@@ -127,7 +127,7 @@ impl Security {
         &self.transport
     }
 
-    /// What a listener demands.
+    /// Returns a listener's present security.
     pub(crate) fn listener(&self, name: &str) -> Option<Arc<ListenerSecurity>> {
         self.transport.listener(name)
     }
@@ -162,6 +162,7 @@ impl Security {
                     }));
             authorizer.store(Arc::new(next));
         }
+
         if before.client_quotas != image.client_quotas {
             self.quotas.follow(&image.client_quotas);
         }

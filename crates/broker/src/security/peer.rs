@@ -11,7 +11,7 @@ use crate::controller::dead_brokers::Incarnation;
 use crate::open_connections::Meter;
 use crate::security::authentication::Session;
 
-/// Who is at the other end of a connection.
+/// The other end of a connection.
 #[derive(Debug)]
 pub(crate) struct Peer {
     /// The connection's number, unique in this process.
@@ -22,7 +22,7 @@ pub(crate) struct Peer {
     pub(crate) listener: Arc<str>,
     /// What is served on that listener.
     pub(crate) role: ListenerRole,
-    /// Whether a broker hands on what its client asks for.
+    /// Whether a broker forwards the request for its client.
     pub(crate) is_enveloped: bool,
     /// Whether the connection is on the spare thread, which must not append.
     pub(crate) is_on_spare_thread: bool,
@@ -48,14 +48,16 @@ pub(crate) struct Software {
 impl Peer {
     /// Whether the client is librdkafka or one of its bindings.
     pub(crate) fn is_librdkafka(&self) -> bool {
-        self.software.get().is_some_and(|it| {
-            it.name.contains("rdkafka") || it.name.starts_with("confluent-kafka-")
+        self.software.get().is_some_and(|software| {
+            software.name.contains("rdkafka") || software.name.starts_with("confluent-kafka-")
         })
     }
 
     /// Whether the client is franz-go, which asks for metadata at most once in five seconds.
     pub(crate) fn is_franz_go(&self) -> bool {
-        self.software.get().is_some_and(|it| it.name == "kgo")
+        self.software
+            .get()
+            .is_some_and(|software| software.name == "kgo")
     }
 
     /// Whether requests of this client come by way of a broker, this one or another.
@@ -63,7 +65,8 @@ impl Peer {
         self.is_enveloped || self.role == ListenerRole::Broker
     }
 
-    /// Has the connection not read for so many milliseconds, since its client has exceeded a quota.
+    /// Stops reading the connection for so many milliseconds, since its client has exceeded a
+    /// quota.
     pub(crate) fn mute(&self, wait_ms: i64) {
         if wait_ms > 0 {
             let until = Instant::now() + Duration::from_millis(wait_ms as u64);

@@ -57,6 +57,7 @@ impl SigningKeys {
         let Some(endpoint) = Endpoint::new(settings, JWKS_URL)? else {
             return Ok(None);
         };
+
         let duration = |name, default| {
             settings
                 .number(name, default)
@@ -67,6 +68,7 @@ impl SigningKeys {
         } else {
             3_600_000
         };
+
         Ok(Some(Self {
             provider: provider(settings)?.unwrap_or_default(),
             expiry: duration(strimzi::KEYS_EXPIRY, u64::MAX)?,
@@ -95,6 +97,7 @@ impl SigningKeys {
                 "the signing keys are older than oauth.jwks.expiry.seconds".to_owned(),
             ));
         }
+
         let checked = policy.check(token, &self.keys.load(), now_ms);
         if checked == Err(TokenRefusal::UnknownKey) {
             self.outdated.notify_one();
@@ -114,6 +117,7 @@ impl SigningKeys {
             }
             pause *= 2;
         };
+
         let keys = Jwks::parse(&text, verify_es512);
         if let Err(JwksError::Empty) = keys {
             self.keys.store(Arc::default());
@@ -122,6 +126,7 @@ impl SigningKeys {
                 format!("{}, so no token is accepted", JwksError::Empty),
             ));
         }
+
         self.keys.store(Arc::new(
             keys.map_err(|error| SettingError::new(JWKS_URL, error))?,
         ));

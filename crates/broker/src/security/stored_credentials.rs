@@ -36,13 +36,18 @@ impl StoredCredentials {
             credentials,
             last: position(image),
         };
+
         if is_empty(image) {
-            bootstrap.iter().for_each(|record| stored.replay(record));
+            for record in bootstrap {
+                stored.replay(record);
+            }
         }
         for batch in batches {
             stored.last = (batch.leader_epoch, batch.last_offset);
             if let BatchContents::Metadata(records) = &batch.contents {
-                records.iter().for_each(|record| stored.replay(record));
+                for record in records {
+                    stored.replay(record);
+                }
             }
         }
         stored

@@ -40,7 +40,8 @@ async fn sweep_until_stopped(security: Arc<Security>, controller: ControllerHand
         .is_err()
     {
         let now_ms = security.node().environment().clock.now_ms();
-        let sweep = || controller.decide(move |it, _| it.remove_expired_delegation_tokens(now_ms));
+        let sweep =
+            || controller.decide(move |active, _| active.remove_expired_delegation_tokens(now_ms));
         while let Ok(count @ 1..) = sweep().await {
             tracing::info!("removed {count} expired delegation tokens");
         }

@@ -54,7 +54,10 @@ struct Loaded {
 }
 
 #[derive(PartialEq)]
-struct Inputs(Vec<Result<SecuritySettings, SettingError>>, StoreDigest);
+struct Inputs {
+    settings: Vec<Result<SecuritySettings, SettingError>>,
+    stores: StoreDigest,
+}
 
 impl Transport {
     /// Reads the settings and the stores. Waits for the disk.
@@ -67,6 +70,7 @@ impl Transport {
                 Arc::new(Reloadable::new(layers, listener, has_peers)?),
             );
         }
+
         let dialer = |setting| {
             let is_dialled = |listener: &ListenerUse| {
                 listener.dials && listener.mechanism_setting == Some(setting)
@@ -78,6 +82,7 @@ impl Transport {
         };
         let to_brokers = dialer(BROKER_MECHANISM);
         let to_controllers = dialer(CONTROLLER_MECHANISM);
+
         Ok(Self {
             listeners,
             to_brokers,
@@ -112,10 +117,12 @@ impl Transport {
 
     /// Returns the TLS listeners, each with the certificate that it shows.
     pub(crate) fn certificates(&self) -> Vec<(String, CertificateNames)> {
-        let names =
-            |it: &Reloadable| Some(it.current.load().tls.as_ref()?.acceptor.names().clone());
+        let names = |secured: &Reloadable| {
+            let current = secured.current.load();
+            Some(current.tls.as_ref()?.acceptor.names().clone())
+        };
         self.secured()
-            .filter_map(|it| Some((it.listener.name.clone(), names(it)?)))
+            .filter_map(|secured| Some((secured.listener.name.clone(), names(secured)?)))
             .collect()
     }
 
@@ -195,6 +202,7 @@ pub(crate) fn watch(security: &Arc<Security>) {
             environment.spawn(Place::Control, move || keys.keep_current());
         }
     }
+
     if transport.secured().next().is_some() {
         let security = security.clone();
         environment.spawn(Place::Control, move || keep_current(security));
@@ -211,6 +219,7 @@ async fn keep_current(security: Arc<Security>) {
         let is_calm = tokio::time::timeout(Duration::from_millis(STORE_CHECK_MS), changed)
             .await
             .is_err();
+
         let is_asked = transport.is_reload_asked.swap(false, Ordering::SeqCst);
         for secured in transport.secured() {
             let secured = secured.clone();
@@ -220,13 +229,14 @@ async fn keep_current(security: Arc<Security>) {
                 .environment()
                 .blocking(move || secured.reload(&layers, now_ms, is_asked))
                 .await;
-            reloaded
-                .into_iter()
-                .flatten()
-                .for_each(|event| node.tell(event));
+            if let Ok(Some(event)) = reloaded {
+                node.tell(event);
+            }
         }
+
         // Users may stand in the metadata, so they are counted once the node has had time to read it.
-        if had_metadata && is_calm && !std::mem::replace(&mut has_counted_users, true) {
+        if had_metadata && is_calm && !has_counted_users {
+            has_counted_users = true;
             warn_of_listeners_without_users(&security);
         }
     }
@@ -293,17 +303,18 @@ impl Reloadable {
                             .and(Err(error))
                     });
                     self.current.store(Arc::new(next?));
-                    reason = Some(
-                        match (inputs.0 == loaded.inputs.0, inputs.1 == loaded.inputs.1) {
-                            (false, _) => "its settings have changed",
-                            (true, false) => "its files have changed",
-                            (true, true) => "that was asked for",
-                        },
-                    );
+                    reason = Some(if inputs.settings != loaded.inputs.settings {
+                        "its settings have changed"
+                    } else if inputs.stores != loaded.inputs.stores {
+                        "its files have changed"
+                    } else {
+                        "that was asked for"
+                    });
                     loaded.inputs = inputs;
                 }
                 Ok(())
             });
+
         let before = std::mem::replace(&mut loaded.failure, reloaded.err());
         if let Some(error) = loaded
             .failure
@@ -316,6 +327,7 @@ impl Reloadable {
             );
             return Some(Event::new(EventKind::Reload, name, &text).warning_if(true));
         }
+
         let text = format!(
             "listener {name} has reloaded its certificates and credentials, because {}",
             reason?
@@ -344,12 +356,12 @@ impl Inputs {
             .iter()
             .filter(|_| listener.protocol.has_sasl());
         let of_mechanisms = mechanisms.map(|mechanism| listener.sasl_settings(layers, *mechanism));
-        Self(
-            of_mechanisms
+        Self {
+            settings: of_mechanisms
                 .chain([Ok(common), listener.own_settings(layers)])
                 .collect(),
-            digest,
-        )
+            stores: digest,
+        }
     }
 }
 
@@ -372,6 +384,7 @@ fn uses(node: &NodeConfig) -> Vec<ListenerUse> {
             mechanism_setting,
         }
     });
+
     let controllers = |name: &str, protocol, listens| {
         let mechanism_setting = Some(CONTROLLER_MECHANISM);
         ListenerUse {
@@ -390,6 +403,7 @@ fn uses(node: &NodeConfig) -> Vec<ListenerUse> {
         .controller_listeners
         .iter()
         .all(|listener| listener.name != first);
+
     of_brokers
         .chain(of_controllers)
         .chain(only_dials.then(|| controllers(&first, node.controller_protocol, false)))

@@ -94,11 +94,13 @@ impl SharedPartition {
                 Err(_) => Err(BuryError::Settings),
             };
             let Err(error) = written else { return true };
+
             let is_dropped = settings.is_ok_and(|settings| !settings.keeps_dead_letters);
             self.warn(shares, &rest, &error, is_dropped);
             if is_dropped {
                 return true;
             }
+
             tokio::time::sleep(Duration::from_millis(DEAD_LETTER_RETRY_MS)).await;
             if matches!(*self.phase.lock(), Phase::Ended(_)) {
                 return false;
@@ -121,6 +123,7 @@ impl SharedPartition {
             return;
         }
         *warned_ms = Some(now_ms);
+
         let topic = self.partition.topic();
         let index = self.partition.index();
         let DeadLetter {
@@ -171,6 +174,7 @@ impl SharedPartition {
             } else {
                 none
             };
+
             let now_ms = shares.node().environment().clock.now_ms();
             for batch in self.batches(
                 rest,
@@ -207,6 +211,7 @@ impl SharedPartition {
             if is_lossless && original.is_none() && !originals.are_deleted {
                 continue;
             }
+
             let context = self.headers(letter, offset);
             let own = original
                 .into_iter()
@@ -227,12 +232,14 @@ impl SharedPartition {
                     value: Some(b"true"),
                 });
             }
+
             let record = NewRecord {
                 timestamp: now_ms,
                 key: original.and_then(|original| original.key.as_deref()),
                 value: original.and_then(|original| original.value.as_deref()),
                 headers: &headers,
             };
+
             if !builder.is_empty() && builder.size_with(&record) > size_max {
                 let bytes = std::mem::replace(&mut builder, BatchBuilder::new(0)).build();
                 batches.push(Letters {
@@ -242,6 +249,7 @@ impl SharedPartition {
             }
             builder.append(&record);
         }
+
         if !builder.is_empty() {
             batches.push(Letters {
                 bytes: builder.build(),
@@ -282,6 +290,7 @@ async fn check_topic(shares: &SharedPartitions, topic: &str) -> Result<usize, Bu
     if !topic.starts_with(&prefix) || topic.starts_with("__") {
         return Err(BuryError::Prefix(prefix));
     }
+
     let exists = || shares.node().image().topics.by_name(topic).is_some();
     if !exists()
         && shares
@@ -294,6 +303,7 @@ async fn check_topic(shares: &SharedPartitions, topic: &str) -> Result<usize, Bu
     if !exists() {
         return Err(BuryError::NoTopic);
     }
+
     let config =
         crate::stored_settings::of_topic(&shares.node().image(), topic, &shares.node().layers());
     if config.takes_dead_letters {
@@ -337,6 +347,7 @@ async fn produce(
             .and_then(|state| image.cluster.broker(state.leader));
         let endpoint =
             leader.and_then(|leader| leader.endpoint(shares.node().inter_broker_listener()));
+
         let partition = PartitionProduceData {
             index,
             records: Some(Records::Bytes(batch.to_vec().into())),
@@ -355,12 +366,14 @@ async fn produce(
         };
         (request, endpoint.cloned().ok_or(BuryError::NoLeader)?)
     };
+
     let patience = Duration::from_millis(shares.node().config().request_timeout_ms.max(1) as u64);
     let response = shares
         .replicas()
         .peers()
         .call(&endpoint.host, endpoint.port, &request, patience)
         .await?;
+
     let answers = response
         .responses
         .iter()

@@ -37,7 +37,8 @@ pub(crate) struct Taken {
     pub(crate) error_code: ErrorCode,
     pub(crate) slice: Option<FileSlice>,
     pub(crate) acquired: Vec<AcquiredRecords>,
-    /// The log has begun anew behind what was wanted. Members are told at once, and ask again.
+    /// Whether the log start offset has passed the wanted offset. Members are answered at once, and
+    /// ask again.
     pub(crate) is_out_of_range: bool,
     /// Where the slice counts when it is sent.
     pub(crate) traffic: Option<Arc<Traffic>>,
@@ -77,13 +78,15 @@ impl SharedPartition {
             Phase::Ended(error_code) => return Taken::failed(*error_code),
             Phase::Active(machine) => machine,
         };
+
         machine.set_settings(settings.records.clone());
         let taken = loop {
             let Some(offset) = machine.next_fetch_offset() else {
                 break Taken::default();
             };
             let taken = self.take_from(offset, machine, wish, settings, now_ms);
-            // Where all that was read belongs to aborted transactions there may be more behind it.
+            // If everything that was read belongs to aborted transactions, there may be more after
+            // it.
             if taken.is_urgent() || machine.next_fetch_offset() == Some(offset) {
                 break taken;
             }
@@ -104,6 +107,7 @@ impl SharedPartition {
         if fetch_offset >= high_watermark && fetch_offset >= self.partition.log_start_offset() {
             return Taken::default();
         }
+
         let wanted = self.wanted(fetch_offset, wish.bytes_max);
         let reader = Reader::Consumer {
             isolation: settings.isolation,
@@ -125,6 +129,7 @@ impl SharedPartition {
             }
             .serve(&self.partition, &mut fetched);
         }
+
         match fetched.error_code {
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => {
@@ -139,6 +144,7 @@ impl SharedPartition {
         let Some(mut slice) = fetched.slice else {
             return Taken::default();
         };
+
         let records_max = wish
             .acquisition
             .records_max
@@ -161,11 +167,13 @@ impl SharedPartition {
                 return Taken::failed(ErrorCode::CORRUPT_MESSAGE);
             }
         };
+
         let aborted = fetched.aborted_transactions.iter().flatten();
         let aborted: Vec<_> = aborted
             .map(|aborted| (aborted.producer_id, aborted.first_offset))
             .collect();
         mark_aborted(&mut batches, &aborted);
+
         let read = FetchedBatches {
             fetch_offset,
             batches: &batches,
@@ -192,6 +200,7 @@ impl SharedPartition {
         let Some(offset) = machine.next_fetch_offset() else {
             return 0;
         };
+
         let reader = Reader::Consumer {
             isolation: settings.isolation,
             from_follower: false,
@@ -206,7 +215,8 @@ impl SharedPartition {
         }
     }
 
-    /// What has to be read from the device before the next records can be acquired.
+    /// Returns the slice that has to be read from the device before the next records can be
+    /// acquired.
     pub(crate) fn cold_part(&self, bytes_max: usize) -> Option<FileSlice> {
         let offset = self.next_fetch_offset()?;
         self.partition.cold_part(offset, bytes_max)

@@ -29,6 +29,7 @@ impl KeptWaits {
         if machine.in_flight_count() == 0 {
             return;
         }
+
         let kept = Kept {
             leader_epoch: machine.leader_epoch(),
             state_epoch: machine.state_epoch(),
@@ -36,6 +37,7 @@ impl KeptWaits {
             waits: machine.waits().collect(),
         };
         self.by_partition.insert(key.clone(), kept);
+
         let mut count: usize = self.by_partition.values().map(Kept::weight).sum();
         while count > SHARE_KEPT_WAITS_MAX {
             let oldest = self

@@ -34,10 +34,13 @@ pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec
     let mut position = 0;
     let mut offset = reach.fetch_offset;
     let mut wanted = reach.records_max;
+
     while position < slice.length && wanted > 0 && offset <= reach.last_offset {
         if window_start + window.len() < slice.length.min(position + HEAD_BYTES) {
-            (window, window_start) = (read_part(slice, position, WINDOW_BYTES)?, position);
+            window = read_part(slice, position, WINDOW_BYTES)?;
+            window_start = position;
         }
+
         let head = read_head(&window[position - window_start..], offset);
         let (batch, size) = head
             .filter(|(_, size)| position + size <= slice.length)
@@ -47,11 +50,13 @@ pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec
                     format!("the batch at offset {offset} is damaged"),
                 )
             })?;
+
         batches.push(LogBatch { position, ..batch });
         position += size;
         offset = batch.last_offset + 1;
         wanted -= (offset - batch.base_offset.max(reach.next_offset)).max(0);
     }
+
     slice.length = position;
     Ok(batches)
 }

@@ -89,7 +89,7 @@ impl SharedPartitions {
         self.sessions.lock()
     }
 
-    /// What a group has of a partition, if anybody has fetched it.
+    /// Returns a group's share partition, if a member has fetched it.
     pub(crate) fn known(
         &self,
         group_id: &str,
@@ -98,10 +98,10 @@ impl SharedPartitions {
         self.partitions.lock().get(&key(group_id, at)).cloned()
     }
 
-    /// The same; it is loaded if nobody has.
+    /// The same, but starts loading it if it is not known.
     ///
     /// # Errors
-    /// Where the partition is not led here.
+    /// If this broker does not lead the partition.
     pub(crate) fn find(
         self: &Arc<Self>,
         group_id: &str,
@@ -112,6 +112,7 @@ impl SharedPartitions {
         if !leadership.is_here {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
+
         let mut partitions = self.partitions.lock();
         let key = key(group_id, at);
         if let Some(known) = partitions.get(&key)
@@ -119,6 +120,7 @@ impl SharedPartitions {
         {
             return Ok(known.clone());
         }
+
         let shared = SharedPartition::new(
             key.clone(),
             partition,
@@ -130,6 +132,7 @@ impl SharedPartitions {
             earlier.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         drop(partitions);
+
         let shares = self.clone();
         let loading = shared.clone();
         self.node()
@@ -138,7 +141,7 @@ impl SharedPartitions {
         Ok(shared)
     }
 
-    /// Forgets a shared partition: whoever fetches next has it loaded anew.
+    /// Forgets a shared partition. The next fetch loads it again.
     pub(crate) fn forget(&self, shared: &Arc<SharedPartition>, reason: ErrorCode) {
         let mut partitions = self.partitions.lock();
         if partitions
@@ -163,6 +166,7 @@ impl SharedPartitions {
         let stored: Vec<_> = held
             .filter_map(|shared| shared.release(self, &session.member_id))
             .collect();
+
         let all = self.clone();
         let group_id = session.group_id.clone();
         self.node()
@@ -175,12 +179,14 @@ impl SharedPartitions {
             });
     }
 
-    /// Its offsets may be altered while nobody is there, so nothing that is known of it counts any more.
+    /// Forgets the partitions of a group without sessions, since its offsets may be altered while
+    /// it has no members.
     fn forget_group_without_sessions(&self, group_id: &str) {
         let sessions = self.sessions.lock();
         if sessions.has_group(group_id) {
             return;
         }
+
         let partitions = self.partitions.lock();
         let of_group: Vec<_> = partitions
             .values()
@@ -188,6 +194,7 @@ impl SharedPartitions {
             .cloned()
             .collect();
         drop(partitions);
+
         let now_ms = self.node().environment().clock.monotonic_ms();
         for shared in &of_group {
             if let Phase::Active(machine) = &*shared.phase.lock() {
@@ -222,9 +229,9 @@ impl SharedPartitions {
         }
         let ended = sessions.disconnected(connection_id);
         drop(sessions);
-        ended
-            .iter()
-            .for_each(|(session, partitions)| self.release(session, partitions));
+        for (session, partitions) in &ended {
+            self.release(session, partitions);
+        }
     }
 
     /// Runs the locks' timers for ever.

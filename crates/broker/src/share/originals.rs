@@ -60,6 +60,7 @@ impl SharedPartition {
                 are_deleted: true,
             });
         }
+
         let bytes = self.read_batches(shares, first_offset).await?;
         let mut records = Vec::new();
         let mut read_up_to = None;
@@ -79,6 +80,7 @@ impl SharedPartition {
                 break;
             }
         }
+
         let last_offset = read_up_to.ok_or("the log has no whole batch there")?;
         Ok(Originals {
             records,
@@ -98,6 +100,7 @@ impl SharedPartition {
         };
         let wanted = self.wanted(offset, READ_BYTES);
         let woken = Arc::new(Notify::new());
+
         let fetched = loop {
             let mut fetched = self.partition.fetch(&wanted, READ_BYTES, true, reader);
             if fetched.is_remote {
@@ -113,13 +116,15 @@ impl SharedPartition {
             if !fetched.is_remote || fetched.error_code != ErrorCode::NONE {
                 break fetched;
             }
-            // The tier starts no read while too many are running, and wakes nobody then.
+            // While too many reads are running, the tier starts none and sends no wake-up. So the
+            // wait is bounded.
             let _ = tokio::time::timeout(
                 Duration::from_millis(DEAD_LETTER_RETRY_MS),
                 woken.notified(),
             )
             .await;
         };
+
         match fetched.slice {
             _ if fetched.error_code != ErrorCode::NONE => Err(fetched.error_code.to_string()),
             Some(slice) => read_part(&slice, 0, slice.length).map_err(|error| error.to_string()),

@@ -47,6 +47,7 @@ impl ShareSettings {
             );
             return Err(ErrorCode::INVALID_CONFIG);
         }
+
         let dead_letter_topic =
             Some(own.dead_letter_topic).filter(|name| has_dead_letters && !name.is_empty());
         let records = ShareRecordSettings {
@@ -78,6 +79,7 @@ impl ShareSettings {
                 max_ms: own.share_retry_backoff_max_ms,
             }),
         };
+
         Ok(Self {
             records,
             isolation: match own.share_isolation_level {

@@ -1,4 +1,4 @@
-//! One partition for one share group: its machine, its lock, and those who wait for records.
+//! One partition for one share group: its machine, its lock, and the fetches that wait for records.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -26,9 +26,9 @@ pub(crate) struct SharedPartition {
     pub(super) partition: Arc<Partition>,
     leader_epoch: i32,
     pub(super) phase: Mutex<Phase>,
-    /// Those who wait for records that are given back, or for the state to be loaded.
+    /// The fetches that wait for released records, or for the state to be loaded.
     changed: Arc<OffsetWaiters>,
-    /// When the next lock expires or wait ends, on the clock that nobody sets; `i64::MAX` for never.
+    /// When the next lock expires or wait ends, on the monotonic clock; `i64::MAX` for never.
     deadline_ms: AtomicI64,
     rescheduled: Arc<Notify>,
     /// When the log last said that dead letters cannot be written, on the same clock.
@@ -39,7 +39,7 @@ pub(crate) struct SharedPartition {
 pub(super) enum Phase {
     Loading,
     Active(Box<SharePartition>),
-    /// Of no more use; whoever fetches next begins with another one.
+    /// No longer used. The next fetch creates a new one.
     Ended(ErrorCode),
 }
 
@@ -94,7 +94,7 @@ impl SharedPartition {
         written.into_iter().chain([changed]).collect()
     }
 
-    /// Begins with what the share coordinator has.
+    /// Loads the state from the share coordinator.
     pub(super) async fn load(self: Arc<Self>, shares: Arc<SharedPartitions>) {
         let request = ShareStateRequest::Read {
             leader_epoch: self.leader_epoch,
@@ -115,6 +115,7 @@ impl SharedPartition {
             Ok(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
             Err(error) => Err(of_coordinator(error)),
         };
+
         match loaded {
             Ok(letters) => {
                 self.changed.wake_all();
@@ -143,6 +144,7 @@ impl SharedPartition {
                     .await?
             }
         };
+
         let batches: Option<Vec<_>> = batches.iter().map(read_state).collect();
         let epochs = (self.leader_epoch, state_epoch);
         let loaded = batches.and_then(|batches| {
@@ -157,6 +159,7 @@ impl SharedPartition {
             );
             return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
         };
+
         let known = shares.kept_waits.lock().take(&self.key, &machine);
         machine.resume_waits(
             known.as_deref(),
@@ -198,7 +201,7 @@ impl SharedPartition {
         Ok(start_offset)
     }
 
-    /// Where a group begins that has never consumed the partition.
+    /// Returns the start offset of a group that has never consumed the partition.
     async fn first_offset(
         &self,
         shares: &Arc<SharedPartitions>,
@@ -225,6 +228,7 @@ impl SharedPartition {
                 })?
             }
         };
+
         let end_offset = log.high_watermark();
         Ok(found.map_or(end_offset, |found| found.offset.min(end_offset)))
     }
@@ -243,7 +247,7 @@ impl SharedPartition {
                 self.check_invariants(machine);
                 write?
             }
-            // Nobody has acquired anything of it.
+            // No member has acquired any of its records.
             Phase::Loading | Phase::Ended(_) => {
                 let first = batches.first().map_or(0, |batch| batch.first_offset);
                 return Err(AcknowledgeError::NotAcquired(first));
@@ -279,14 +283,15 @@ impl SharedPartition {
             Phase::Loading | Phase::Ended(_) => None,
         };
         if let Some(write) = write {
-            // Its outcome is followed whether anybody waits for it or not.
+            // Its outcome is applied even though no request waits for it.
             drop(self.store(shares, write));
         }
         // The end of a wait stores nothing, and makes records available too.
         self.changed.wake_all();
     }
 
-    /// Brings state to the share coordinator, whatever becomes of whoever caused it.
+    /// Writes state to the share coordinator in a task of its own, which continues if the request
+    /// is dropped.
     pub(super) fn store(
         self: &Arc<Self>,
         shares: &Arc<SharedPartitions>,
@@ -306,12 +311,14 @@ impl SharedPartition {
                     .ask_share_coordinator(&shared.key, change_of(write))
                     .await;
                 let outcome = stored.map(|_| ()).map_err(of_coordinator);
+
                 let letters = shared.written(id, outcome.is_ok());
                 if let Err(error) = outcome
                     && is_final(error)
                 {
                     shares.forget(&shared, error);
                 }
+
                 shared.changed.wake_all();
                 let _ = sender.send(outcome);
                 shared.bury(&shares, letters);
@@ -405,7 +412,7 @@ fn change_of(write: StateWrite) -> ShareStateRequest {
     })
 }
 
-/// What the share coordinator's errors mean to a member.
+/// Maps an error of the share coordinator to the error that a member gets.
 fn of_coordinator(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::NOT_COORDINATOR
@@ -419,7 +426,7 @@ fn of_coordinator(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Whether what is known here of the partition no longer counts.
+/// Whether this error makes the local state of the partition obsolete.
 fn is_final(error: ErrorCode) -> bool {
     matches!(
         error,

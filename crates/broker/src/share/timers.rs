@@ -9,10 +9,12 @@ pub(super) async fn run(shares: &Arc<SharedPartitions>) {
     loop {
         let now_ms = shares.node().environment().clock.monotonic_ms();
         let partitions: Vec<_> = shares.partitions.lock().values().cloned().collect();
-        partitions
-            .iter()
-            .filter(|shared| shared.deadline_ms() <= now_ms)
-            .for_each(|shared| shared.run_timer(shares, now_ms));
+        for shared in &partitions {
+            if shared.deadline_ms() <= now_ms {
+                shared.run_timer(shares, now_ms);
+            }
+        }
+
         let next_ms = partitions
             .iter()
             .map(|shared| shared.deadline_ms())

@@ -35,9 +35,11 @@ impl Gaps {
         if !header.has_producer_id() || !(is_put_off || self.has_any.load(Ordering::Relaxed)) {
             return false;
         }
+
         let mut first = self.first.lock();
         let now_ms = now_ms();
         first.retain(|_, (_, at_ms)| now_ms - *at_ms < SCHEMA_GAP_AGE_MAX_MS);
+
         let writer = (partition, header.producer_id, header.producer_epoch);
         let is_behind = first
             .get(&writer)

@@ -1,4 +1,4 @@
-//! The look at each record of one batch.
+//! Validates each record of one batch.
 
 use std::sync::Arc;
 
@@ -47,19 +47,17 @@ impl<'i> Inspection<'i> {
         answers: Option<&'i Answers>,
         began_ms: i64,
     ) -> Self {
-        let deadline_ms = began_ms + SCHEMA_CONTENT_MS_MAX;
-        let (plain, index, faults, unknown, obstacle) = Default::default();
         Self {
             validation,
             partition,
             config,
             answers,
-            plain,
-            deadline_ms,
-            index,
-            faults,
-            unknown,
-            obstacle,
+            plain: [None; 2],
+            deadline_ms: began_ms + SCHEMA_CONTENT_MS_MAX,
+            index: 0,
+            faults: Vec::new(),
+            unknown: Vec::new(),
+            obstacle: None,
         }
     }
 
@@ -105,6 +103,7 @@ impl<'i> Inspection<'i> {
             }
             None => Verdict::Passed,
         };
+
         let validation = self.validation;
         let place = (self.partition.topic_id(), self.partition.index());
         let is_put_off = matches!(verdict, Verdict::PutOff(_));
@@ -124,6 +123,7 @@ impl<'i> Inspection<'i> {
         let Some(bytes) = (if is_key { record.key } else { record.value }) else {
             return false;
         };
+
         let name: &[u8] = if is_key {
             b"__key_schema_id"
         } else {
@@ -135,8 +135,9 @@ impl<'i> Inspection<'i> {
                 .headers
                 .filter(|header| header.key == name)
                 .last()
-                .and_then(|it| it.value),
+                .and_then(|header| header.value),
         };
+
         let id = schema_id(header.unwrap_or(bytes));
         if id.is_some() && id == self.plain[usize::from(is_key)] {
             return false;
@@ -155,6 +156,7 @@ impl<'i> Inspection<'i> {
         if self.faults.len() >= SCHEMA_FAULTS_MAX {
             return true;
         }
+
         let checked = match id {
             Some(id) => self.check(is_key, id, header, bytes),
             None if header.is_some() => Err("its header has no schema id".to_owned()),
@@ -190,6 +192,7 @@ impl<'i> Inspection<'i> {
             checks_content: config.validates_content,
             id,
         };
+
         let own = self
             .answers
             .and_then(|answers| answers.get(&question))

@@ -50,14 +50,13 @@ impl Validation {
         let size =
             setting.and_then(|setting| node.layers().effective(setting).to_text()?.parse().ok());
         let known_max = size.expect("the table has a positive size");
-        let (slot, known, gaps, warned_ms) = Default::default();
         Self {
             node,
-            slot,
-            known,
+            slot: SchemasSlot::default(),
+            known: ArcSwap::default(),
             known_max,
-            gaps,
-            warned_ms,
+            gaps: Gaps::default(),
+            warned_ms: AtomicI64::new(0),
         }
     }
 
@@ -77,7 +76,8 @@ impl Validation {
         let now_ms = self.now_ms();
         let known = all
             .get(question)
-            .filter(|it| now_ms - it.answered_ms < SCHEMA_ANSWER_AGE_MAX_MS)?;
+            .filter(|known| now_ms - known.answered_ms < SCHEMA_ANSWER_AGE_MAX_MS)?;
+
         if takes_turn(&known.asked_ms, now_ms) {
             let validation = self.clone();
             let question = question.clone();
@@ -93,6 +93,7 @@ impl Validation {
         let answer = tokio::time::timeout(limit, self.slot.look_up(question.clone())).await;
         let answer =
             answer.unwrap_or_else(|_| Answer::Unavailable(format!("no answer within {limit:?}")));
+
         match &answer {
             Answer::Registered(check) => {
                 let known = Known {
@@ -119,7 +120,9 @@ impl Validation {
             let mut all = all.update(question.clone(), known.clone());
             if all.len() > self.known_max {
                 let other = all.keys().find(|other| *other != question).cloned();
-                other.into_iter().for_each(|other| drop(all.remove(&other)));
+                if let Some(other) = other {
+                    all.remove(&other);
+                }
             }
             all
         });

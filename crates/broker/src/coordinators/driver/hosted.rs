@@ -31,7 +31,7 @@ pub(crate) struct Hosted<M: Machine> {
     settings: M::Settings,
     environment: Environment,
     events: Arc<Events>,
-    state: Mutex<State<M>>,
+    state: Mutex<HostedState<M>>,
     /// A copy of the machine's next deadline on the monotonic clock, which the timer task reads
     /// without the lock. `i64::MAX` for none.
     deadline_ms: AtomicI64,
@@ -40,7 +40,7 @@ pub(crate) struct Hosted<M: Machine> {
     pub(super) commits: Arc<Notify>,
 }
 
-struct State<M: Machine> {
+struct HostedState<M: Machine> {
     machine: M,
     checker: Checker,
     /// The requests without an answer yet. The map is ordered, so that dropping it wakes them in
@@ -66,7 +66,8 @@ impl<M: Machine> Hosted<M> {
         let leader_epoch = partition.leadership().leader_epoch;
         let mut machine = M::inactive(settings.clone());
         machine.start_loading(leader_epoch);
-        let state = Mutex::new(State {
+
+        let state = Mutex::new(HostedState {
             machine,
             checker: Checker::default(),
             waiting: BTreeMap::new(),
@@ -106,7 +107,7 @@ impl<M: Machine> Hosted<M> {
         self.deadline_ms.load(Ordering::Relaxed)
     }
 
-    /// One request of a client.
+    /// Runs one request through the machine, and appends what it writes.
     pub(super) fn request<'a>(
         self: &Arc<Self>,
         now: Moment,
@@ -116,6 +117,7 @@ impl<M: Machine> Hosted<M> {
         let request = RequestId(state.next_request);
         state.next_request += 1;
         let step = input(&mut state.machine, request);
+
         let mut own = None;
         for (answered, response) in self.carry_out(&mut state, step, 0, now) {
             if answered == request {
@@ -125,6 +127,7 @@ impl<M: Machine> Hosted<M> {
             }
         }
         self.end_step(&state);
+
         match own {
             Some(response) => Reply::Now(response),
             None => {
@@ -153,6 +156,7 @@ impl<M: Machine> Hosted<M> {
             state.deliver_all(answers);
         }
         self.end_step(&state);
+
         let redundant_below = state.machine.redundant_below();
         drop(state);
         if redundant_below > self.partition.log_start_offset()
@@ -196,6 +200,7 @@ impl<M: Machine> Hosted<M> {
         if !state.is_loading {
             return;
         }
+
         state.machine = machine;
         let image = state.image.clone();
         // The replay ran on another thread, and has missed the images and the deleted topics since
@@ -204,6 +209,7 @@ impl<M: Machine> Hosted<M> {
             .machine
             .follow_metadata(&image, &MetadataDelta::default());
         state.is_loading = false;
+
         let deleted = std::mem::take(&mut state.deleted_meanwhile);
         let deleted: Vec<_> = deleted
             .iter()
@@ -224,7 +230,9 @@ impl<M: Machine> Hosted<M> {
         let mut waiting = std::mem::take(&mut state.waiting);
         self.end_step(&state);
         drop(state);
-        // Taking the state apart lasts as long as there are groups or ids, and the caller publishes the metadata.
+
+        // Dropping the state takes time for each group or id, and the caller is publishing
+        // metadata. So a helper thread does it.
         let now = moment(&self.environment);
         self.environment.executors.run_computing(Box::new(move || {
             for (request, response) in machine.unload(now) {
@@ -239,7 +247,7 @@ impl<M: Machine> Hosted<M> {
     /// may exceed `max.message.bytes` by `extra_bytes`.
     fn carry_out(
         self: &Arc<Self>,
-        state: &mut State<M>,
+        state: &mut HostedState<M>,
         step: Step<'_, M>,
         extra_bytes: usize,
         now: Moment,
@@ -248,6 +256,7 @@ impl<M: Machine> Hosted<M> {
         let Some(write) = step.write else {
             return answers;
         };
+
         match self.append(&write, extra_bytes, now.wall_ms) {
             Ok(appended) => {
                 state.machine.appended(write, appended.base_offset, now);
@@ -279,6 +288,7 @@ impl<M: Machine> Hosted<M> {
             );
             ErrorCode::UNKNOWN_SERVER_ERROR
         })?;
+
         if batch.size() > self.partition.config().max_message_bytes.max(0) as usize + extra_bytes {
             let name = self.name();
             let bytes = batch.size();
@@ -287,6 +297,7 @@ impl<M: Machine> Hosted<M> {
             );
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
+
         self.partition
             .append_own(batch, M::transaction_rules(write), now_ms)
             .map_err(|error| error.error_code())
@@ -294,12 +305,13 @@ impl<M: Machine> Hosted<M> {
 
     /// Tells the machine when records that were appended are committed. The machine itself limits how long a
     /// request waits for that.
-    fn watch_commits(self: &Arc<Self>, state: &mut State<M>, appended: &Appended) {
+    fn watch_commits(self: &Arc<Self>, state: &mut HostedState<M>, appended: &Appended) {
         // The task that waits for the earlier records goes on to these.
         if let Some(uncommitted) = &mut state.uncommitted {
             uncommitted.end = appended.end_offset;
             return;
         }
+
         state.uncommitted = Some(appended.base_offset..appended.end_offset);
         let hosted = self.clone();
         let mut from = Some(appended.base_offset);
@@ -322,12 +334,14 @@ impl<M: Machine> Hosted<M> {
             tracing::info!("records in {} are not committed: {error}", self.name())
         };
         let end_offset = high_watermark.inspect_err(lost).ok()?.min(uncommitted.end);
+
         let answers = state
             .machine
             .committed(end_offset, moment(&self.environment));
         state.deliver_all(answers);
         self.commits.notify_waiters();
         self.end_step(&state);
+
         state.uncommitted = Some(end_offset..uncommitted.end).filter(|rest| !rest.is_empty());
         state.uncommitted.as_ref().map(|rest| rest.start)
     }
@@ -338,7 +352,7 @@ impl<M: Machine> Hosted<M> {
     }
 
     /// Checks the machine, and publishes its next deadline.
-    fn end_step(&self, state: &State<M>) {
+    fn end_step(&self, state: &HostedState<M>) {
         state.check_invariants();
 
         let deadline_ms = state.machine.next_deadline_ms().unwrap_or(i64::MAX);
@@ -348,7 +362,7 @@ impl<M: Machine> Hosted<M> {
     }
 }
 
-impl<M: Machine> State<M> {
+impl<M: Machine> HostedState<M> {
     fn check_invariants(&self) {
         self.checker.after_step(|| self.machine.check());
     }
@@ -361,8 +375,8 @@ impl<M: Machine> State<M> {
     }
 
     fn deliver_all(&mut self, answers: Answers<M>) {
-        answers
-            .into_iter()
-            .for_each(|(request, response)| self.deliver(request, response));
+        for (request, response) in answers {
+            self.deliver(request, response);
+        }
     }
 }

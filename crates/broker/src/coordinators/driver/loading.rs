@@ -36,6 +36,7 @@ pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>
         let mut machine = M::inactive(hosted.settings().clone());
         machine.follow_metadata(&hosted.image(), &MetadataDelta::default());
         machine.start_loading(hosted.leader_epoch());
+
         match replay(partition, &mut machine) {
             Ok(end_offset) => finish(&environment, hosted, machine, end_offset),
             Err(error) => tracing::error!(
@@ -82,6 +83,7 @@ fn replay<M: Machine>(partition: &Partition, machine: &mut M) -> Result<i64, Loa
             })?;
             next = replay_batch(&batch, offset, machine)?;
         }
+
         if next == offset {
             return Ok(offset);
         }
@@ -99,6 +101,7 @@ fn replay_batch<M: Machine>(
         offset: next - 1,
         reason,
     };
+
     let (producer_id, is_control) = match batch {
         AnyBatch::V2(batch) => {
             let header = batch.header();
@@ -111,6 +114,7 @@ fn replay_batch<M: Machine>(
         }
         AnyBatch::Legacy(_) => (NO_PRODUCER_ID, false),
     };
+
     let mut records = batch
         .records(DecompressLimits::default())
         .map_err(|error| broken(error.to_string()))?;

@@ -28,7 +28,8 @@ use hosted::Hosted;
 pub(crate) struct Coordinator<M: Machine> {
     environment: Environment,
     settings: M::Settings,
-    /// How many partitions the topic gets when it is created: what counts until then.
+    /// The number of partitions that the topic will be created with. It applies until the topic
+    /// exists.
     partitions_by_default: i32,
     /// The topic's own number of partitions, as it was when it was first seen: keys must not move when
     /// partitions are added.
@@ -74,7 +75,7 @@ impl<M: Machine> Coordinator<M> {
         }
     }
 
-    /// Has the machines' events told to these.
+    /// Sets where the machines' events are recorded.
     pub(crate) fn with_events(self, events: Arc<Events>) -> Self {
         Self { events, ..self }
     }
@@ -124,11 +125,8 @@ impl<M: Machine> Coordinator<M> {
             None => {
                 let step = input(&mut M::inactive(self.settings.clone()), RequestId(0));
                 let answer = step.answers.into_iter().next();
-                Reply::Now(
-                    answer
-                        .expect("a machine that is inactive answers at once")
-                        .1,
-                )
+                let (_, response) = answer.expect("a machine that is inactive answers at once");
+                Reply::Now(response)
             }
         }
     }
@@ -182,6 +180,7 @@ impl<M: Machine> Coordinator<M> {
         );
         machine.follow_metadata(&self.image.read(), &MetadataDelta::default());
         let machine = Arc::new(machine);
+
         let earlier = self.machines.write().insert(index, machine.clone());
         if let Some(earlier) = earlier {
             earlier.unload();
@@ -199,16 +198,16 @@ impl<M: Machine> Coordinator<M> {
     /// Tells every machine what the cluster's metadata is now.
     pub(crate) fn follow_metadata(&self, image: &Arc<MetadataImage>, delta: &MetadataDelta) {
         *self.image.write() = image.clone();
-        self.all()
-            .iter()
-            .for_each(|machine| machine.follow_metadata(image, delta));
+        for machine in self.all() {
+            machine.follow_metadata(image, delta);
+        }
     }
 
     /// Tells every machine which topics are gone.
     pub(crate) fn topics_deleted(&self, topics: &[(Uuid, &str)]) {
-        self.all()
-            .iter()
-            .for_each(|machine| machine.topics_deleted(topics));
+        for machine in self.all() {
+            machine.topics_deleted(topics);
+        }
     }
 
     /// Runs the machines' timers for ever.
@@ -235,7 +234,7 @@ impl<M: Machine> Coordinator<M> {
     }
 }
 
-/// Now, as machines want it.
+/// Returns the present time on both clocks, as machines take it.
 pub(crate) fn moment(environment: &Environment) -> Moment {
     Moment {
         monotonic_ms: environment.clock.monotonic_ms(),

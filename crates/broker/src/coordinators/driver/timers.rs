@@ -36,6 +36,7 @@ async fn wait_for_deadline<M: Machine>(coordinator: &Coordinator<M>) {
     if next_ms == i64::MAX {
         return rescheduled.await;
     }
+
     let wait_ms = next_ms
         .saturating_sub(coordinator.environment.clock.monotonic_ms())
         .max(1);

@@ -24,7 +24,7 @@ impl Coordinators {
     /// Asks the share coordinator, and looks for it again while it moves, loads or cannot be reached.
     ///
     /// # Errors
-    /// What it answers, or why there is none.
+    /// The coordinator's error, or the reason why there is no coordinator.
     pub(crate) async fn ask_share_coordinator(
         self: &Arc<Self>,
         key: &ShareStateKey,
@@ -57,6 +57,7 @@ impl Coordinators {
             self.create_topics_automatically(vec![SHARE_GROUP_STATE.to_owned()])
                 .await;
         }
+
         let index = self
             .share_states()
             .partition_for(&key.coordinator_key(), &self.node().image());
@@ -77,6 +78,7 @@ impl Coordinators {
                     .cloned(),
             )
         };
+
         if leader_id == self.node().node_id() {
             return self.share_states().call(self.node(), key, request).await;
         }
@@ -118,6 +120,7 @@ impl Coordinators {
                         .flat_map(|topic| topic.partitions),
                 )?;
                 partition.error_code.check()?;
+
                 let batches = partition.state_batches.iter().map(|batch| ShareStateBatch {
                     first_offset: batch.first_offset,
                     last_offset: batch.last_offset,

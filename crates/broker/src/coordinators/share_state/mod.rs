@@ -17,7 +17,7 @@ use super::machine::{Answers, Machine, Step, append_record};
 use crate::internal_topics::SHARE_GROUP_STATE;
 use crate::node::Node;
 
-/// Keeps how far share groups are.
+/// Stores the delivery state of share groups.
 pub(crate) type ShareCoordinator = Coordinator<ShareStateShard>;
 
 impl ShareCoordinator {
@@ -34,6 +34,7 @@ impl ShareCoordinator {
             let exists = topic.is_some_and(|topic| topic.partition(key.partition).is_some());
             (self.partition_for(&key.coordinator_key(), &image), exists)
         };
+
         let now = moment(node.environment());
         let reply = self.request(index, now, |shard, id| {
             let context = RequestContext {
@@ -45,6 +46,7 @@ impl ShareCoordinator {
             };
             request.apply(shard, &context, key, exists).into()
         });
+
         match reply {
             Reply::Now(result) => result,
             Reply::Later(receiver) => receiver.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR)),

@@ -1,7 +1,8 @@
 //! Delays the commits of transactions for a moment, so that a backup can read the ends of all partitions between them.
 //!
-//! The backup checks by itself that no transaction has committed while it read. A hold only makes that likely, so it
-//! may end or be refused at any time. It has a budget: whoever asks, commits wait at most a tenth of the time.
+//! The backup checks by itself that no transaction has committed while it read. A hold only makes
+//! that likely, so it may end or be refused at any time. It has a budget: however often it is asked
+//! for, commits wait at most a tenth of the time.
 
 use std::time::Duration;
 
@@ -43,8 +44,9 @@ impl CommitHold {
     /// Ends the hold before its time.
     pub(crate) fn end(&self, now: Instant) {
         self.0.send_modify(|last| {
-            last.iter_mut()
-                .for_each(|span| span.ends = span.ends.min(now))
+            if let Some(span) = last {
+                span.ends = span.ends.min(now);
+            }
         });
     }
 

@@ -22,6 +22,7 @@ pub(crate) async fn write_here(
     markers: &[WritableTxnMarker<'_>],
 ) -> Vec<WritableTxnMarkerResult<'static>> {
     let deadline = Instant::now() + coordinators.node().request_timeout();
+
     // All are appended before the first is waited for.
     let mut results = Vec::with_capacity(markers.len());
     let mut waits = Vec::new();
@@ -51,6 +52,7 @@ pub(crate) async fn write_here(
             topics,
         });
     }
+
     for ((marker_at, topic_at, at), wait) in waits {
         let settled = wait.settled(deadline).await;
         results[marker_at].topics[topic_at].partitions[at].error_code =
@@ -91,6 +93,7 @@ fn append(
     };
     let is_v2 = marker.transaction_version >= 2;
     let partition = coordinators.replicas().partition_by_name(topic, index)?;
+
     if topic == CONSUMER_OFFSETS {
         // The coordinator of the groups has to know in which order offsets and markers are in its log.
         let marker = EndMarker {
@@ -105,6 +108,7 @@ fn append(
             coordinators.groups().end_transaction(now, index, marker),
         )));
     }
+
     let now_ms = coordinators.node().environment().clock.now_ms();
     let appended = match partition.append_marker(producer, end, is_v2, now_ms) {
         // The transactions in a copy are the source's. This cluster's coordinator has nothing to end there.

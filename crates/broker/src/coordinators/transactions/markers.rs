@@ -102,7 +102,9 @@ async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<Tra
                 let _ = done.send((markers, results));
             });
     }
+    // The channel then closes when the last task has answered.
     drop(done);
+
     // Transactions without any leader to ask are reported at once.
     report(coordinators, partition, take_complete(&mut sent)).await;
     while let Some((markers, results)) = answers.recv().await {
@@ -203,6 +205,7 @@ impl Shipments {
                     }
                 }
             }
+
             let awaited = by_leader.len();
             for (leader, topics) in by_leader {
                 shipments
@@ -211,6 +214,7 @@ impl Shipments {
                     .or_default()
                     .push(marker(&markers, topics));
             }
+
             let TransactionMarkers {
                 transactional_id,
                 producer_id,
@@ -261,22 +265,24 @@ fn written_partitions(result: &WritableTxnMarkerResult<'_>) -> Vec<(Box<str>, i3
             .iter()
             .map(|partition| (&topic.name, partition))
     });
-    let written = partitions.filter(|(topic, partition)| match partition.error_code {
-        ErrorCode::NONE => true,
-        ErrorCode::INVALID_PRODUCER_EPOCH => {
-            let index = partition.partition_index;
-            let producer_id = result.producer_id;
-            tracing::warn!(
-                "{topic}-{index} refuses the marker of producer {producer_id}, because it has a later \
-                 epoch of that producer; the transaction counts as ended there"
-            );
-            true
+
+    let mut written = Vec::new();
+    for (topic, partition) in partitions {
+        let index = partition.partition_index;
+        match partition.error_code {
+            ErrorCode::NONE => {}
+            ErrorCode::INVALID_PRODUCER_EPOCH => {
+                let producer_id = result.producer_id;
+                tracing::warn!(
+                    "{topic}-{index} refuses the marker of producer {producer_id}, because it has a later \
+                     epoch of that producer; the transaction counts as ended there"
+                );
+            }
+            _ => continue,
         }
-        _ => false,
-    });
+        written.push((topic.as_ref().into(), index));
+    }
     written
-        .map(|(topic, partition)| (topic.as_ref().into(), partition.partition_index))
-        .collect()
 }
 
 /// Has a broker write markers; no results if it cannot be reached.
@@ -288,6 +294,7 @@ async fn write_at(
     if leader_id == coordinators.node().node_id() {
         return write_here(coordinators, markers).await;
     }
+
     let Some((host, port)) = coordinators.node().peer_address(leader_id) else {
         return Vec::new();
     };

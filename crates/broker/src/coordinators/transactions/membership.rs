@@ -1,5 +1,5 @@
-//! Whether partitions belong to a transaction (KIP-890): asked of its coordinator before they take its first
-//! record.
+//! Whether partitions belong to a transaction (KIP-890). The transaction's coordinator is asked
+//! before they take its first record.
 //!
 //! Without it a late record could begin a hanging transaction. New producers leave it to the broker
 //! to add their partitions; for old ones it only checks that they did.
@@ -21,7 +21,7 @@ use crate::coordinators::driver::moment;
 use crate::internal_topics::TRANSACTION_STATE;
 use crate::peers::PeerError;
 
-/// The transaction version that producers speak whose partitions are added by the broker.
+/// The transaction version of producers whose partitions the broker adds.
 const ADDING_VERSION: i16 = 2;
 
 /// Partitions that are about to take records of a transaction.
@@ -47,6 +47,7 @@ impl Membership {
                 .add_partitions_to_txn_retry_backoff_ms
                 .max(0) as u64,
         );
+
         loop {
             let confirmed = self.ask(coordinators).await;
             let is_ending = confirmed.contains(&ErrorCode::CONCURRENT_TRANSACTIONS);
@@ -64,6 +65,7 @@ impl Membership {
             .topics
             .by_name(TRANSACTION_STATE)
             .and_then(|topic| topic.partition(partition));
+
         match state.map(|state| state.leader) {
             Some(leader) if leader == coordinators.node().node_id() => {
                 self.ask_here(coordinators, partition).await
@@ -87,6 +89,7 @@ impl Membership {
             .partitions
             .iter()
             .map(|(topic, index)| (topic.as_str(), *index));
+
         if !self.adds {
             let verified = coordinators.transactions().read(partition, |shard| {
                 shard.verify_partitions(&producer, partitions)
@@ -109,12 +112,16 @@ impl Membership {
         let Some((host, port)) = coordinators.node().peer_address(leader_id) else {
             return self.all(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         };
+
         let topics = self
             .partitions
-            .chunk_by(|one, next| one.0 == next.0)
-            .map(|of_topic| AddPartitionsToTxnTopic {
-                name: of_topic[0].0.as_str().into(),
-                partitions: of_topic.iter().map(|(_, index)| *index).collect(),
+            .chunk_by(|(one, _), (next, _)| one == next)
+            .map(|of_topic| {
+                let (name, _) = &of_topic[0];
+                AddPartitionsToTxnTopic {
+                    name: name.as_str().into(),
+                    partitions: of_topic.iter().map(|(_, index)| *index).collect(),
+                }
             });
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: self.transactional_id.as_str().into(),
@@ -127,6 +134,7 @@ impl Membership {
             transactions: vec![transaction],
             ..AddPartitionsToTxnRequest::default()
         };
+
         let response = match coordinators
             .replicas()
             .peers()
@@ -135,7 +143,7 @@ impl Membership {
         {
             Ok(response) if response.error_code.is_error() => return self.all(response.error_code),
             Ok(response) => response,
-            // A broker of an old version knows no such question.
+            // An old broker does not support verification.
             Err(PeerError::Unsupported { .. }) if !self.adds => return self.all(ErrorCode::NONE),
             Err(error) => {
                 tracing::info!(
@@ -145,6 +153,7 @@ impl Membership {
                 return self.all(ErrorCode::NETWORK_EXCEPTION);
             }
         };
+
         let results = response
             .results_by_transaction
             .iter()
@@ -187,6 +196,7 @@ pub(crate) async fn add_here<'p>(
     let at = coordinators.transaction_partition(producer.transactional_id);
     let commits = coordinators.transactions().commits(at);
     loop {
+        // It is created before the request, so that it sees a commit in between.
         let committed = commits.notified();
         let reply = coordinators.transactions().call(
             moment(coordinators.node().environment()),

@@ -168,7 +168,7 @@ impl Machine for TransactionShard {
     }
 }
 
-/// What a request about a transactional id is told where nothing but an error is possible.
+/// Returns the error code of a response; NONE for a success.
 pub(crate) fn error_of(response: TransactionResponse) -> ErrorCode {
     match response {
         TransactionResponse::Done(error) => error,
