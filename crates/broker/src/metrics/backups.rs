@@ -34,6 +34,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         Some(partition) => reports.catch_up(partition),
         None => *reports = Reports::default(),
     }
+
     let now_ms = metrics.node().environment().clock.now_ms();
     let mut family = page.family(
         "klamm_backup_state",
@@ -46,15 +47,16 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
             family.sample(&labels, u8::from(state == report.verdict(now_ms)));
         }
     }
+
     let help = "The time of a backup's newest whole restore point, in seconds since 1970.";
     let mut family = page.family("klamm_backup_whole_point_seconds", Kind::Gauge, help);
     for (location, report) in &reports.by_location {
         let point_ms = report
             .whole_point_ms
             .or(report.point_ms.filter(|_| !report.has_problems));
-        point_ms
-            .into_iter()
-            .for_each(|ms| family.sample(&[("location", shortened(location))], ms / 1000));
+        if let Some(point_ms) = point_ms {
+            family.sample(&[("location", shortened(location))], point_ms / 1000);
+        }
     }
 }
 
@@ -69,6 +71,7 @@ impl Reports {
                 by_location: BTreeMap::new(),
             };
         }
+
         let end_offset = partition.high_watermark();
         while self.next_offset < end_offset {
             let Ok(bytes) = partition.read_bytes(self.next_offset, METRICS_BACKUP_READ_BYTES)
@@ -98,12 +101,14 @@ impl Reports {
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
         let location = String::from_utf8_lossy(key).into_owned();
         self.by_location.remove(&location);
+
         let json = value
             .and_then(|value| serde_json::from_slice(value).ok())
             .filter(Value::is_object);
         let Some(json) = json.filter(|_| self.by_location.len() < METRICS_BACKUPS_MAX) else {
             return;
         };
+
         let report = Report {
             reported_ms: json["reported_ms"].as_i64().unwrap_or(0),
             interval_ms: json["interval_ms"].as_i64(),

@@ -24,12 +24,14 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         "Steps of the waves that have ended.",
         status.steps_total,
     );
+
     let help = "1 while the balancer's last look at the cluster has failed.";
     page.gauge(
         "klamm_balancer_failing",
         help,
         u8::from(!status.failure.is_empty()),
     );
+
     let mut family = page.family(
         "klamm_broker_mode",
         Kind::Gauge,

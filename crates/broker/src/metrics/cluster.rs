@@ -31,6 +31,7 @@ impl ClusterSample {
             .brokers()
             .filter(|broker| broker.fenced)
             .count();
+
         Self {
             topics: image.topics.len(),
             partitions: image.topics.partition_count(),
@@ -86,6 +87,7 @@ impl ClusterSample {
                 self.fenced_brokers,
             ),
         ];
+
         for (name, help, value) in gauges {
             page.gauge(name, help, value);
         }

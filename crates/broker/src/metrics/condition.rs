@@ -15,6 +15,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         "1 while the node is sick or cut off.",
         u8::from(is_sick),
     );
+
     let mut family = page.family(
         "klamm_log_directory_state",
         Kind::Gauge,
@@ -29,12 +30,14 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
             );
         }
     }
+
     let help = "Rebalances of the groups that are coordinated here.";
     page.counter(
         "klamm_group_rebalances_total",
         help,
         node.events().count(EventKind::Rebalance),
     );
+
     let elections = metrics
         .replicas()
         .controller_client()
@@ -53,11 +56,13 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         "Those of them that were not in sync.",
         elections.unclean.load(Relaxed),
     );
+
     let help = "Time for which quotas have held clients back.";
     let mut family = page.family("klamm_quota_throttle_seconds_total", Kind::Counter, help);
     for (quota, throttled_ms) in metrics.security.throttled_ms() {
         family.sample(&[("quota", quota)], throttled_ms as f64 / 1000.0);
     }
+
     let help = "When a listener's certificate expires, in seconds since 1970.";
     let mut family = page.family("klamm_certificate_expiry_seconds", Kind::Gauge, help);
     for (listener, names) in metrics.security.transport().certificates() {

@@ -50,6 +50,7 @@ fn write_share_backlogs(page: &mut Page, metrics: &Metrics) {
     {
         family.sample(&[("group", shortened(group))], backlog.backing_off);
     }
+
     let help =
         "Records that a share group has given up and that are not in its dead-letter topic yet.";
     let mut family = page.family("klamm_share_unwritten_dead_letters", Kind::Gauge, help);
@@ -73,6 +74,7 @@ fn write_groups(page: &mut Page, metrics: &Metrics) {
         }
         Ok::<_, Infallible>(())
     });
+
     let name = "kafka_server_group_coordinator_metrics_group_count";
     let mut family = page.family(name, Kind::Gauge, "Groups coordinated here.");
     for protocol in ["classic", "consumer", "share", "streams"] {
@@ -81,6 +83,7 @@ fn write_groups(page: &mut Page, metrics: &Metrics) {
             .map_or(0, |states| states.values().sum());
         family.sample(&[("protocol", protocol)], count);
     }
+
     for (protocol, name, states) in PROTOCOLS {
         let mut family = page.family(
             name,
@@ -108,6 +111,7 @@ fn write_transactions(page: &mut Page, metrics: &Metrics) {
         }
         Ok::<_, Infallible>(())
     });
+
     let mut family = page.family(
         "klamm_transactional_ids",
         Kind::Gauge,
@@ -116,6 +120,7 @@ fn write_transactions(page: &mut Page, metrics: &Metrics) {
     for (state, count) in counts {
         family.sample(&[("state", state.name())], count);
     }
+
     let help = "Age of the oldest transaction that is not complete.";
     page.gauge(
         "klamm_transaction_age_seconds_max",

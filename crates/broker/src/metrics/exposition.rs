@@ -7,7 +7,7 @@ pub(super) use klamm_http::exposition::{CONTENT_TYPE, Kind, Label};
 use super::otlp::Points;
 use crate::limits::METRICS_LABEL_BYTES_MAX;
 
-/// What a scrape gets: families of samples.
+/// The output of a scrape: families of samples.
 #[derive(Debug, Default)]
 pub(super) struct Page {
     text: klamm_http::exposition::Page,

@@ -11,7 +11,7 @@ use crate::replicas::traffic::TrafficSample;
 /// A fact's name, and the function that takes it.
 pub(crate) type Fact = (&'static str, fn(&Metrics) -> Value);
 
-/// Taking one lasts as long as there are partitions or connections.
+/// Taking a fact takes time for each partition or connection.
 pub(crate) const FACTS: [Fact; 7] = [
     (facts::EVENTS, events),
     (facts::TOPICS, topics),
@@ -91,34 +91,35 @@ fn condition(metrics: &Metrics) -> Value {
     let node = metrics.node();
     let mut troubles = node.condition().troubles();
     troubles.extend(super::health::offline_directories(metrics));
-    troubles.extend(
-        node.is_cut_off()
-            .then(|| "this broker has lost its cluster".to_owned()),
-    );
+    if node.is_cut_off() {
+        troubles.push("this broker has lost its cluster".to_owned());
+    }
+
     let offline = metrics
         .replicas()
         .log_dirs()
         .directories()
         .iter()
-        .filter(|it| !it.is_online());
-    let offline = offline.map(|it| (it.path().to_owned(), "offline", None, (0, 0)));
+        .filter(|directory| !directory.is_online());
+    let offline = offline.map(|directory| (directory.path().to_owned(), "offline", None, (0, 0)));
     let online = node
         .condition()
         .disks()
         .into_iter()
-        .map(|it| (it.path, it.state.name(), it.space, it.growth));
+        .map(|disk| (disk.path, disk.state.name(), disk.space, disk.growth));
     let disks = online
         .chain(offline)
         .map(|(path, state, space, (growth_bytes, growth_ms))| {
             json!({
                 "path": path.to_string_lossy(),
                 "state": state,
-                "total_bytes": space.map_or(0, |it| it.total_bytes),
-                "usable_bytes": space.map_or(0, |it| it.usable_bytes),
+                "total_bytes": space.map_or(0, |space| space.total_bytes),
+                "usable_bytes": space.map_or(0, |space| space.usable_bytes),
                 "growth_bytes": growth_bytes,
                 "growth_ms": growth_ms,
             })
         });
+
     let certificates = metrics.security.transport().certificates().into_iter().map(|(listener, names)| {
         json!({ "listener": listener, "subject": names.subject, "expires_ms": names.expires_ms })
     });
@@ -145,18 +146,18 @@ fn producer_ids(metrics: &Metrics) -> Value {
         .greediest(CONDITION_ENTRIES_MAX, now_ms)
         .into_iter();
     takers
-        .map(|it| json!({ "user": it.user, "client_id": it.client_id, "per_hour": it.per_hour, "refused": it.refused }))
+        .map(|taker| json!({ "user": taker.user, "client_id": taker.client_id, "per_hour": taker.per_hour, "refused": taker.refused }))
         .collect()
 }
 
 fn uncleanable(metrics: &Metrics) -> Value {
     let hosted = metrics.replicas().hosted();
-    let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);
+    let compacted = hosted.partitions_of_topics(|partition| partition.log().config().compact);
     let damaged = compacted
-        .filter(|it| it.log().is_uncleanable())
+        .filter(|partition| partition.log().is_uncleanable())
         .take(CONDITION_ENTRIES_MAX);
     damaged
-        .map(|it| it.log().dir().to_string_lossy().into_owned())
+        .map(|partition| partition.log().dir().to_string_lossy().into_owned())
         .collect()
 }
 
@@ -166,12 +167,13 @@ fn held_compactions(metrics: &Metrics) -> Value {
         return json!([]);
     }
     let hosted = metrics.replicas().hosted();
-    let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);
+    let compacted = hosted.partitions_of_topics(|partition| partition.log().config().compact);
     let held = compacted.flat_map(|led| {
         led.held_back_offsets()
             .into_iter()
             .map(move |held| (led, held))
     });
+
     let mut held: Vec<_> = held.filter(|(_, (_, offsets))| *offsets > 0).collect();
     held.sort_by_key(|(_, (_, offsets))| std::cmp::Reverse(*offsets));
     let rows = held.into_iter().take(CONDITION_ENTRIES_MAX).map(|(led, (replica, offsets))| {

@@ -69,6 +69,7 @@ impl GroupSamples {
                 .take(room)
                 .map(|(group, count)| (group.to_owned(), count)),
         );
+
         shard.visit_committed_offsets(|group, topic, partition, committed| {
             self.offsets += 1;
             if self.shown.len() < METRICS_GROUP_OFFSETS_MAX {
@@ -111,6 +112,7 @@ impl GroupSamples {
                 "Stable",
             ),
         ];
+
         let total: usize = self.states.values().sum();
         page.gauge(
             "kafka_coordinator_group_groupmetadatamanager_numgroups",
@@ -125,6 +127,7 @@ impl GroupSamples {
                 count,
             );
         }
+
         let help = "Committed offsets kept here.";
         page.gauge(
             "kafka_coordinator_group_groupmetadatamanager_numoffsets",
@@ -140,9 +143,10 @@ impl GroupSamples {
         let help = "Records between the offset a group committed and the partition's end.";
         self.write_offsets(page, "kafka_consumergroup_lag", help, OffsetSample::lag);
         let help = "Age of the first record that a group has not committed.";
-        self.write_offsets(page, "kafka_consumergroup_lag_seconds", help, |it| {
-            Some(it.lag_ms? as f64 / 1000.0)
+        self.write_offsets(page, "kafka_consumergroup_lag_seconds", help, |sample| {
+            Some(sample.lag_ms? as f64 / 1000.0)
         });
+
         let help = "Sum of the offsets that a group committed in a topic.";
         self.write_sums(
             page,
@@ -156,14 +160,15 @@ impl GroupSamples {
             "Sum of its lags there.",
             OffsetSample::lag,
         );
+
         let mut family = page.family(
             "kafka_consumergroup_members",
             Kind::Gauge,
             "Members of a group.",
         );
-        self.members
-            .iter()
-            .for_each(|(group, count)| family.sample(&[("consumergroup", group)], count));
+        for (group, count) in &self.members {
+            family.sample(&[("consumergroup", group)], count);
+        }
     }
 
     /// A sum that lacks a partition would be silently too low, and is left out.
@@ -178,9 +183,11 @@ impl GroupSamples {
         let mut topics = self
             .shown
             .chunk_by(|one, next| (&one.group, &one.topic) == (&next.group, &next.topic));
+        // The limit may have cut the last topic's partitions short.
         if self.omitted() > 0 {
             topics.next_back();
         }
+
         for of_topic in topics {
             if let Some(sum) = of_topic
                 .iter()

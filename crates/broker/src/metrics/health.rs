@@ -22,7 +22,7 @@ fn offline(directory: &LogDirectory) -> Option<String> {
     ))
 }
 
-/// Why clients are better served elsewhere now; nothing when the broker is ready.
+/// Returns why clients are better served elsewhere now; nothing if the broker is ready.
 pub(crate) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
     let image = metrics.node().image();
     let registration = image.cluster.broker(metrics.node().node_id());
@@ -36,6 +36,7 @@ pub(crate) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
     } else {
         is_stopping.then_some("the node is stopping")
     };
+
     let loading = loading_problem(metrics.coordinators.groups().loading_count());
     let cut_off = metrics
         .node()
@@ -46,6 +47,7 @@ pub(crate) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
         .condition()
         .is_closed()
         .then_some("the broker is sick"));
+
     [place.or(cut_off).map(str::to_owned), loading]
         .into_iter()
         .flatten()
@@ -63,11 +65,14 @@ pub(super) fn sync_problems(metrics: &Metrics) -> Vec<String> {
         let has_leader = metrics.replicas().controller_client().handle().leader_id() >= 0;
         // A metadata.version before 3.7 has no registrations of controllers.
         let registration = image.cluster.controller(node.node_id());
-        if !has_leader || registration.is_some_and(|it| it.incarnation_id != node.incarnation_id())
+        if !has_leader
+            || registration
+                .is_some_and(|registration| registration.incarnation_id != node.incarnation_id())
         {
             problems.push("the controller has not caught up with the metadata quorum".to_owned());
         }
     }
+
     problems.extend(isr_problem(&image, node.node_id()));
     problems
 }
@@ -77,12 +82,13 @@ fn isr_problem(image: &MetadataImage, node_id: i32) -> Option<String> {
     let partitions = image
         .topics
         .iter()
-        .flat_map(|topic| topic.partitions().map(move |it| (topic, it)));
+        .flat_map(|topic| topic.partitions().map(move |partition| (topic, partition)));
     let mut behind = partitions.filter(|(_, (_, partition))| {
         partition.replicas.contains(&node_id)
             && !partition.isr.contains(&node_id)
             && !partition.adding_replicas.contains(&node_id)
     });
+
     let (topic, (index, _)) = behind.next()?;
     Some(format!(
         "replicas outside their ISR: {}, first {}-{index}",

@@ -1,4 +1,5 @@
-//! As much of HTTP/1.1 as three pages need: one request without a body, one answer, close.
+//! The part of HTTP/1.1 that the monitoring pages need: one request without a body, one answer,
+//! close.
 //!
 //! The server of `klamm-http` needs real sockets, and a broker also runs on a simulated network. This parser
 //! has that server's limits and its guard.
@@ -58,6 +59,7 @@ pub(super) async fn serve<F: Future<Output = Reply>>(
     if head.is_empty() {
         return Ok(());
     }
+
     place.set_busy(true);
     let answer = async {
         match parse(&head, guard) {
@@ -95,6 +97,7 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
             "the request is too large\n",
         ));
     }
+
     let bad = || Reply::text("400 Bad Request", "this is no HTTP request\n");
     let line = head
         .split(|byte| *byte == b'\r')
@@ -108,6 +111,7 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
     let [method, target, version] = words[..] else {
         return Err(bad());
     };
+
     if !version.starts_with("HTTP/1.") || !target.starts_with('/') {
         return Err(bad());
     }
@@ -117,6 +121,7 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
             "only GET and HEAD are served\n",
         ));
     }
+
     let refuse = |foreign| {
         Reply::text(
             "403 Forbidden",
@@ -126,6 +131,7 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
     guard
         .check(method, &|name| header(head, name))
         .map_err(refuse)?;
+
     let path = target.split('?').next().unwrap_or_default().to_owned();
     Ok(Request {
         path,
@@ -158,6 +164,7 @@ async fn send(stream: &mut Stream, reply: &Reply, with_body: bool) -> io::Result
     let head = format!(
         "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n{allow}Connection: close\r\n\r\n"
     );
+
     let mut outbound = Outbound::default();
     outbound.push_bytes(head.as_bytes());
     if with_body {

@@ -58,7 +58,7 @@ async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&
     let ends = ask(
         replicas,
         leader_id,
-        samples.iter().map(|it| end(it)).collect(),
+        samples.iter().map(|sample| end(sample)).collect(),
         deadline,
     )
     .await;
@@ -66,6 +66,7 @@ async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&
         sample.end_offset = ends.get(&end(sample)).map(|(offset, _)| *offset);
         sample.lag_ms = (sample.lag() == Some(0)).then_some(0);
     }
+
     samples.retain(|sample| sample.lag().is_some_and(|lag| lag > 0));
     let time = |sample: &OffsetSample| {
         (
@@ -77,10 +78,11 @@ async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&
     let times = ask(
         replicas,
         leader_id,
-        samples.iter().map(|it| time(it)).collect(),
+        samples.iter().map(|sample| time(sample)).collect(),
         deadline,
     )
     .await;
+
     let now_ms = replicas.node().environment().clock.now_ms();
     for sample in samples {
         sample.lag_ms = match times.get(&time(sample)) {
@@ -109,6 +111,7 @@ async fn ask(
             .and_then(Result::ok)
             .unwrap_or_default();
     }
+
     let mut answers = Answers::new();
     let Some((host, port)) = replicas.node().peer_address(leader_id) else {
         return answers;
@@ -120,6 +123,7 @@ async fn ask(
             .map(|(topic, index, time)| ((topic.clone(), *index), *time))
             .collect();
         questions.retain(|(topic, index, time)| round.get(&(topic.clone(), *index)) != Some(time));
+
         let Ok(response) = call(replicas, &host, port, &round, deadline).await else {
             break;
         };
@@ -130,13 +134,10 @@ async fn ask(
                 .iter()
                 .filter(|found| !found.error_code.is_error())
             {
-                let asked = round.get(&(name.clone(), found.index));
-                answers.extend(asked.map(|time| {
-                    (
-                        (name.clone(), found.index, *time),
-                        (found.offset, found.timestamp),
-                    )
-                }));
+                if let Some(time) = round.get(&(name.clone(), found.index)) {
+                    let question = (name.clone(), found.index, *time);
+                    answers.insert(question, (found.offset, found.timestamp));
+                }
             }
         }
     }
@@ -209,8 +210,9 @@ fn ends_request(round: &Round) -> ListOffsetsRequest<'static> {
 fn answer(replicas: &Replicas, questions: BTreeSet<Question>) -> Answers {
     let hosted = replicas.hosted();
     let answered = questions.into_iter().filter_map(|question| {
-        let partition = hosted.partition(&question.0, question.1)?;
-        let found = match question.2 {
+        let (topic, index, asked) = &question;
+        let partition = hosted.partition(topic, *index)?;
+        let found = match *asked {
             LATEST => (partition.high_watermark(), -1),
             offset => partition.first_waiting_batch(offset)?,
         };

@@ -126,18 +126,18 @@ impl Metrics {
         self.spans.get()
     }
 
-    /// A request has arrived.
+    /// Counts a request that has arrived.
     pub(crate) fn received(&self, api: ApiKey, version: i16) {
         self.requests.received(thread_number(), api, version);
     }
 
-    /// A request has its answer, which reports `error_codes`, this long after it arrived.
+    /// Counts an answer, which reports `error_codes` and took `elapsed`.
     pub(crate) fn answered(&self, api: ApiKey, elapsed: Duration, error_codes: &[ErrorCode]) {
         self.requests.answered(thread_number(), api, elapsed);
         self.requests.failed(api, error_codes);
     }
 
-    /// Records were appended to a partition whose counters are `partition`.
+    /// Counts records that were appended. `partition` has their partition's counters.
     pub(crate) fn produced(
         &self,
         partition: &Traffic,
@@ -152,13 +152,13 @@ impl Metrics {
 
     /// A batch was refused. `partition` has the counters of its partition, if that is here.
     pub(crate) fn refused(&self, partition: Option<&Traffic>, bytes: u64) {
-        partition
-            .into_iter()
-            .for_each(|traffic| traffic.add_refused(bytes));
+        if let Some(partition) = partition {
+            partition.add_refused(bytes);
+        }
         self.traffic[thread_number() % self.traffic.len()].add_refused(bytes);
     }
 
-    /// Records of a partition whose counters are `partition` are on their way to a consumer.
+    /// Counts records that are sent to a consumer. `partition` has their partition's counters.
     pub(crate) fn fetched(&self, partition: &Traffic, consumer: Distance, bytes: u64) {
         partition.add_out(bytes);
         partition.place_out(consumer, bytes);

@@ -94,6 +94,7 @@ impl ReplicaSamples {
         for (name, help, value) in gauges {
             page.gauge(name, help, value);
         }
+
         self.write_logs(page, "kafka_log_log_size", "Bytes of a log.", |log| {
             log.size_bytes as i64
         });

@@ -22,7 +22,7 @@ impl ProcessSample {
     pub(super) fn take() -> Self {
         let read =
             |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
-        // Listing the descriptors takes one for the time being.
+        // Listing the descriptors temporarily takes one itself.
         let open_files = fs::read_dir("/proc/self/fd")
             .ok()
             .map(|listed| listed.count().saturating_sub(1) as u64);
@@ -64,6 +64,7 @@ impl ProcessSample {
                 seconds,
             );
         }
+
         let gauges = [
             (
                 "process_resident_memory_bytes",
@@ -87,6 +88,7 @@ impl ProcessSample {
             ),
             ("process_threads", "Threads.", self.threads),
         ];
+
         for (name, help, value) in gauges {
             if let Some(value) = value {
                 page.gauge(name, help, value);
@@ -105,11 +107,8 @@ fn field<'t>(text: &'t str, name: &str) -> Option<&'t str> {
 /// The time spent in user and kernel mode. The command's name, in parentheses, may hold anything.
 fn cpu_seconds(stat: &str) -> Option<f64> {
     const USER_TIME_AT: usize = 11;
-    let mut fields = stat
-        .rsplit_once(')')?
-        .1
-        .split_whitespace()
-        .skip(USER_TIME_AT);
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let mut fields = after_name.split_whitespace().skip(USER_TIME_AT);
     let mut ticks = || fields.next()?.parse::<u64>().ok();
     Some((ticks()? + ticks()?) as f64 / TICKS_PER_SECOND)
 }

@@ -3,7 +3,7 @@
 use super::exposition::{Kind, Page};
 use crate::controller::ReplicaStatus;
 
-/// What a replica of the metadata log can be.
+/// The states of a replica of the metadata log.
 const STATES: [&str; 7] = [
     "unattached",
     "prospective",
@@ -14,13 +14,14 @@ const STATES: [&str; 7] = [
     "observer",
 ];
 
-/// Writes where the replica is.
+/// Writes the replica's state and offsets.
 pub(super) fn write(page: &mut Page, status: &ReplicaStatus) {
     let help = "1 for what this replica of the metadata log is in its epoch, 0 for all else.";
     let mut states = page.family("kafka_server_raft_metrics_current_state", Kind::Gauge, help);
     for state in STATES {
         states.sample(&[("state", state)], u8::from(status.role == state));
     }
+
     let gauges = [
         (
             "kafka_server_raft_metrics_current_leader",

@@ -28,6 +28,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
     if metrics.node().rack().is_none() {
         return;
     }
+
     let help = "Bytes of record batches, by the way that they take between racks.";
     let mut family = page.family("klamm_rack_bytes_total", Kind::Counter, help);
     for (topic, sample) in topics {
@@ -41,6 +42,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
             );
         }
     }
+
     let Some(requests) = metrics.replicas().relay().map(|relay| relay.requests()) else {
         return;
     };
@@ -52,6 +54,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
     for request in StoreRequest::ALL {
         family.sample(&[("request", request.name())], requests.made(request));
     }
+
     let help = "Requests of the relay that failed, were late, or brought wrong bytes.";
     let mut family = page.family("klamm_relay_failures_total", Kind::Counter, help);
     for request in StoreRequest::ALL {
@@ -71,6 +74,7 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
         let is_relayed = some_partition.is_some_and(|partition| partition.is_relayed());
         json!({ "topic": &*topic, "is_relayed": is_relayed, "bytes": bytes(&sample) })
     });
+
     let made = |request| {
         replicas
             .relay()
@@ -78,6 +82,7 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
     };
     let requests =
         StoreRequest::ALL.map(|request| (request.name().to_owned(), made(request).into()));
+
     json!({
         "uptime_ms": node.environment().clock.monotonic_ms() - metrics.started_monotonic_ms,
         "since_ms": metrics.started_ms,
@@ -107,6 +112,7 @@ fn bytes(sample: &TrafficSample) -> Value {
 fn subnet_racks(layers: &Layers) -> Vec<String> {
     let text = layers.text("klamm.rack.subnets").unwrap_or_default();
     text.split(',')
-        .filter_map(|entry| Some(entry.split_once('=')?.1.trim().to_owned()))
+        .filter_map(|entry| entry.split_once('='))
+        .map(|(_, rack)| rack.trim().to_owned())
         .collect()
 }

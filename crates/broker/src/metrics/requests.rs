@@ -38,6 +38,7 @@ impl RequestCounters {
             first_slots[slot(*api)] = slots;
             slots += versions(*api).count();
         }
+
         let counters = || ThreadCounters {
             received: (0..slots).map(|_| AtomicU64::new(0)).collect(),
             latency: (0..keys).map(|_| Latency::default()).collect(),
@@ -125,6 +126,7 @@ impl RequestCounters {
             if sample.count() == 0 {
                 continue;
             }
+
             let request = ("request", api.name());
             for (bound_ms, count) in sample.cumulative() {
                 family.sample_of("_bucket", &[request, ("le", &bound_ms.to_string())], count);

@@ -38,6 +38,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
     write_disk_space(page, metrics);
     metrics.requests.write(page);
     let topics_omitted = write_traffic(page, metrics);
+
     let replicas = ReplicaSamples::of(&image, &hosted, metrics.node().node_id());
     replicas.write(page);
     ClusterSample::of(&image).write(
@@ -53,6 +54,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
             .replica_status()
             .borrow(),
     );
+
     let leaders_omitted = super::topics::write(page, metrics.replicas());
     super::condition::write(page, metrics);
     super::balancer::write(page, metrics);
@@ -61,6 +63,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
     coordination::write(page, metrics);
     super::tier::write(page, metrics);
     super::security::write(page, metrics.security.audit());
+
     let help = "Things whose series are left out, because there are more than the page may show.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);
@@ -70,6 +73,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
     );
     omitted.sample(&[("of", "committed_offsets")], groups.omitted());
     omitted.sample(&[("of", "lags")], groups.unknown_lags());
+
     metrics
         .clients()
         .write(page, metrics.node().environment().clock.monotonic_ms());
@@ -94,6 +98,7 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         help,
         broker_state(metrics),
     );
+
     let connections = &metrics.connections;
     let help = "Connections that are open.";
     page.gauge(
@@ -119,6 +124,7 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         help,
         connections.refused(),
     );
+
     let help = "Incremental fetch sessions.";
     let sessions = metrics.replicas().fetch_sessions().len();
     page.gauge(
@@ -126,6 +132,7 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         help,
         sessions,
     );
+
     let directories = metrics.replicas().log_dirs().directories();
     let offline = directories
         .iter()
@@ -136,6 +143,7 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         "Log directories that cannot be used.",
         offline,
     );
+
     let help = "1 where a log directory cannot be used.";
     let mut family = page.family(
         "kafka_log_logmanager_logdirectoryoffline",
@@ -170,15 +178,19 @@ fn write_disk_space(page: &mut Page, metrics: &Metrics) {
 
 /// Kafka's numbers for the stages of a broker's life.
 fn broker_state(metrics: &Metrics) -> u8 {
+    const STARTING: u8 = 1;
+    const RUNNING: u8 = 3;
+    const SHUTTING_DOWN: u8 = 7;
+
     let image = metrics.node().image();
     if *metrics.node().stopping().borrow() {
-        return 7;
+        return SHUTTING_DOWN;
     }
     let registration = image.cluster.broker(metrics.node().node_id());
     let is_running = registration.is_some_and(|broker_here| {
         broker_here.epoch == metrics.node().epoch() && !broker_here.fenced
     });
-    if is_running { 3 } else { 1 }
+    if is_running { RUNNING } else { STARTING }
 }
 
 /// Writes the traffic of all topics and of each that has any. Returns how many topics are left out.

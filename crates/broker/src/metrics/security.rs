@@ -12,6 +12,7 @@ pub(super) fn write(page: &mut Page, audit: &AuditLog) {
         "Logins and TLS handshakes that failed.",
         logins.values().sum::<u64>(),
     );
+
     let families = [
         (
             "klamm_failed_logins_total",

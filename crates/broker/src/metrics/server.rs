@@ -34,6 +34,7 @@ pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>
         guard,
         scrapes,
     });
+
     let mut places = Places::default();
     loop {
         match listener.accept().await {
@@ -118,7 +119,8 @@ async fn reply(metrics: Arc<Metrics>, path: String) -> Reply {
     }
 }
 
-/// A node lives while one log directory works: a restart mends no disk, and interrupts the good ones.
+/// A node is alive while one log directory works. A restart would fix no disk, and would interrupt
+/// the good ones.
 fn liveness(offline: &[String], directories: usize) -> Reply {
     match offline.len() {
         count if count == 0 || count == directories => verdict(offline),
@@ -126,7 +128,7 @@ fn liveness(offline: &[String], directories: usize) -> Reply {
     }
 }
 
-/// Fine, or the problems a line each.
+/// Returns `ok`, or the problems, one to a line.
 fn verdict(problems: &[String]) -> Reply {
     match problems {
         [] => Reply::text("200 OK", "ok\n"),

@@ -109,6 +109,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let Some(tier) = metrics.tier.as_ref().map(Tier::state) else {
         return;
     };
+
     let mut figures = tier.figures(&metrics.replicas().hosted());
     for (figure, name, help) in FIGURES {
         let kind = if name.ends_with("_total") {
@@ -123,6 +124,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
             family.sample(&[("topic", topic.as_deref().unwrap_or_default())], value);
         }
     }
+
     let name = "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize";
     page.gauge(
         name,

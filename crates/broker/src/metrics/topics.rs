@@ -42,50 +42,50 @@ const GAUGES: [Gauge; 10] = [
     (
         "kafka_topic_partition_current_offset",
         "High watermark.",
-        |it| Some(it.led?.high_watermark()),
+        |shown| Some(shown.led?.high_watermark()),
     ),
     (
         "kafka_topic_partition_oldest_offset",
         "First offset.",
-        |it| Some(it.led?.log_start_offset()),
+        |shown| Some(shown.led?.log_start_offset()),
     ),
     (
         "kafka_topic_partition_leader",
         "The leader, -1 for none.",
-        |it| Some(it.state.leader.into()),
+        |shown| Some(shown.state.leader.into()),
     ),
     (
         "kafka_topic_partition_leader_is_preferred",
         "1 if the first replica leads.",
-        |it| Some(it.state.has_preferred_leader().into()),
+        |shown| Some(shown.state.has_preferred_leader().into()),
     ),
-    ("kafka_topic_partition_replicas", "Replicas.", |it| {
-        Some(it.state.replicas.len() as i64)
+    ("kafka_topic_partition_replicas", "Replicas.", |shown| {
+        Some(shown.state.replicas.len() as i64)
     }),
     (
         "kafka_topic_partition_in_sync_replica",
         "In-sync replicas.",
-        |it| Some(it.state.isr.len() as i64),
+        |shown| Some(shown.state.isr.len() as i64),
     ),
     (
         "kafka_topic_partition_under_replicated_partition",
         "1 if a replica is out of sync.",
-        |it| it.under_replicated(),
+        |shown| shown.under_replicated(),
     ),
     (
         "kafka_cluster_partition_underreplicated",
         "1 if a replica is out of sync.",
-        |it| it.under_replicated(),
+        |shown| shown.under_replicated(),
     ),
     (
         "kafka_cluster_partition_underminisr",
         "1 below min.insync.replicas.",
-        |it| Some((it.spare()? < 0).into()),
+        |shown| Some((shown.spare()? < 0).into()),
     ),
     (
         "kafka_cluster_partition_atminisr",
         "1 at min.insync.replicas.",
-        |it| Some((it.spare()? == 0).into()),
+        |shown| Some((shown.spare()? == 0).into()),
     ),
 ];
 
@@ -97,8 +97,8 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
     let is_first = image
         .cluster
         .brokers()
-        .filter(|it| !it.fenced)
-        .map(|it| it.id)
+        .filter(|broker| !broker.fenced)
+        .map(|broker| broker.id)
         .min()
         == Some(own_id);
     write_cluster(
@@ -106,12 +106,13 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
         is_first.then_some(&**image),
         replicas.node().inter_broker_listener(),
     );
+
     let mut all = Vec::new();
     for topic in image.topics.iter() {
         let here = hosted.by_id(topic.id);
         for (index, state) in topic
             .partitions()
-            .filter(|(_, it)| it.leader == own_id || is_first && !it.has_leader())
+            .filter(|(_, state)| state.leader == own_id || is_first && !state.has_leader())
         {
             let led = here
                 .and_then(|here| here.partition(index))
@@ -124,6 +125,7 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
             });
         }
     }
+
     let count = |test: fn(i64) -> bool| {
         all.iter()
             .filter_map(Shown::spare)
@@ -142,25 +144,28 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
         help,
         count(|spare| spare == 0),
     );
+
     let moving = all
         .iter()
-        .filter(|it| it.led.is_some() && it.state.is_reassigning())
+        .filter(|shown| shown.led.is_some() && shown.state.is_reassigning())
         .count();
     page.gauge(
         "kafka_server_replicamanager_reassigningpartitions",
         "Partitions led here that move.",
         moving,
     );
+
     let shown = &all[..all.len().min(METRICS_PARTITIONS_MAX)];
     for (name, help, value) in GAUGES {
         let mut family = page.family(name, Kind::Gauge, help);
-        for (it, value) in shown.iter().filter_map(|it| Some((it, value(it)?))) {
-            family.sample(
-                &[("topic", it.topic), ("partition", &it.index.to_string())],
-                value,
-            );
+        for partition in shown {
+            if let Some(value) = value(partition) {
+                let index = partition.index.to_string();
+                family.sample(&[("topic", partition.topic), ("partition", &index)], value);
+            }
         }
     }
+
     write_followers(page, shown);
     write_held_compactions(page, shown);
     write_replication(page, replicas);
@@ -172,14 +177,17 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
         image
             .into_iter()
             .flat_map(|image| image.cluster.brokers())
-            .filter(|it| !it.fenced)
+            .filter(|broker| !broker.fenced)
     };
     let mut family = page.family("kafka_brokers", Kind::Gauge, "Brokers that are not fenced.");
     if image.is_some() {
         family.sample(&[], brokers().count());
     }
+
     let mut family = page.family("kafka_broker_info", Kind::Gauge, "Each of them, in labels.");
-    for (id, endpoint) in brokers().filter_map(|it| Some((it.id, it.endpoint(listener)?))) {
+    for (id, endpoint) in
+        brokers().filter_map(|broker| Some((broker.id, broker.endpoint(listener)?)))
+    {
         family.sample(
             &[
                 ("address", &format!("{}:{}", endpoint.host, endpoint.port)),
@@ -188,6 +196,7 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
             1,
         );
     }
+
     let mut family = page.family(
         "kafka_topic_partitions",
         Kind::Gauge,
@@ -205,10 +214,10 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
 fn write_followers(page: &mut Page, shown: &[Shown<'_>]) {
     let help = "Records that a follower outside the ISR lacks, as of its latest fetch.";
     let mut family = page.family("klamm_follower_lag", Kind::Gauge, help);
-    for (it, led) in shown
+    for (partition, led) in shown
         .iter()
-        .filter(|it| it.under_replicated() == Some(1))
-        .filter_map(|it| Some((it, it.led?)))
+        .filter(|partition| partition.under_replicated() == Some(1))
+        .filter_map(|partition| Some((partition, partition.led?)))
     {
         let ends = led.as_leader(|leader| {
             Vec::from_iter(leader.followers().map(|(id, state)| (id, state.end_offset)))
@@ -216,11 +225,11 @@ fn write_followers(page: &mut Page, shown: &[Shown<'_>]) {
         for (id, end_offset) in ends
             .into_iter()
             .flatten()
-            .filter(|(id, end)| !it.state.isr.contains(id) && *end >= 0)
+            .filter(|(id, end)| !partition.state.isr.contains(id) && *end >= 0)
         {
             let labels = [
-                ("topic", it.topic),
-                ("partition", &it.index.to_string()),
+                ("topic", partition.topic),
+                ("partition", &partition.index.to_string()),
                 ("replica", &id.to_string()),
             ];
             family.sample(&labels, (led.log().log_end_offset() - end_offset).max(0));
@@ -278,10 +287,11 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
     for (name, help, counter) in counters {
         page.counter(name, help, counter.load(Relaxed));
     }
+
     let lag = hosted
         .partitions()
-        .filter(|it| !it.leadership().is_here)
-        .map(|it| it.follower_lag())
+        .filter(|partition| !partition.leadership().is_here)
+        .map(|partition| partition.follower_lag())
         .max();
     let help = "The most records that a follower here lacked at its latest fetch.";
     let mut family = page.family(
@@ -290,6 +300,7 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         help,
     );
     family.sample(&[("clientId", "Replica")], lag.unwrap_or(0));
+
     let producers: usize = hosted
         .partitions()
         .map(|partition| partition.log().producer_count())
@@ -300,18 +311,25 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         help,
         producers,
     );
-    let resting = hosted.partitions().filter(|it| it.is_resting()).count();
+
+    let resting = hosted
+        .partitions()
+        .filter(|partition| partition.is_resting())
+        .count();
     page.gauge(
         "klamm_resting_replicas",
         "Followers whose disk has refused their latest append.",
         resting,
     );
-    let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);
+
+    let compacted = hosted.partitions_of_topics(|partition| partition.log().config().compact);
     let name = "kafka_log_logcleanermanager_uncleanable_partitions_count";
     page.gauge(
         name,
         "Logs that cannot be compacted.",
-        compacted.filter(|it| it.log().is_uncleanable()).count(),
+        compacted
+            .filter(|partition| partition.log().is_uncleanable())
+            .count(),
     );
     let help = "The largest share of a log that was due for compaction in the latest round.";
     page.gauge(

@@ -10,37 +10,37 @@ type Field = (fn(&TrafficSample) -> u64, &'static str, &'static str);
 
 const FIELDS: [Field; 7] = [
     (
-        |it| it.messages_in,
+        |sample| sample.messages_in,
         "kafka_server_brokertopicmetrics_messagesin_total",
         "Records appended for clients.",
     ),
     (
-        |it| it.bytes_in,
+        |sample| sample.bytes_in,
         "kafka_server_brokertopicmetrics_bytesin_total",
         "Bytes of record batches appended for clients.",
     ),
     (
-        |it| it.bytes_out,
+        |sample| sample.bytes_out,
         "kafka_server_brokertopicmetrics_bytesout_total",
         "Bytes of record batches sent to clients.",
     ),
     (
-        |it| it.bytes_refused,
+        |sample| sample.bytes_refused,
         "kafka_server_brokertopicmetrics_bytesrejected_total",
         "Bytes of batches that were refused.",
     ),
     (
-        |it| it.appends + it.refusals,
+        |sample| sample.appends + sample.refusals,
         "kafka_server_brokertopicmetrics_totalproducerequests_total",
         "Batches that clients sent.",
     ),
     (
-        |it| it.refusals,
+        |sample| sample.refusals,
         "kafka_server_brokertopicmetrics_failedproducerequests_total",
         "Batches that were refused.",
     ),
     (
-        |it| it.reads,
+        |sample| sample.reads,
         "kafka_server_brokertopicmetrics_totalfetchrequests_total",
         "Reads of a partition that brought a client records.",
     ),

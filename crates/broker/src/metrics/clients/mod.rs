@@ -40,6 +40,7 @@ impl ClientMetrics {
             address.ip().to_canonical().to_string(),
         ));
         client.push(("client_source_port", address.port().to_string()));
+
         let mut subscriptions = self.subscriptions.lock();
         subscriptions.follow(&pusher.node.image().configs);
         subscriptions.of(&client)
@@ -71,6 +72,7 @@ impl ClientMetrics {
             "client_principal",
             pusher.peer.session.client().principal.to_string(),
         ));
+
         let at_ms = pusher.node.environment().clock.monotonic_ms();
         self.pushes.lock().keep(
             instance,

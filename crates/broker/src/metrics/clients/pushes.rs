@@ -28,11 +28,12 @@ impl Push {
         if self.subscription_id != last.subscription_id {
             return;
         }
+
         let present: BTreeSet<_> = self.series.iter().map(Series::key).collect();
         let missing = last
             .series
             .iter()
-            .filter(|it| it.kind == Kind::Counter && !present.contains(&it.key()));
+            .filter(|series| series.kind == Kind::Counter && !present.contains(&series.key()));
         let missing: Vec<_> = missing
             .take(CLIENT_SERIES_MAX - self.series.len())
             .cloned()
@@ -52,7 +53,7 @@ impl Push {
             + self
                 .series
                 .iter()
-                .map(|it| client + it.bytes())
+                .map(|series| client + series.bytes())
                 .sum::<usize>()
     }
 }
@@ -80,6 +81,7 @@ impl Pushes {
             self.bytes -= last.bytes();
             push.inherit_counters(&last);
         }
+
         let bytes = self.bytes + push.bytes();
         if bytes > CLIENT_METRICS_BYTES_MAX {
             self.dropped += 1;
@@ -97,8 +99,8 @@ impl Pushes {
     fn expire(&mut self, now_ms: i64) {
         if now_ms - self.swept_ms >= SWEEP_INTERVAL_MS {
             self.swept_ms = now_ms;
-            let expired = self.by_instance.extract_if(.., |_, it| {
-                now_ms - it.at_ms > KEPT_MS_MIN.max(3 * it.interval_ms)
+            let expired = self.by_instance.extract_if(.., |_, push| {
+                now_ms - push.at_ms > KEPT_MS_MIN.max(3 * push.interval_ms)
             });
             self.bytes -= expired.map(|(_, push)| push.bytes()).sum::<usize>();
         }
@@ -109,11 +111,13 @@ impl Pushes {
 pub(super) fn write(page: &mut Page, pushes: &[Arc<Push>]) {
     let mut all: Vec<_> = pushes
         .iter()
-        .flat_map(|push| push.series.iter().map(move |it| (it, push)))
+        .flat_map(|push| push.series.iter().map(move |series| (series, push)))
         .collect();
     all.sort_by_key(|(series, _)| &series.name);
-    for same in all.chunk_by(|a, b| a.0.name == b.0.name) {
-        let mut family = page.family(&same[0].0.name, same[0].0.kind, "Pushed by clients.");
+
+    for same in all.chunk_by(|(one, _), (next, _)| one.name == next.name) {
+        let (first, _) = same[0];
+        let mut family = page.family(&first.name, first.kind, "Pushed by clients.");
         for (series, push) in same {
             let client = push
                 .client

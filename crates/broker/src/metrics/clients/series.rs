@@ -56,23 +56,24 @@ pub(super) fn decode(
             } else {
                 Kind::Gauge
             };
+
             for point in numbers.points.iter().take(CLIENT_SERIES_MAX - series.len()) {
-                let value = point
-                    .double
-                    .or(point.integer.map(|it| it as f64))
-                    .filter(|it| it.is_finite());
-                series.extend(value.map(|value| {
-                    let labels = labels(pushed.resource.attributes.iter().chain(&point.attributes));
-                    Series {
-                        name: name(&metric.name),
-                        labels,
-                        kind,
-                        value,
-                    }
-                }));
+                let value = point.double.or(point.integer.map(|integer| integer as f64));
+                let Some(value) = value.filter(|value| value.is_finite()) else {
+                    continue;
+                };
+
+                let labels = labels(pushed.resource.attributes.iter().chain(&point.attributes));
+                series.push(Series {
+                    name: name(&metric.name),
+                    labels,
+                    kind,
+                    value,
+                });
             }
         }
     }
+
     series.sort_by(|a, b| a.key().cmp(&b.key()));
     series.dedup_by(|a, b| a.key() == b.key());
     series.shrink_to_fit();
@@ -92,15 +93,15 @@ fn labels<'a>(attributes: impl Iterator<Item = &'a KeyValue>) -> Vec<(String, St
     let labels = attributes.take(CLIENT_LABELS_MAX).filter_map(|attribute| {
         let name = identifier(&attribute.key);
         let value = attribute.text()?;
-        let is_free =
-            name.starts_with(|it: char| it.is_ascii_alphabetic()) && !name.starts_with(OWN_LABELS);
+        let is_free = name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && !name.starts_with(OWN_LABELS);
         (is_free && !value.is_empty()).then_some((name, value))
     });
     labels.collect::<BTreeMap<_, _>>().into_iter().collect()
 }
 
 fn identifier(text: &str) -> String {
-    shortened(text).replace(|it: char| !it.is_ascii_alphanumeric(), "_")
+    shortened(text).replace(|character: char| !character.is_ascii_alphanumeric(), "_")
 }
 
 #[cfg(test)]

@@ -63,11 +63,15 @@ impl Subscriptions {
                 .filter(|rule| rule.matches(client))
                 .filter_map(|rule| rule.config.as_ref())
         };
-        let mut prefixes: BTreeSet<_> = matching().flat_map(|it| &it.metrics).cloned().collect();
+        let mut prefixes: BTreeSet<_> = matching()
+            .flat_map(|config| &config.metrics)
+            .cloned()
+            .collect();
         if prefixes.contains(ALL) {
             prefixes.retain(|prefix| prefix == ALL);
         }
-        let intervals = matching().map(|it| it.interval_ms);
+
+        let intervals = matching().map(|config| config.interval_ms);
         Subscription {
             prefixes,
             interval_ms: intervals.fold(INTERVAL_MS_DEFAULT, i32::min),
@@ -82,6 +86,7 @@ impl Rule {
                 tracing::warn!("a client metrics subscription selects no client: {error}")
             })
             .ok();
+
         let compile = |entry: &String| {
             let (selector, pattern) = entry.split_once('=')?;
             let regex = Pattern::new(pattern.trim()).inspect_err(|error| {
@@ -94,6 +99,7 @@ impl Rule {
         let patterns = config
             .as_ref()
             .and_then(|config| config.selectors.iter().map(compile).collect());
+
         Self {
             settings: settings.clone(),
             config,

@@ -136,9 +136,9 @@ impl KeyValue {
             boolean,
             integer,
         } = &self.value;
-        let string = string.as_deref().map(|it| shortened(it).to_owned());
+        let string = string.as_deref().map(|string| shortened(string).to_owned());
         string
-            .or(integer.map(|it| it.to_string()))
-            .or(boolean.map(|it| it.to_string()))
+            .or(integer.map(|integer| integer.to_string()))
+            .or(boolean.map(|boolean| boolean.to_string()))
     }
 }

@@ -39,10 +39,10 @@ impl Telemetry {
             .iter()
             .map(|(key, value)| KeyValue::new(key, value))
             .collect();
-        let spans = sampling.map(|it| {
+        let spans = sampling.map(|sampling| {
             metrics
                 .spans
-                .get_or_init(|| Arc::new(Spans::new(it)))
+                .get_or_init(|| Arc::new(Spans::new(sampling)))
                 .clone()
         });
         Self {
@@ -58,12 +58,14 @@ impl Telemetry {
         let metrics = self.metrics.upgrade()?;
         let now_ms = metrics.node().environment().clock.now_ms();
         let page = Page::with_points(Points::new(metrics.started_ms, now_ms));
+
         let (filled, scraped) = std::sync::mpsc::channel();
         let environment = metrics.node().environment().clone();
         environment.spawn(Place::Control, move || async move {
             _ = filled.send(scrape::fill(metrics, page).await)
         });
         let page = scraped.recv().ok()?.ok()?;
+
         let scopes = vec![ScopeMetrics {
             scope: scope(),
             metrics: page.into_points()?.finish(),
@@ -88,12 +90,12 @@ impl Telemetry {
         Some(TracesData { resources }.encode_to_vec())
     }
 
-    /// Says what a collector's answer to an export rejects; `None` if it took everything.
+    /// Returns what a collector's answer to an export rejects; `None` if it took everything.
     pub fn rejection(answer: &[u8]) -> Option<String> {
         let partial = ExportResponse::decode(answer)
             .ok()?
             .partial_success
-            .filter(|it| it.rejected > 0)?;
+            .filter(|partial| partial.rejected > 0)?;
         Some(format!(
             "the collector rejects {} points or spans: {:?}",
             partial.rejected, partial.message

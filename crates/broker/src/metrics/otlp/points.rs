@@ -40,6 +40,7 @@ impl Points {
             Some("seconds") => "s".to_owned(),
             _ => String::new(),
         };
+
         let temporality = TEMPORALITY_CUMULATIVE;
         match kind {
             Kind::Gauge => metric.gauge = Some(Numbers::default()),
@@ -72,6 +73,7 @@ impl Points {
             .iter()
             .map(|(name, value)| KeyValue::new(name, value))
             .collect();
+
         match (
             metric.gauge.as_mut().or(metric.sum.as_mut()),
             &mut metric.histogram,
@@ -104,7 +106,7 @@ impl Points {
         let bound = labels
             .iter()
             .find(|(name, _)| *name == "le")
-            .and_then(|(_, it)| it.parse::<f64>().ok());
+            .and_then(|(_, bound)| bound.parse::<f64>().ok());
         self.open
             .bounds
             .extend(bound.filter(|bound| bound.is_finite()));
@@ -121,8 +123,11 @@ impl Points {
                 .gauge
                 .iter()
                 .chain(&metric.sum)
-                .any(|it| !it.points.is_empty())
-                || metric.histogram.iter().any(|it| !it.points.is_empty())
+                .any(|numbers| !numbers.points.is_empty())
+                || metric
+                    .histogram
+                    .iter()
+                    .any(|histogram| !histogram.points.is_empty())
         });
         self.metrics
     }

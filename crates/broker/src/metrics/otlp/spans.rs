@@ -61,15 +61,17 @@ impl Spans {
         let Some(spans) = self.begin(metrics, peer, frame, received_at) else {
             return outcome;
         };
+
         let queue = self.clone();
         let no_errors = Vec::new();
         let later = |spans, answer: LaterResponse| -> LaterResponse {
             Box::pin(async move {
                 answer
                     .await
-                    .inspect(|it| queue.end(spans, received_at, &it.error_codes))
+                    .inspect(|response| queue.end(spans, received_at, &response.error_codes))
             })
         };
+
         let errors = match outcome {
             Outcome::Later(answer) => return Outcome::Later(later(spans, answer)),
             Outcome::BlocksConnection(answer) => {
@@ -91,6 +93,7 @@ impl Spans {
     ) -> Option<Vec<Span>> {
         let mut body = Reader::new(frame);
         let (api, header) = header::decode_request(&mut body).ok()?;
+
         let mut spans = Vec::new();
         if api == ApiKey::Produce && self.sampling.follows_parents {
             spans = children(
@@ -104,9 +107,11 @@ impl Spans {
                 ..Span::default()
             });
         }
+
         for span in &mut spans {
             span.span_id = (metrics.node().random_u128() as u64).to_be_bytes().into();
-            (span.name, span.kind) = (api.name().to_owned(), SPAN_KIND_SERVER);
+            span.name = api.name().to_owned();
+            span.kind = SPAN_KIND_SERVER;
             let now_ns = nanoseconds(metrics.node().environment().clock.now_ms());
             span.start_ns = now_ns.saturating_sub(received_at.elapsed().as_nanos() as u64);
             span.attributes.extend([
@@ -155,10 +160,13 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
     };
     let hosted = metrics.replicas().hosted();
     let mut spans = Vec::new();
-    let partitions = request
-        .topic_data
-        .iter()
-        .flat_map(|topic| topic.partition_data.iter().map(move |it| (topic, it)));
+
+    let partitions = request.topic_data.iter().flat_map(|topic| {
+        topic
+            .partition_data
+            .iter()
+            .map(move |partition| (topic, partition))
+    });
     for (topic, partition) in partitions.take(TRACES_PER_REQUEST_MAX) {
         let name = hosted
             .by_id(topic.topic_id)
@@ -170,6 +178,7 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
         let Some(Ok(mut records)) = batch.map(|batch| batch.records(limits)) else {
             continue;
         };
+
         while spans.len() < TRACES_PER_REQUEST_MAX
             && let Ok(Some(record)) = records.next_record()
         {
@@ -192,8 +201,9 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
 /// Returns the trace id and span id of a W3C `traceparent`; `None` if it is malformed or not sampled.
 fn sampled_parent(header: &[u8]) -> Option<(u128, u64)> {
     let mut fields = std::str::from_utf8(header).ok()?.split('-');
-    let mut hex =
-        |digits| u128::from_str_radix(fields.next().filter(|it| it.len() == digits)?, 16).ok();
+    let mut hex = |digits| {
+        u128::from_str_radix(fields.next().filter(|field| field.len() == digits)?, 16).ok()
+    };
     let version = hex(2)?;
     let trace_id = hex(32)?;
     let span_id = hex(16)?;
