@@ -18,6 +18,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request = request.into_static();
     let broker = context.broker.clone();
     let version = context.version;
+
     context.respond_after(async move {
         let producer = TransactionalProducer {
             transactional_id: &request.transactional_id,
@@ -28,6 +29,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             CONSUMER_OFFSETS,
             broker.coordinators().group_partition(&request.group_id),
         );
+
         // Producers of transaction version 2 leave this request out.
         let error = add_here(
             broker.coordinators(),
@@ -37,6 +39,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             retry_deadline(broker.coordinators()),
         )
         .await;
+
         let error_code = known_error(error, version, FENCED_SINCE);
         Ok(AddOffsetsToTxnResponse {
             error_code,

@@ -28,11 +28,11 @@ const FENCED_SINCE: i16 = 2;
 /// The transaction version that producers speak whose partitions a broker adds.
 const ADDING_VERSION: i16 = 2;
 
-/// What is known of one transaction's answer.
+/// The answer for one transaction, as far as it is known.
 enum Answer {
-    /// One error for each partition.
+    /// One error code for each partition.
     Known(Vec<ErrorCode>),
-    /// One for all of them, once the coordinator says.
+    /// One error code for all partitions, once the coordinator has answered.
     Awaited(Reply),
 }
 
@@ -49,11 +49,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             topics: request.v3_and_below_topics,
         }],
     };
+
     let answers = transactions.into_iter().map(|transaction| {
         let answer = add(context, &transaction);
         (transaction.into_static(), answer)
     });
     let answers: Vec<_> = answers.collect();
+
     let broker = context.broker.clone();
     let deadline = retry_deadline(context.broker.coordinators());
     context.respond_after(async move {
@@ -84,6 +86,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             };
             results.push(result(transaction, errors));
         }
+
         let mut response = AddPartitionsToTxnResponse::default();
         match version {
             BROKERS_SINCE.. => response.results_by_transaction = results,
@@ -116,6 +119,7 @@ fn refuse(
     if !is_broker && let Err(error) = context.check(Operation::Write, id) {
         return Some(vec![error; partitions(transaction).count()]);
     }
+
     let image = context.broker.image();
     let may_write = |topic: &str| {
         !is_internal(topic) && context.authorize(Operation::Write, Resource::Topic(topic))
@@ -129,6 +133,7 @@ fn refuse(
         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         Some(_) => ErrorCode::OPERATION_NOT_ATTEMPTED,
     };
+
     let errors: Vec<_> = partitions(transaction).map(error).collect();
     errors
         .iter()
@@ -140,6 +145,7 @@ fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction
     if let Some(errors) = refuse(context, transaction) {
         return Answer::Known(errors);
     }
+
     let id = &transaction.transactional_id;
     let producer = producer(transaction);
     if transaction.verify_only {
@@ -154,6 +160,7 @@ fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction
         let all = |error| vec![error; partitions(transaction).count()];
         return Answer::Known(verified.unwrap_or_else(all));
     }
+
     Answer::Awaited(transaction_reply::call(context, id, |shard, caller| {
         shard.add_partitions(
             caller,
@@ -199,6 +206,7 @@ fn result(
                 .collect(),
         }
     };
+
     AddPartitionsToTxnResult {
         transactional_id: transaction.transactional_id,
         topic_results: transaction

@@ -30,11 +30,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(addition) => addition,
         Err(error_code) => return refuse(context, body, error_code),
     };
+
     let broker = context.broker.clone();
     context.respond_later(async move { add(&broker, addition).await })
 }
 
-/// A controller that does not lead the quorum says so in the quorum's words.
+/// Refuses the request. A controller that does not lead the quorum answers
+/// `NOT_LEADER_OR_FOLLOWER`.
 pub(crate) fn refuse(
     context: &RequestContext<'_>,
     _: Reader<'_>,
@@ -53,6 +55,7 @@ pub(crate) fn refuse(
 async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, RequestError> {
     let patience_ms = broker.config().controller_quorum_request_timeout_ms.max(1) as u64;
     let deadline = Instant::now() + Duration::from_millis(patience_ms);
+
     let id = addition.key.id;
     let asked = broker
         .controller()
@@ -61,10 +64,12 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
     if let Err(error) = asked.map_err(|_| RequestError::NotController)?.answer {
         return answer(&error);
     }
+
     let voter = match described(broker, &addition, deadline).await {
         Ok(voter) => voter,
         Err(error_message) => return Ok(late(error_message)),
     };
+
     let waits = addition.ack_when_committed;
     let adding = broker
         .controller()
@@ -80,7 +85,7 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
     }
 }
 
-/// The new voter with the levels that it says it supports.
+/// Asks the new voter which levels of `kraft.version` it supports, and returns it with them.
 async fn described(
     broker: &Broker,
     addition: &AddVoter,
@@ -91,6 +96,7 @@ async fn described(
         .iter()
         .find(|endpoint| endpoint.name == broker.controller_listener());
     let endpoint = endpoint.ok_or("the new voter does not say where it listens")?;
+
     let left = deadline.saturating_duration_since(Instant::now());
     let request = ApiVersionsRequest {
         client_software_name: "klamm".into(),
@@ -104,6 +110,7 @@ async fn described(
         .await;
     let response =
         called.map_err(|error| format!("the new voter was not asked what it supports: {error}"))?;
+
     let kraft_versions = kraft_versions(&response);
     Ok(VoterNode {
         key: addition.key,
@@ -112,7 +119,8 @@ async fn described(
     })
 }
 
-/// What says nothing of it supports only the level without voters in the log.
+/// Returns the range of `kraft.version`. A node that does not name the feature supports only level
+/// 0, which keeps no voters in the log.
 fn kraft_versions(response: &ApiVersionsResponse<'_>) -> (i16, i16) {
     let mut features = response.supported_features.iter();
     let found = features.find(|feature| feature.name == KRAFT_VERSION.name);

@@ -31,6 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             moves.extend(replicas.map(|replica| (replica, dir.path.to_string())));
         }
     }
+
     let broker = context.broker.clone();
     context.respond_after(async move {
         let starting = broker.clone();
@@ -67,6 +68,7 @@ fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<
     let target = target
         .and_then(|directory| directory.id())
         .ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
+
     let found = broker
         .replicas()
         .partition_by_name(&replica.topic, replica.partition);
@@ -74,6 +76,7 @@ fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<
         ErrorCode::NOT_LEADER_OR_FOLLOWER => ErrorCode::REPLICA_NOT_AVAILABLE,
         error_code => error_code,
     })?;
+
     let started = broker.replicas().log_dirs().start_move(
         replica,
         target,
@@ -110,6 +113,7 @@ fn answer(results: Vec<(TopicPartition, ErrorCode)>) -> AlterReplicaLogDirsRespo
             }),
         }
     }
+
     AlterReplicaLogDirsResponse {
         results: topics,
         ..AlterReplicaLogDirsResponse::default()

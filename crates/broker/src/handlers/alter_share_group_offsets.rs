@@ -1,5 +1,5 @@
-//! AlterShareGroupOffsets v0: a share group without members begins anew at given offsets. One that does not
-//! exist is made.
+//! AlterShareGroupOffsets v0: a share group without members starts again at given offsets. A group
+//! that does not exist is created.
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_protocol::messages::alter_share_group_offsets_response::{
@@ -26,10 +26,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..Default::default()
         });
     }
+
     let refused = take_refused(context, &mut request);
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.alter_share_group_offsets(caller, &request)
     });
+
     let broker = context.broker.clone();
     context.respond_after(async move {
         let GroupResponse::AlterShareGroupOffsets(altered) = group_reply::wait(reply).await? else {
@@ -47,6 +49,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 }
             }
         }
+
         if !response.error_code.is_error() {
             response.responses.extend(refused);
         }
@@ -73,11 +76,12 @@ fn take_refused(
                         error_message: Some(access::reason(error_code).into()),
                     }
                 });
+
                 let image = context.broker.image();
                 let known = image
                     .topics
                     .by_name(&topic.topic_name)
-                    .filter(|it| context.may_list(Resource::Topic(&it.name)));
+                    .filter(|known| context.may_list(Resource::Topic(&known.name)));
                 AlterShareGroupOffsetsResponseTopic {
                     topic_name: topic.topic_name.to_string().into(),
                     topic_id: known.map(|known| known.id).unwrap_or_default(),

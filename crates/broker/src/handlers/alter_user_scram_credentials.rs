@@ -23,7 +23,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.decide(move |controller, _| controller.alter_user_scram_credentials(&request, &derive))
 }
 
-/// The keys of an AlterScramKeys, which reaches the controller in its old spelling.
+/// Returns the keys of an AlterScramKeys, which reaches the controller in its old spelling.
 fn given_keys(_mechanism: i8, salted_password: &[u8]) -> ScramKeys {
     let (stored_key, server_key) = alter_scram_keys::split_keys(salted_password);
     ScramKeys {
@@ -32,7 +32,7 @@ fn given_keys(_mechanism: i8, salted_password: &[u8]) -> ScramKeys {
     }
 }
 
-/// The keys of a salted password. The controller has checked the mechanism.
+/// Returns the keys of a salted password. The controller has checked the mechanism.
 fn derived_keys(mechanism: i8, salted_password: &[u8]) -> ScramKeys {
     let hash = Hash::from_code(mechanism).unwrap_or(Hash::Sha256);
     let ScramCredential {
@@ -64,6 +64,7 @@ pub(crate) fn refuse(
         error_code,
         error_message: Some(access::reason(error_code).into()),
     });
+
     context.respond(&AlterUserScramCredentialsResponse {
         results: results.collect(),
         ..Default::default()

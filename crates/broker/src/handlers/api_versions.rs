@@ -31,6 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             version: shortened(&request.client_software_version).to_owned(),
         });
     }
+
     match check(context.broker, context.version, &request) {
         Ok(()) => context.respond(&answer(
             context,
@@ -43,7 +44,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
 }
 
-/// The answer to a version that is not served.
+/// Answers a version that is not served.
 pub(crate) fn handle_unknown_version(context: &RequestContext<'_>) -> HandlerResult {
     let own = dispatch::advertised(context.peer.role, false)
         .find(|served| served.api_key == ApiKey::ApiVersions.as_i16());
@@ -63,6 +64,7 @@ fn check(broker: &Broker, version: i16, request: &ApiVersionsRequest<'_>) -> Res
     if named && !software.into_iter().all(|text| is_software_text(text)) {
         return Err(ErrorCode::INVALID_REQUEST);
     }
+
     match (&request.cluster_id, request.node_id) {
         (None, -1) => Ok(()),
         (None, _) | (Some(_), -1) => Err(ErrorCode::INVALID_REQUEST),
@@ -89,7 +91,8 @@ fn is_software_text(text: &str) -> bool {
 fn answer(context: &RequestContext<'_>, shows_extensions: bool) -> ApiVersionsResponse<'static> {
     let image = context.broker.image();
     let unstable = context.broker.config().unstable_api_versions_enable;
-    // The quorum's own feature is in no metadata record; like Kafka, level 0 is not worth a word.
+
+    // The quorum's own feature is in no metadata record. As in Kafka, level 0 is left out.
     let kraft_version =
         Some(context.broker.controller().kraft_version()).filter(|level| *level > 0);
     let levels = image
@@ -101,6 +104,7 @@ fn answer(context: &RequestContext<'_>, shows_extensions: bool) -> ApiVersionsRe
         max_version_level: level,
         min_version_level: level,
     });
+
     ApiVersionsResponse {
         api_keys: dispatch::advertised(context.peer.role, unstable)
             .filter(|api| is_offered(context.broker, api.api_key))

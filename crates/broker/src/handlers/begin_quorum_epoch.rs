@@ -22,6 +22,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             });
         }
     };
+
     let address = leader_address(&request, context.broker.controller_listener());
     let controller = context.broker.controller().clone();
     let listener = context.peer.listener.clone();

@@ -1,9 +1,9 @@
 //! A node's own checks of changed settings, before the request goes to the active controller.
 //!
-//! The broker checks its settings against its own file. No other node knows that file, and Apache Kafka's
-//! controllers rely on this check. The level of the log belongs to the process, is not in the metadata log
-//! and ends with the process (KIP-412). Everything else, and what a broker has found sound, is the
-//! controller's.
+//! The broker checks its settings against its own file. No other node knows that file, and Apache
+//! Kafka's controllers rely on this check. The level of the log belongs to the process, is not in
+//! the metadata log and ends with the process (KIP-412). The controller decides everything else,
+//! and the broker settings that have passed the check.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -64,7 +64,7 @@ impl Order {
         )
     }
 
-    /// Where a resource stood.
+    /// Returns the position of a resource in the request.
     pub(crate) fn position(&self, resource_type: i8, resource_name: &str) -> Option<usize> {
         self.0
             .get(&(resource_type, resource_name.to_owned()))
@@ -72,7 +72,7 @@ impl Order {
     }
 }
 
-/// Parts what the controller decides from what has its answer.
+/// Separates the resources that the controller decides from those that are answered here.
 pub(crate) fn part<R>(resources: Vec<R>, verdicts: Vec<Verdict>) -> (Vec<R>, Vec<(R, Answer)>) {
     let mut left = Vec::new();
     let mut answered = Vec::new();
@@ -88,28 +88,35 @@ pub(crate) fn part<R>(resources: Vec<R>, verdicts: Vec<Verdict>) -> (Vec<R>, Vec
     (left, answered)
 }
 
-/// Looks through a request, and sets the level of the log unless it is only to be checked.
+/// Returns a verdict for each resource. Sets the level of the log, unless the request only
+/// validates.
 pub(crate) fn judge(
     context: &RequestContext<'_>,
     resources: &[Asked<'_>],
     validate_only: bool,
 ) -> Vec<Verdict> {
     let mut seen = HashSet::new();
-    let names = resources
-        .iter()
-        .map(|asked| (asked.resource_type, asked.resource_name));
-    let repeated: HashSet<_> = names.filter(|name| !seen.insert(*name)).collect();
+    let mut repeated = HashSet::new();
+    for asked in resources {
+        let name = (asked.resource_type, asked.resource_name);
+        if !seen.insert(name) {
+            repeated.insert(name);
+        }
+    }
+
     let judged = resources.iter().map(|asked| {
         if repeated.contains(&(asked.resource_type, asked.resource_name)) {
             let message = format!("'{}' is there twice in one request", asked.resource_name);
             return Verdict::Done(Err((ErrorCode::INVALID_REQUEST, message)));
         }
+
         let kind = asked.resource_type;
         let name = asked.resource_name;
         if let Err(error_code) = access::check_config(context, Permitted::AlterConfigs, kind, name)
         {
             return Verdict::Done(Err((error_code, access::reason(error_code).to_owned())));
         }
+
         let broker = context.broker;
         match (
             ConfigResourceType::from_code(asked.resource_type),
@@ -137,6 +144,7 @@ fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
     } else {
         check_is_here(broker, name).map(|()| Resource::Broker(&layers))?
     };
+
     let current = dynamic_values(&broker.image(), ConfigResourceType::Broker, name);
     let edits = match &asked.wanted {
         Wanted::Whole(settings) => alter::replace(resource, &current, settings),
@@ -149,6 +157,7 @@ fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
     if name.is_empty() {
         return Ok(());
     }
+
     let (after, _) = layers.with_dynamic(layers.cluster(), &alter::apply(&current, &edits));
     let names: Vec<_> = edits.iter().map(|edit| edit.name.as_str()).collect();
     let checked =
@@ -191,6 +200,7 @@ fn set_log_level(broker: &Broker, asked: &Asked<'_>, validate_only: bool) -> Res
             "loggers change one by one, with IncrementalAlterConfigs".to_owned(),
         ));
     };
+
     let mut level = None;
     for &(logger, operation, value) in changes {
         if logger != log_level::ROOT {
@@ -210,6 +220,7 @@ fn set_log_level(broker: &Broker, asked: &Asked<'_>, validate_only: bool) -> Res
         level =
             Some(log_level::named(value).ok_or_else(|| (ErrorCode::INVALID_CONFIG, unknown()))?);
     }
+
     if let Some(level) = level.filter(|_| !validate_only) {
         broker.environment().log_level.set(level);
         tracing::warn!("changed the log level to {level}");

@@ -20,6 +20,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..Default::default()
         });
     }
+
     let request: ConsumerGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     context.leave_worker_if(
         request
@@ -27,6 +28,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .as_ref()
             .is_some_and(|regex| !regex.is_empty()),
     )?;
+
     let random = if request.member_id.is_empty() {
         context.broker.random_u128()
     } else {

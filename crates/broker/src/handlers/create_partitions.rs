@@ -16,16 +16,20 @@ const STRICT_QUOTA_SINCE: i16 = 3;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: CreatePartitionsRequest<'_> = context.decode(&mut body)?;
+
     let mut refused = Vec::new();
-    request.topics.retain(|topic| {
-        let may = context.check(Operation::Alter, Resource::Topic(&topic.name));
-        refused.extend(may.err().map(|error_code| CreatePartitionsTopicResult {
-            name: topic.name.to_string().into(),
-            error_code,
-            ..Default::default()
-        }));
-        may.is_ok()
-    });
+    for topic in std::mem::take(&mut request.topics) {
+        let right = context.check(Operation::Alter, Resource::Topic(&topic.name));
+        match right {
+            Ok(()) => request.topics.push(topic),
+            Err(error_code) => refused.push(CreatePartitionsTopicResult {
+                name: topic.name.to_string().into(),
+                error_code,
+                ..Default::default()
+            }),
+        }
+    }
+
     let request = request.into_static();
     let mut mutations = context.mutations(STRICT_QUOTA_SINCE);
     context.decide(move |controller, step| {

@@ -16,6 +16,7 @@ const STRICT_QUOTA_SINCE: i16 = 6;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: CreateTopicsRequest<'_> = context.decode(&mut body)?;
+
     let may_create = |name: &str| {
         context
             .broker
@@ -26,6 +27,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .topics
         .extract_if(.., |topic| !may_create(&topic.name));
     let refused: Vec<_> = refused.map(|topic| unauthorized(&topic.name)).collect();
+
     let broker = context.broker.clone();
     let peer = context.peer.clone();
     let request = request.into_static();

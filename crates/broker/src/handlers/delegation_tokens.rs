@@ -42,6 +42,7 @@ fn secret(context: &RequestContext<'_>) -> Result<String, ErrorCode> {
         .security()
         .token_secret()
         .ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+
     if context
         .broker
         .image()
@@ -89,7 +90,7 @@ fn token_request(context: &RequestContext<'_>) -> TokenRequest {
     }
 }
 
-/// The token that an HMAC belongs to.
+/// Returns the id of the token that an HMAC belongs to.
 fn token_id(broker: &Broker, secret: &str, hmac: &[u8]) -> Option<String> {
     let image = broker.image();
     let is_its = |id: &str| klamm_security::is_equal(&token_hmac(secret, id), hmac);
@@ -106,6 +107,7 @@ pub(crate) fn create(context: &RequestContext<'_>, body: Reader<'_>) -> HandlerR
         Ok(secret) => secret,
         Err(error_code) => return refuse_creation(context, body, error_code),
     };
+
     let request = request.into_static();
     let token_request = token_request(context);
     let version = context.version;
@@ -130,6 +132,7 @@ fn check_creation(
     if owner != *client.principal || !client.groups.is_empty() {
         context.check(Operation::CreateTokens, Resource::User(&owner.to_string()))?;
     }
+
     // A token logs in as the user of its owner's name, so a right on `Group:admin` must not lead there.
     let mut kinds = request
         .renewers
@@ -162,10 +165,8 @@ fn in_version(
     version: i16,
 ) -> CreateDelegationTokenResponse<'_> {
     if version < REQUESTER_SINCE {
-        (
-            response.token_requester_principal_type,
-            response.token_requester_principal_name,
-        ) = Default::default();
+        response.token_requester_principal_type = Default::default();
+        response.token_requester_principal_name = Default::default();
     }
     response
 }
@@ -176,6 +177,7 @@ pub(crate) fn renew(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handl
         Ok(secret) => secret,
         Err(error_code) => return refuse_renewal(context, body, error_code),
     };
+
     let token_id = token_id(context.broker, &secret, &request.hmac);
     let request = request.into_static();
     let token_request = token_request(context);
@@ -190,6 +192,7 @@ pub(crate) fn expire(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(secret) => secret,
         Err(error_code) => return refuse_expiry(context, body, error_code),
     };
+
     let token_id = token_id(context.broker, &secret, &request.hmac);
     let request = request.into_static();
     let token_request = token_request(context);
@@ -209,6 +212,7 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
             });
         }
     };
+
     let owners = request.owners.map(|owners| {
         let owners = owners.into_iter();
         owners
@@ -237,6 +241,7 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
                 || may_see(Operation::Describe, Resource::Token(&token.token_id))
                 || may_see(Operation::DescribeTokens, Resource::User(&token.owner)))
     };
+
     let image = context.broker.image();
     let tokens = image
         .delegation_tokens
@@ -262,6 +267,7 @@ fn described(
             .unwrap_or((Principal::USER, principal));
         (kind.to_owned().into(), name.to_owned().into())
     };
+
     let (principal_type, principal_name) = split(&token.owner);
     let (token_requester_principal_type, token_requester_principal_name) =
         if version >= REQUESTER_SINCE {
@@ -276,6 +282,7 @@ fn described(
             principal_name,
         }
     });
+
     DescribedDelegationToken {
         principal_type,
         principal_name,

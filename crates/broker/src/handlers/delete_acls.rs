@@ -1,4 +1,4 @@
-//! DeleteAcls v1–3: removes the access control entries that filters mean.
+//! DeleteAcls v1–3: removes the access control entries that match filters.
 
 use klamm_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use klamm_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};

@@ -1,5 +1,5 @@
-//! DeleteGroups v0–3: deletes groups without members, and what they have: offsets, or the states of a share
-//! group's partitions.
+//! DeleteGroups v0–3: deletes groups without members, together with their offsets or the states of
+//! a share group's partitions.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -29,12 +29,15 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             });
         (group_id.to_owned(), reply)
     };
+
     let mut seen = HashSet::new();
-    let once = request
-        .groups_names
-        .iter()
-        .filter(|group_id| seen.insert(&***group_id));
-    let groups: Vec<_> = once.map(|group_id| ending(group_id)).collect();
+    let mut groups = Vec::new();
+    for group_id in &request.groups_names {
+        if seen.insert(&**group_id) {
+            groups.push(ending(group_id));
+        }
+    }
+
     let broker = context.broker.clone();
     let caller = group_reply::OwnedCaller::of(context);
     context.respond_after(async move {
@@ -53,6 +56,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 });
                 continue;
             }
+
             let deleted = caller.call(&broker, &group_id, |shard, caller| {
                 shard.delete_groups(caller, &[&group_id])
             });
@@ -60,6 +64,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 results.extend(deleted);
             }
         }
+
         Ok(DeleteGroupsResponse {
             results,
             ..DeleteGroupsResponse::default()
@@ -67,7 +72,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// Deletes what share coordinators have of a group.
+/// Deletes a group's states at the share coordinators.
 async fn end_states(
     broker: &Arc<Broker>,
     ended: Reply,
@@ -79,6 +84,7 @@ async fn end_states(
         Ok(end) => end,
         Err(error_code) => return Ok(Err(error_code)),
     };
+
     let errors = broker.coordinators().end_share_states(&end).await;
     Ok(errors.into_values().next().map_or(Ok(()), Err))
 }

@@ -17,7 +17,7 @@ use crate::replicas::partition::Partition;
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
-/// What a partition is asked for, or why it is not here.
+/// A partition's index, the partition or why it is not served here, and the requested offset.
 type Wish = (i32, Result<Arc<Partition>, ErrorCode>, i64);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -34,6 +34,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             (topic.name.to_string(), wishes.collect())
         })
         .collect();
+
     let environment = context.broker.environment().clone();
     let replicas = context.broker.replicas().clone();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
@@ -41,6 +42,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let begun = environment
             .blocking(move || store(&replicas, topics.into_iter().map(begin).collect()))
             .await;
+
         let mut topics = Vec::new();
         for (name, begun) in begun.map_err(|_| crate::response::RequestError::Stopping)? {
             let mut partitions = Vec::with_capacity(begun.len());
@@ -52,6 +54,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 partitions,
             });
         }
+
         Ok(DeleteRecordsResponse {
             topics,
             ..DeleteRecordsResponse::default()
@@ -73,7 +76,7 @@ fn begin((name, wishes): (String, Vec<Wish>)) -> Begun {
     (name, begun.collect())
 }
 
-/// Writes the new log starts down, so that no crash brings the records back. Waits for the disk.
+/// Writes the new log starts to disk and waits for that, so that no crash brings the records back.
 fn store(replicas: &Replicas, mut topics: Vec<Begun>) -> Vec<Begun> {
     let all = topics
         .iter_mut()
@@ -85,12 +88,13 @@ fn store(replicas: &Replicas, mut topics: Vec<Begun>) -> Vec<Begun> {
         .flat_map(|begun| begun.iter())
         .map(|(partition, _)| Arc::clone(&partition.log()))
         .collect();
+
     // The deletion holds until a crash all the same, so it frees a full disk, and its repetition then succeeds.
     if let Err(error) = replicas.log_dirs().checkpoint_starts_of(&logs) {
         replicas.note_storage_error(&error);
-        moved
-            .into_iter()
-            .for_each(|begun| *begun = Err(ErrorCode::KAFKA_STORAGE_ERROR));
+        for begun in moved {
+            *begun = Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
     }
     topics
 }
@@ -118,7 +122,7 @@ async fn finish(
     }
 }
 
-/// Moves the log start, and returns to where.
+/// Moves the log start, and returns the offset that it was moved to.
 fn delete(partition: &Partition, offset: i64) -> Result<i64, ErrorCode> {
     partition.check_leader(-1)?;
     if crate::internal_topics::is_internal(partition.topic()) {
@@ -133,5 +137,6 @@ fn delete(partition: &Partition, offset: i64) -> Result<i64, ErrorCode> {
     {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
+
     partition.delete_records(offset)
 }

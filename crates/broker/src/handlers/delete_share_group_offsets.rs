@@ -25,6 +25,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..Default::default()
         });
     }
+
     let may_read = |topic: &str| context.authorize(Operation::Read, Resource::Topic(topic));
     let refused = request
         .topics
@@ -32,9 +33,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let refused: Vec<_> = refused
         .map(|topic| refused_topic(&topic.topic_name))
         .collect();
+
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.delete_share_group_offsets(caller, &request)
     });
+
     let broker = context.broker.clone();
     context.respond_after(async move {
         let GroupResponse::DeleteShareGroupOffsets(deleted) = group_reply::wait(reply).await?
@@ -48,6 +51,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 .responses
                 .extend(ended_topics(&broker.image(), &end, &errors));
         }
+
         if !response.error_code.is_error() {
             response.responses.extend(refused);
         }

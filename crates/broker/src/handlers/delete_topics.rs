@@ -25,20 +25,25 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         return context.respond(&refusal(&request, error_code));
     }
-    let mut refused = Vec::new();
-    let mut may_delete = |name: Option<&str>, topic_id: Uuid| {
-        let refusal = refuse_topic(context, name, topic_id)
-            .or_else(|| refuse_tier_metadata(context, name, topic_id));
-        let may_delete = refusal.is_none();
-        refused.extend(refusal);
-        may_delete
+
+    let refusal_of = |name: Option<&str>, topic_id: Uuid| {
+        refuse_topic(context, name, topic_id)
+            .or_else(|| refuse_tier_metadata(context, name, topic_id))
     };
-    request
-        .topic_names
-        .retain(|name| may_delete(Some(name), Uuid::ZERO));
-    request
-        .topics
-        .retain(|topic| may_delete(topic.name.as_deref(), topic.topic_id));
+    let mut refused = Vec::new();
+    for name in std::mem::take(&mut request.topic_names) {
+        match refusal_of(Some(&*name), Uuid::ZERO) {
+            Some(result) => refused.push(result),
+            None => request.topic_names.push(name),
+        }
+    }
+    for topic in std::mem::take(&mut request.topics) {
+        match refusal_of(topic.name.as_deref(), topic.topic_id) {
+            Some(result) => refused.push(result),
+            None => request.topics.push(topic),
+        }
+    }
+
     let request = request.into_static();
     let mut mutations = context.mutations(STRICT_QUOTA_SINCE);
     context.decide(move |controller, _| {
@@ -49,8 +54,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// The answer for a topic that the client may not delete. Whoever may not see a topic does not learn its name
-/// from its id.
+/// Returns the answer for a topic that the client may not delete. A client that may not see a topic
+/// does not learn its name from its id.
 fn refuse_topic(
     context: &RequestContext<'_>,
     name: Option<&str>,
@@ -65,6 +70,7 @@ fn refuse_topic(
     {
         return None;
     }
+
     let image = context.broker.image();
     let known = name.map_or_else(
         || image.topics.by_id(topic_id),
@@ -80,6 +86,7 @@ fn refuse_topic(
         Some(_) if is_visible && known.is_none() => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         Some(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
     };
+
     let shown = name
         .or(found.filter(|_| is_visible))
         .map(|name| name.to_owned().into());
@@ -92,17 +99,19 @@ fn refuse_topic(
     })
 }
 
-/// Without `__remote_log_metadata` no remote segment can be read.
+/// Refuses to delete `__remote_log_metadata` while a topic is tiered: without it no remote segment
+/// can be read.
 fn refuse_tier_metadata(
     context: &RequestContext<'_>,
     name: Option<&str>,
     topic_id: Uuid,
 ) -> Option<DeletableTopicResult<'static>> {
     let image = context.broker.image();
-    image
-        .topics
-        .by_name(METADATA_TOPIC)
-        .filter(|topic| name == Some(METADATA_TOPIC) || topic.id == topic_id)?;
+    let metadata_topic = image.topics.by_name(METADATA_TOPIC)?;
+    if name != Some(METADATA_TOPIC) && metadata_topic.id != topic_id {
+        return None;
+    }
+
     let layers = context.broker.layers();
     let is_tiered = |topic: &str| {
         crate::stored_settings::of_topic(&image, topic, &layers).remote_storage_enable
@@ -142,6 +151,7 @@ fn refusal<'r>(
         .topics
         .iter()
         .map(|topic| (topic.name.as_ref(), topic.topic_id));
+
     let responses = by_name
         .chain(by_either)
         .map(|(name, topic_id)| DeletableTopicResult {

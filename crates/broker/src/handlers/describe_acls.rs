@@ -1,4 +1,4 @@
-//! DescribeAcls v1–3: the access control entries that a filter means.
+//! DescribeAcls v1–3: the access control entries that match a filter.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         error_message: Some(message.into()),
         ..Default::default()
     };
+
     if context.broker.security().authorizer().is_none() {
         return context.respond(&refused(ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER));
     }
@@ -28,6 +29,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let message = "the filter has a type that does not exist";
         return context.respond(&refused(ErrorCode::INVALID_REQUEST, message));
     }
+
     let image = context.broker.image();
     let mut resources: BTreeMap<(i8, String, i8), Vec<AclDescription<'static>>> = BTreeMap::new();
     for (_, entry) in image.acls.iter().filter(|(_, entry)| filter.matches(entry)) {
@@ -43,6 +45,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             permission_type: entry.permission_type,
         });
     }
+
     let resources = resources
         .into_iter()
         .map(

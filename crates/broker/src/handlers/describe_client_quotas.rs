@@ -12,7 +12,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
-/// How a component means an entity's name.
+/// The ways in which a component matches an entity's name.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
@@ -29,6 +29,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         return context.respond(&refused);
     }
+
     let image = context.broker.image();
     let is_wanted = |entity: &QuotaEntity| {
         (!request.strict || entity.0.len() == request.components.len())
@@ -41,6 +42,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .client_quotas
         .iter()
         .filter(|(entity, _)| is_wanted(entity));
+
     let entries = entries.map(|(entity, quotas)| EntryData {
         entity: entity
             .0
@@ -59,7 +61,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// The values in the order in which Kafka tells them.
+/// Returns the values in Kafka's order.
 fn values(quotas: &OrdMap<Arc<str>, f64>) -> Vec<ValueData<'static>> {
     const ORDER: [&str; 5] = [
         "request_percentage",
@@ -112,6 +114,7 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
             _ => return invalid("the match type is none of 0 (exact), 1 (default) and 2 (any)"),
         }
     }
+
     if components.len() > 1
         && components
             .iter()

@@ -28,11 +28,15 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if request.endpoint_type != expected {
         return context.respond(&wrong_endpoint_type(request.endpoint_type));
     }
+
     let image = context.broker.image();
     let (brokers, controller_id) = match context.peer.role {
         ListenerRole::Broker => {
             let mut brokers = brokers(&image, context.peer, request.include_fenced_brokers);
             brokers.retain(|broker| !context.broker.is_shunned(broker.broker_id));
+
+            // Any live broker forwards requests to the controller, so connections are spread over
+            // them.
             let live: Vec<_> = brokers
                 .iter()
                 .filter(|broker| !broker.is_fenced)
@@ -47,6 +51,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             context.broker.controller().leader_id(),
         ),
     };
+
     context.respond(&DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
         cluster_id: context.broker.cluster_id().into(),

@@ -41,6 +41,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .iter()
             .map(|asked| (asked.resource_type, &asked.resource_name)),
     )?;
+
     let kinds = request
         .resources
         .iter()
@@ -49,6 +50,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .filter(|kind| *kind != ConfigResourceType::Topic)
         .count();
     context.check_count(others, CONFIG_RESOURCES_MAX, "resources other than topics")?;
+
     context.leave_worker_if(
         request
             .resources
@@ -62,6 +64,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .count();
     context.check_count(keys, 1, "resources of SCRAM keys")?;
     context.leave_worker_if(keys > 0)?;
+
     let mut facts_left = FACTS.len();
     let image = context.broker.image();
     let layers = context.broker.layers();
@@ -78,6 +81,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             Ok(()) => entries(context.broker, &image, &layers, asked),
             Err(error_code) => Err((error_code, access::reason(error_code).to_owned())),
         };
+
         let mut result = result(
             asked,
             entries,
@@ -95,6 +99,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
         result
     });
+
     let results = results.collect();
     context.respond(&DescribeConfigsResponse {
         results,
@@ -122,7 +127,9 @@ fn entries(
         ConfigResourceType::Broker if name.is_empty() => Ok(describe::cluster_default(layers)),
         ConfigResourceType::Broker if name.parse() == Ok(broker.node_id()) => {
             let mut entries = describe::broker(layers);
-            entries.extend(is_named(asked, VERSION_SETTING).then(version_entry));
+            if is_named(asked, VERSION_SETTING) {
+                entries.push(version_entry());
+            }
             Ok(entries)
         }
         ConfigResourceType::Broker => Err((
@@ -235,7 +242,7 @@ fn version_entry() -> Entry {
     }
 }
 
-/// The one logger, as Kafka describes its many.
+/// Describes the only logger in the form in which Kafka describes each of its loggers.
 fn root_logger(broker: &Broker) -> Entry {
     Entry {
         name: log_level::ROOT.to_owned(),
@@ -259,7 +266,7 @@ fn unknown_topic(name: &str) -> Refusal {
     }
 }
 
-/// What the metadata log sets for a resource.
+/// Returns the settings that the metadata log has for a resource.
 pub(crate) fn dynamic_values(
     image: &MetadataImage,
     kind: ConfigResourceType,
@@ -287,6 +294,7 @@ fn result(
         resource_name: asked.resource_name.to_string().into(),
         ..DescribeConfigsResult::default()
     };
+
     match entries {
         Err((error_code, message)) => DescribeConfigsResult {
             error_code,

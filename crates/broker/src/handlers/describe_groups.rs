@@ -12,6 +12,7 @@ use crate::security::authorization::Resource;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeGroupsRequest<'_> = context.decode(&mut body)?;
     context.check_repeats(request.groups.iter())?;
+
     let described = request.groups.iter().map(|group_id| {
         let broker = context.broker;
         let version = context.version;
@@ -23,6 +24,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 ..DescribedGroup::default()
             };
         }
+
         let mut group = broker
             .coordinators()
             .groups()
@@ -36,6 +38,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 .operations_if_asked(context.peer, is_asked, resource);
         group
     });
+
     let groups = described.collect();
     context.respond(&DescribeGroupsResponse {
         groups,

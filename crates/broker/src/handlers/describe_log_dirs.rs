@@ -26,6 +26,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         });
         partitions.collect()
     });
+
     let dirs = context.broker.replicas().log_dirs().clone();
     let may_be_cordoned = context
         .broker
@@ -33,6 +34,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .metadata_version()
         .supports_cordoned_log_dirs();
     let described = context.broker.environment().clone();
+
     context.respond_later(async move {
         let directories = described
             .blocking(move || dirs.describe())
@@ -58,6 +60,7 @@ fn result(directory: DirectoryDescription, wanted: &Wanted) -> DescribeLogDirsRe
             ..DescribeLogDirsResult::default()
         };
     }
+
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for replica in directory
         .replicas
@@ -74,6 +77,7 @@ fn result(directory: DirectoryDescription, wanted: &Wanted) -> DescribeLogDirsRe
                 is_future_key: replica.is_future,
             });
     }
+
     let topics = topics
         .into_iter()
         .map(|(name, partitions)| DescribeLogDirsTopic {

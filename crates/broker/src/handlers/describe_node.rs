@@ -17,6 +17,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..Default::default()
         });
     }
+
     let fact = FACTS.into_iter().find(|(name, _)| *name == request.fact);
     let document = fact
         .map(|(_, take)| take(context.broker.metrics()).to_string())

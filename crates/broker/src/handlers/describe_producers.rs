@@ -22,6 +22,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .iter()
             .map(move |index| (&topic.name, index))
     }))?;
+
     let topics = request.topics.iter().map(|topic| {
         let may_read = context.check(Operation::Read, Resource::Topic(&topic.name));
         let partitions = topic.partition_indexes.iter().map(|&index| {
@@ -44,6 +45,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             partitions: partitions.collect(),
         }
     });
+
     let topics = topics.collect();
     context.respond(&DescribeProducersResponse {
         topics,

@@ -33,6 +33,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if !asks_for_log {
         return context.respond(&nothing_known_of(topics));
     }
+
     let broker = context.broker.clone();
     let version = context.version;
     context.respond_later(async move {
@@ -93,6 +94,7 @@ fn answer(
         observers: quorum.observers.iter().map(state).collect(),
         ..PartitionData::default()
     };
+
     DescribeQuorumResponse {
         topics: vec![TopicData {
             topic_name: METADATA_TOPIC.into(),

@@ -1,5 +1,4 @@
-//! DescribeShareGroupOffsets v0–1: how far share groups are with partitions, and how many records lie before
-//! them.
+//! DescribeShareGroupOffsets v0–1: the start offsets of share groups in partitions, and their lag.
 //!
 //! Partitions that a group has not consumed have offset −1, as have those that do not exist.
 
@@ -27,7 +26,7 @@ use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
-/// Stands for an offset or a lag that nobody can tell.
+/// Stands for an offset or a lag that is not known.
 const UNKNOWN: i64 = -1;
 /// The time by which ListOffsets asks for a partition's end.
 const LATEST: i64 = -1;
@@ -43,6 +42,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .iter()
         .map(|group| (group.group_id.to_string(), asked_of(context, group)))
         .collect();
+
     let broker = context.broker.clone();
     context.respond_later(async move {
         let mut described = Vec::with_capacity(groups.len());
@@ -63,7 +63,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// The partitions that a request names, or all that the group has consumed.
+/// Returns the partitions that a request names, or all that the group has consumed.
 fn asked_of(
     context: &RequestContext<'_>,
     group: &DescribeShareGroupOffsetsRequestGroup<'_>,
@@ -72,6 +72,7 @@ fn asked_of(
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
     context.check(Operation::Describe, Resource::Group(&group.group_id))?;
+
     let broker = context.broker;
     let image = broker.image();
     if let Some(topics) = &group.topics {
@@ -87,6 +88,7 @@ fn asked_of(
         });
         return Ok(asked.collect());
     }
+
     let index = broker.coordinators().group_partition(&group.group_id);
     let consumed: Partitions = broker
         .coordinators()
@@ -140,6 +142,7 @@ async fn describe(
             partitions,
         });
     }
+
     DescribeShareGroupOffsetsResponseGroup {
         group_id: group_id.into(),
         topics,
@@ -147,7 +150,8 @@ async fn describe(
     }
 }
 
-/// What has no state is told as unknown, not as an error.
+/// Fills in a partition's offset and lag. A partition without a state is reported as unknown, not
+/// as an error.
 async fn describe_partition(
     broker: &Arc<Broker>,
     key: &ShareStateKey,
@@ -167,22 +171,26 @@ async fn describe_partition(
     else {
         return;
     };
-    (described.start_offset, described.leader_epoch) = (start_offset, leader_epoch);
+
+    described.start_offset = start_offset;
+    described.leader_epoch = leader_epoch;
     if start_offset < 0 || delivery_complete_count < 0 {
         return;
     }
+
     match end_offset(broker, key.topic_id, topic, key.partition).await {
         Ok(end_offset) => {
             described.lag = end_offset - start_offset - i64::from(delivery_complete_count)
         }
         Err(error_code) => {
             described.error_code = error_code;
-            (described.start_offset, described.leader_epoch) = (0, 0);
+            described.start_offset = 0;
+            described.leader_epoch = 0;
         }
     }
 }
 
-/// The end of what is committed of a partition, which its leader knows.
+/// Returns a partition's high watermark, and asks its leader if that is another broker.
 async fn end_offset(
     broker: &Broker,
     topic_id: Uuid,
@@ -194,6 +202,7 @@ async fn end_offset(
     {
         return Ok(partition.high_watermark());
     }
+
     let endpoint = {
         let image = broker.image();
         let state = image
@@ -206,6 +215,7 @@ async fn end_offset(
             .cloned()
     };
     let endpoint = endpoint.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
+
     let partition = ListOffsetsPartition {
         partition_index: index,
         timestamp: LATEST,
@@ -220,6 +230,7 @@ async fn end_offset(
         topics: vec![topic],
         ..ListOffsetsRequest::default()
     };
+
     let patience = Duration::from_millis(broker.config().request_timeout_ms.max(1) as u64);
     let response = broker
         .replicas()

@@ -26,19 +26,28 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if !is_cursor_valid(&request) {
         return context.respond(&refused(&request));
     }
+
     let limit = context.broker.config().max_request_partition_size_limit;
     let limit = request.response_partition_limit.clamp(1, limit.max(1)) as usize;
     let image = context.broker.image();
-    let first = request.cursor.as_ref().map_or(("", 0), |cursor| {
+
+    let (first_topic, first_partition) = request.cursor.as_ref().map_or(("", 0), |cursor| {
         (&*cursor.topic_name, cursor.partition_index)
     });
     let names: Vec<&str> = if request.topics.is_empty() {
-        let names = image.topics.iter_from(first.0).map(|topic| &*topic.name);
+        let names = image
+            .topics
+            .iter_from(first_topic)
+            .map(|topic| &*topic.name);
         names.filter(|name| may_see(context, name)).collect()
     } else {
         let asked: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
-        asked.into_iter().filter(|name| *name >= first.0).collect()
+        asked
+            .into_iter()
+            .filter(|name| *name >= first_topic)
+            .collect()
     };
+
     let mut page = Page {
         context,
         image: &image,
@@ -47,11 +56,16 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         next: None,
     };
     for name in names {
-        let from = if name == first.0 { first.1.max(0) } else { 0 };
+        let from = if name == first_topic {
+            first_partition.max(0)
+        } else {
+            0
+        };
         if !page.add(name, from) {
             break;
         }
     }
+
     let Page {
         topics,
         next: next_cursor,
@@ -111,7 +125,7 @@ struct Page<'p> {
 }
 
 impl<'p> Page<'p> {
-    /// Adds a topic from a partition on. False when the page is full.
+    /// Adds a topic's partitions, starting at `from`. Returns false when the page is full.
     fn add(&mut self, name: &'p str, from: i32) -> bool {
         if self.room == 0 {
             self.next = Some(Cursor {
@@ -120,6 +134,7 @@ impl<'p> Page<'p> {
             });
             return false;
         }
+
         if let Err(error_code) = self
             .context
             .check(Operation::Describe, Resource::Topic(name))
@@ -131,6 +146,7 @@ impl<'p> Page<'p> {
             self.topics.push(unknown(name));
             return true;
         };
+
         let partitions: Vec<_> = topic
             .partitions()
             .filter(|(index, _)| *index >= from)
@@ -151,6 +167,7 @@ impl<'p> Page<'p> {
                 .allowed_operations(self.context.peer, Resource::Topic(name)),
             ..Default::default()
         });
+
         let complete = end >= topic.partition_count() as i32;
         if !complete {
             self.next = Some(Cursor {

@@ -15,6 +15,7 @@ use crate::security::authorization::Resource;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeTransactionsRequest<'_> = context.decode(&mut body)?;
     context.check_repeats(request.transactional_ids.iter())?;
+
     let broker = context.broker;
     let states = request.transactional_ids.iter().map(|id| {
         let partition = broker.coordinators().transaction_partition(id);
@@ -37,6 +38,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..state
         }
     });
+
     let transaction_states = states.collect();
     context.respond(&DescribeTransactionsResponse {
         transaction_states,
@@ -44,7 +46,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// Without the topics that the client may not know of.
+/// Describes a transaction without the topics that the client may not see.
 fn described(
     context: &RequestContext<'_>,
     description: TransactionDescription,

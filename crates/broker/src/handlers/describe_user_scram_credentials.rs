@@ -24,10 +24,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         users.entry(&key.user).or_default().push(info);
     }
+
     let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
         *asked.entry(&user.name).or_default() += 1;
     }
+
     let found = |user: &str, infos: &[CredentialInfo]| DescribeUserScramCredentialsResult {
         user: user.to_owned().into(),
         credential_infos: infos.to_vec(),
@@ -53,6 +55,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         asked.iter().map(answer).collect()
     };
+
     context.respond(&DescribeUserScramCredentialsResponse {
         results,
         ..Default::default()

@@ -568,6 +568,7 @@ pub(crate) fn handle(
     if peer.session.awaits_raw_message() {
         return authentication::answer_raw(broker.security(), peer, frame, received_at);
     }
+
     let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
     if peer.is_on_spare_thread && !(broker.condition().is_rescuing() && RESCUE.contains(&api)) {
@@ -575,6 +576,7 @@ pub(crate) fn handle(
     }
     let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     broker.metrics().received(api, header.request_api_version);
+
     if let Admission::Refused(error_code) = peer.session.admit(api)? {
         let context = RequestContext::new(broker, peer, &header, api, 0, received_at);
         let refuse = entry.denial().ok_or(RequestError::NotAuthenticated(api))?;
@@ -583,6 +585,7 @@ pub(crate) fn handle(
             other => other,
         });
     }
+
     let version = header.request_api_version;
     let now_ms = broker.environment().clock.now_ms();
     if api == ApiKey::ApiVersions && !is_served(broker, api, version) {
@@ -594,6 +597,7 @@ pub(crate) fn handle(
         return handlers::api_versions::handle_unknown_version(&context);
     }
     check_version(broker, api, version)?;
+
     let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
     if !peer.session.awaits_login() {
         let name = || {
@@ -604,6 +608,7 @@ pub(crate) fn handle(
         };
         peer.meter.received(frame.len(), name);
     }
+
     let context = context.on_worker();
     let is_heavy = heavy::is_heavy(broker, api, frame.len()) && !peer.session.awaits_login();
     match context
@@ -652,7 +657,7 @@ fn begin(
     })
 }
 
-/// Carries out a request here, whoever should.
+/// Carries out a request on this node, without forwarding it.
 ///
 /// # Errors
 /// As [`handle`], and where only an active controller could.
@@ -734,7 +739,8 @@ pub(crate) fn is_by_controller(api: ApiKey) -> bool {
         .any(|entry| entry.api == api && entry.refusal.is_some())
 }
 
-/// What ApiVersions tells on a listener. `unstable` is `unstable.api.versions.enable`.
+/// Returns the APIs that ApiVersions lists on a listener. `unstable` is
+/// `unstable.api.versions.enable`.
 pub(crate) fn advertised(role: ListenerRole, unstable: bool) -> impl Iterator<Item = ApiVersion> {
     SERVED
         .iter()

@@ -46,6 +46,7 @@ pub(crate) fn refuse(
             partition_result,
         }
     });
+
     context.respond(&ElectLeadersResponse {
         error_code: of_all,
         replica_election_results: results.collect(),

@@ -23,6 +23,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             });
         }
     };
+
     let controller = context.broker.controller().clone();
     let listener = context.peer.listener.clone();
     context.respond_later(async move {

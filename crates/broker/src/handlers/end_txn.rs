@@ -25,6 +25,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         if request.committed {
             broker.coordinators().commit_hold().wait().await;
         }
+
         let raises_epoch = version >= EPOCH_BUMP_SINCE;
         let partition = broker
             .coordinators()
@@ -37,7 +38,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                     shard.wants_producer_id(&request.transactional_id)
                 })
         };
-        // A producer that is not known is refused, and needs none.
+        // A producer that is not known is refused, and needs no new id.
         let unused = if raises_epoch && wants_id() {
             broker
                 .coordinators()
@@ -48,11 +49,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         } else {
             None
         };
+
         let producer = TransactionalProducer {
             transactional_id: &request.transactional_id,
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
         };
+        // The transaction version that the producer speaks.
         let client_version = if raises_epoch { 2 } else { 0 };
         let now = moment(broker.environment());
         let reply = broker
@@ -67,6 +70,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                     unused,
                 )
             });
+
         Ok(answer(
             markers::wait(reply).await.ok_or(RequestError::Stopping)?,
             version,

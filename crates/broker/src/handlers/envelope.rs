@@ -22,6 +22,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(client) => Arc::new(client),
         Err(error_code) => return context.respond(&failed(error_code)),
     };
+
     let carried_out = forwarding::carry_out(
         context.broker,
         &client,
@@ -50,12 +51,13 @@ fn failed(error_code: ErrorCode) -> EnvelopeResponse<'static> {
     }
 }
 
-/// The client that the envelope was written for.
+/// Returns the client that the envelope was written for.
 fn unwrap_client(broker: &Peer, envelope: &EnvelopeRequest<'_>) -> Result<Peer, ErrorCode> {
     let ip = client_ip(&envelope.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
     let principal = envelope.request_principal.as_deref().unwrap_or_default();
     let session =
         forwarded::decode(principal).ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
+
     Ok(Peer {
         connection_id: broker.connection_id,
         address: SocketAddr::new(ip, 0),
@@ -77,7 +79,7 @@ fn client_ip(bytes: &[u8]) -> Option<IpAddr> {
         .ok()
 }
 
-/// What is wrong with a request that could not be carried out at all.
+/// Returns the envelope's error code for a request that could not be carried out at all.
 fn error_code(fault: &RequestError) -> ErrorCode {
     match fault {
         RequestError::Header(_)

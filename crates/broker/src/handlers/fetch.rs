@@ -54,6 +54,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
             request.topics.is_empty() && request.session_epoch == -1,
         );
     }
+
     let account = if is_follower {
         None
     } else {
@@ -61,6 +62,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     };
     let mut limits = Limits::new(context.broker, &request, account.as_ref());
     let nearby = Nearby::of(context.broker.replicas(), reader, &request.rack_id);
+
     let (plan, session) = match plan(context, &request, reader) {
         Ok(planned) => planned,
         Err(error_code) => {
@@ -75,6 +77,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
             .deadline
             .min(Instant::now() + Duration::from_millis(wait_ms));
     }
+
     let fetch = Fetch {
         broker: context.broker.clone(),
         responder: context.responder(),
@@ -99,16 +102,19 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         finished_beat: Some(request.klamm_relayed_beat)
             .filter(|beat| *beat != NO_BEAT && request.max_wait_ms == 0),
     };
+
     let is_refused = |found: &Found| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     context
         .is_exempt
         .set(is_follower && !fetch.found.iter().any(is_refused));
+
     // The worker must not wait for the disk. So the bytes are loaded on a helper thread before the
     // log is read.
     let cold = fetch.cold_parts();
     if !cold.is_empty() {
         return Ok(Outcome::Later(Box::pin(fetch.read_cold(cold))));
     }
+
     let fetched = fetch.read(Pass::First);
     if let Some(beat) = fetch.held_until(&fetched) {
         return Ok(Outcome::Later(Box::pin(fetch.gather(beat))));
@@ -209,6 +215,7 @@ pub(super) async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), Re
         .environment()
         .blocking(move || cold.iter().try_for_each(FileSlice::warm))
         .await;
+
     if let Err(error) = warmed.map_err(|_| RequestError::Stopping)? {
         // The connection meets the same error when it sends, and ends.
         tracing::error!("a log cannot be read: {error}");
@@ -237,7 +244,7 @@ impl Fetch {
         cold
     }
 
-    /// Answers once what is cold is in memory.
+    /// Loads the cold ranges into the page cache, and then reads and answers.
     async fn read_cold(self, cold: Vec<FileSlice>) -> Result<Response, RequestError> {
         warm(&self.broker, cold).await?;
         let fetched = self.read(Pass::First);
@@ -258,6 +265,7 @@ impl Fetch {
             is_cut: false,
             awaiting_remote: 0,
         };
+
         for ((key, wanted), found) in self.plan.partitions.iter().zip(&self.found) {
             let room = self.limits.max_bytes.saturating_sub(fetched.bytes);
             let max_bytes = room.min(wanted.max_bytes.max(0) as usize);
@@ -274,6 +282,7 @@ impl Fetch {
                 }
                 Err(error_code) => self.not_here(key, *error_code),
             };
+
             fetched.bytes += partition.record_bytes();
             fetched.is_urgent |= partition.is_urgent();
             fetched.is_cut |= partition.has_more;
@@ -321,11 +330,13 @@ impl Fetch {
         } else {
             (max_bytes, min_one_batch)
         };
+
         let offered_end = self.offered_end(partition);
         let mut fetched =
             partition.fetch_below(offered_end, wanted, max_bytes, min_one_batch, self.reader);
         fetched.has_more &= !is_held_up;
         fetched.is_throttled = self.is_throttled(partition);
+
         match self.reader {
             Reader::Follower {
                 replica_id,
@@ -437,6 +448,7 @@ impl Fetch {
                 .extend(find_all(&self.broker, &self.peer, self.reader, &changed));
             self.plan.partitions.extend(changed);
         }
+
         if self.broker.is_cut_off() {
             self.found = find_all(&self.broker, &self.peer, self.reader, &self.plan.partitions);
         }
@@ -454,6 +466,7 @@ impl Fetch {
         let state = state.filter(|state| {
             error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER && !self.broker.is_shunned(state.leader)
         });
+
         let current_leader = state.map(|state| LeaderIdAndEpoch {
             leader_id: state.leader,
             leader_epoch: state.leader_epoch,
@@ -520,6 +533,7 @@ impl Fetch {
             .limits
             .deadline
             .max(Instant::now() + Duration::from_millis(remote_wait_ms as u64));
+
         // Registering comes before each read that is followed by a wait. An append in between is
         // then either read, or wakes this task.
         let mut places = self.register(&woken);
@@ -534,6 +548,7 @@ impl Fetch {
             if self.is_complete(&fetched) || Instant::now() >= deadline {
                 return self.answer(fetched);
             }
+
             // A registration wakes only once. Most waits end after one signal, so it is renewed
             // only if the read after that signal has found too little.
             if is_registered {
@@ -573,6 +588,7 @@ impl Fetch {
             .replicas()
             .fetch_sessions()
             .finish(&self.plan, &notes);
+
         if let Some(session) = &self.session {
             let planned = self
                 .plan
@@ -590,6 +606,7 @@ impl Fetch {
             });
             session.park(self.broker.replicas(), idle);
         }
+
         // Throttle and metrics are charged here and not in `read`, because only the last read is
         // sent.
         let throttled = fetched
@@ -601,6 +618,7 @@ impl Fetch {
             throttled_bytes,
             self.broker.environment().clock.monotonic_ms(),
         );
+
         if matches!(self.reader, Reader::Follower { .. }) {
             for (partition, answer) in self.found.iter().zip(&fetched.partitions) {
                 if let (Ok(partition), bytes @ 1..) = (partition, answer.record_bytes()) {
@@ -610,6 +628,7 @@ impl Fetch {
                 }
             }
         }
+
         let mut slices = Vec::new();
         let mut leaders = BTreeSet::new();
         let mut responses: Vec<FetchableTopicResponse<'static>> = Vec::new();
@@ -627,9 +646,11 @@ impl Fetch {
                     partition.record_bytes() as u64,
                 );
             }
+
             let mut data = partition_data(key.partition, partition, &mut slices);
             if self.responder.version < EPOCHS_SINCE {
-                (data.current_leader, data.diverging_epoch) = Default::default();
+                data.current_leader = Default::default();
+                data.diverging_epoch = Default::default();
             } else if data.current_leader.leader_id >= 0 {
                 leaders.insert(data.current_leader.leader_id);
             }
@@ -638,6 +659,7 @@ impl Fetch {
                 _ => responses.push(topic_response(&key.topic, data)),
             }
         }
+
         let session_id = self.plan.session_id();
         if self.responder.version < NODE_ENDPOINTS_SINCE {
             leaders.clear();

@@ -28,7 +28,8 @@ const SESSIONS_SINCE: i16 = 7;
 /// A partition of a plan, or why it is not served.
 pub(super) type Found = Result<Arc<Partition>, ErrorCode>;
 
-/// A broker that follows says which one it is; from version 15 on with its incarnation.
+/// Returns who sends the request. A follower names its broker id, and from version 15 on its
+/// incarnation.
 pub(super) fn reader(request: &FetchRequest<'_>, version: i16) -> Reader {
     let (replica_id, broker_epoch) = match version {
         ..REPLICA_STATE_SINCE => (request.replica_id, -1),
@@ -63,6 +64,7 @@ pub(super) fn plan(
             TopicKey::Name(name.into())
         }
     };
+
     let mut partitions = Vec::with_capacity(
         request
             .topics
@@ -90,6 +92,7 @@ pub(super) fn plan(
             ));
         }
     }
+
     let gone = request.forgotten_topics_data.iter();
     let forgotten = gone
         .flat_map(|topic| {
@@ -100,6 +103,7 @@ pub(super) fn plan(
             })
         })
         .collect();
+
     let has_session = context.version >= SESSIONS_SINCE;
     let request = SessionRequest {
         session_id: if has_session { request.session_id } else { 0 },
@@ -118,7 +122,8 @@ pub(super) fn plan(
         partitions,
         forgotten,
     };
-    // Only a request that begins a session needs a number from the system.
+
+    // Only a request that begins a session needs a random number.
     let new_id = if request.session_epoch == 0 {
         context.broker.random_u32()
     } else {
@@ -149,6 +154,7 @@ pub(super) fn find_all(
             Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
         }
     };
+
     let mut may_follow = None;
     let mut may_read = |topic: &TopicKey| match (reader, topic) {
         (Reader::Follower { .. }, _) => {
@@ -161,6 +167,7 @@ pub(super) fn find_all(
             None => Err(ErrorCode::UNKNOWN_TOPIC_ID),
         },
     };
+
     let mut verdicts: HashMap<&TopicKey, Result<(), ErrorCode>> = HashMap::new();
     let mut found = Vec::with_capacity(planned.len());
     for (key, _) in planned {

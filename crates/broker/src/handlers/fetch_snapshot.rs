@@ -34,6 +34,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             });
         }
     };
+
     Ok(Outcome::Later(Box::pin(run(
         context.broker.clone(),
         context.responder(),
@@ -57,6 +58,7 @@ async fn run(
         leader,
         log,
     } = asked.map_err(|_| RequestError::Stopping)?;
+
     let found = match info.error {
         ErrorCode::NONE => {
             let opened = broker
@@ -67,6 +69,7 @@ async fn run(
         }
         error => Err(error),
     };
+
     let (piece, slices) = match found {
         Ok((size, slice)) => {
             let id = wanted.id;
@@ -92,6 +95,7 @@ async fn run(
             Vec::new(),
         ),
     };
+
     let cold = slices
         .iter()
         .filter(|slice| !slice.is_cached())
@@ -101,7 +105,7 @@ async fn run(
     responder.encode_with_slices(&piece.to_wire(leader.on(&listener).as_ref()), slices)
 }
 
-/// The size of the snapshot's file, and the piece of it that is wanted.
+/// Returns the size of the snapshot's file, and the piece of it that is wanted.
 fn find(log: &MetadataLog, wanted: &SnapshotRequest) -> Result<(i64, FileSlice), ErrorCode> {
     let opened = match wanted.id {
         SnapshotId::BOOTSTRAP => None,
@@ -111,6 +115,7 @@ fn find(log: &MetadataLog, wanted: &SnapshotRequest) -> Result<(i64, FileSlice),
         })?,
     };
     let SnapshotFile { file, size } = opened.ok_or(ErrorCode::SNAPSHOT_NOT_FOUND)?;
+
     let position = u64::try_from(wanted.position).map_err(|_| ErrorCode::POSITION_OUT_OF_RANGE)?;
     let left = size
         .checked_sub(position)

@@ -47,6 +47,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             None,
         ));
     }
+
     let broker = context.broker.clone();
     let peer = context.peer.clone();
     let responder = context.responder();
@@ -57,6 +58,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             responder.encode(&answer(&broker, &peer, responder.version, &request, None))
         })));
     };
+
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         let failures = broker
             .coordinators()
@@ -93,7 +95,7 @@ fn may_find_any(context: &RequestContext<'_>, request: &FindCoordinatorRequest<'
     })
 }
 
-/// Where coordinators of this kind keep what they know.
+/// Returns the topic in which coordinators of this kind keep their state.
 fn topic_of(key_type: i8) -> Option<&'static str> {
     match key_type {
         GROUP => Some(CONSUMER_OFFSETS),
@@ -130,6 +132,7 @@ fn answer(
             _ => found,
         }
     };
+
     if version >= KEYS_SINCE {
         let coordinators = request
             .coordinator_keys
@@ -141,6 +144,7 @@ fn answer(
             ..FindCoordinatorResponse::default()
         };
     }
+
     let found = find(&request.key);
     FindCoordinatorResponse {
         error_code: found.error_code,
@@ -210,6 +214,7 @@ fn coordinator(
             "the key type is none of 0 (group), 1 (transaction), 2 (share)",
         )),
     };
+
     let found = found.unwrap_or_else(|(error_code, message)| Coordinator {
         node_id: -1,
         port: -1,
@@ -223,7 +228,7 @@ fn coordinator(
     }
 }
 
-/// Whoever leads the partition in which a coordinator keeps what was asked for.
+/// Returns the leader of a partition of the coordinators' topic.
 fn leader(
     broker: &Broker,
     peer: &Peer,
@@ -234,6 +239,7 @@ fn leader(
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
         "the coordinator's partition has no leader yet",
     );
+
     let image = broker.image();
     let topic = image.topics.by_name(topic).ok_or(UNAVAILABLE)?;
     let partition = topic.partition(partition).ok_or(UNAVAILABLE)?;
@@ -248,6 +254,7 @@ fn leader(
             "this broker has lost its cluster; ask another one",
         ));
     }
+
     let endpoint = leader.endpoint(&peer.listener).ok_or(UNAVAILABLE)?;
     Ok(Coordinator {
         node_id: leader.id,

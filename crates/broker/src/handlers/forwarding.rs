@@ -52,6 +52,7 @@ pub(crate) fn forward(
         frame,
         received_at,
     };
+
     Box::pin(async move {
         let mut response = match forwarded.peer.role {
             ListenerRole::Broker => forwarded.carry_out_anywhere().await,
@@ -61,7 +62,8 @@ pub(crate) fn forward(
             },
         }?;
         // The controller counts mutations, but the client's connection is here.
-        let wait_ms = throttle_time::raise(&mut response, forwarded.api()?.1, 0);
+        let (_, version) = forwarded.api()?;
+        let wait_ms = throttle_time::raise(&mut response, version, 0);
         forwarded.peer.mute(wait_ms.unwrap_or(0).into());
         Ok(response)
     })
@@ -79,12 +81,14 @@ pub(crate) fn forward_request<R: Request>(
     frame::encode_request(&mut writer, request, version, 0, Some(context.client_id))
         .map_err(|error| RequestError::Answer { api, error })?;
     let bytes = writer.into_bytes();
+
     let answer = forward(
         context.broker,
         context.peer,
         &bytes[frame::PREFIX_LEN..],
         context.received_at(),
     );
+
     Ok(async move {
         let response = answer.await?;
         let mut reader = Reader::new(&response.bytes[frame::PREFIX_LEN..]);
@@ -140,6 +144,7 @@ impl Forwarded {
         if self.broker.is_cut_off() {
             return self.refuse(ErrorCode::NOT_CONTROLLER);
         }
+
         let patience_ms = self.broker.config().request_timeout_ms.max(1) as u64;
         let deadline = self.received_at + Duration::from_millis(patience_ms);
         let attempt = |controller: ActiveController| async move {
@@ -173,7 +178,8 @@ impl Forwarded {
         }
     }
 
-    /// Hands the request on; none where the controller that was asked is not active, or not there.
+    /// Hands the request on. Returns `None` if the controller that was asked is not active, or
+    /// cannot be reached.
     async fn try_there(
         &self,
         controller: &ActiveController,
@@ -194,6 +200,7 @@ impl Forwarded {
                 return Ok(None);
             }
         };
+
         match answer.error_code {
             ErrorCode::NONE => self
                 .unwrap(answer.response_data.as_deref().unwrap_or_default())
@@ -214,11 +221,8 @@ impl Forwarded {
     }
 
     fn envelope(&self) -> Result<EnvelopeRequest<'_>, RequestError> {
-        let client = match self
-            .broker
-            .security()
-            .forwarded_address(&self.peer, self.api()?.0)
-        {
+        let (api, _) = self.api()?;
+        let client = match self.broker.security().forwarded_address(&self.peer, api) {
             IpAddr::V4(ip) => ip.octets().to_vec(),
             IpAddr::V6(ip) => ip.octets().to_vec(),
         };
@@ -229,7 +233,8 @@ impl Forwarded {
         })
     }
 
-    /// The controller has written header and body as this node would have: what is missing is the length.
+    /// Makes a frame of the controller's response. It has header and body as this node would write
+    /// them, and lacks only the length.
     fn unwrap(&self, response: &[u8]) -> Result<Response, RequestError> {
         let (api, _) = self.api()?;
         let size = i32::try_from(response.len()).unwrap_or(i32::MAX);

@@ -26,6 +26,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .metrics()
         .clients()
         .subscription(&context.pusher(), client_instance_id);
+
     context.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id,
         subscription_id: subscription.id(),

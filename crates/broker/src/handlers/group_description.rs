@@ -8,6 +8,7 @@ macro_rules! describe_groups {
         $context.check_repeats($request.group_ids.iter())?;
         let protocol = $crate::coordinators::group_protocols::GroupProtocol::$protocol;
         let is_off = protocol.refusal($context.broker).is_some();
+
         let describe = |group_id: &str| {
             let broker = $context.broker;
             let resource = $crate::security::authorization::Resource::Group(group_id);
@@ -17,6 +18,7 @@ macro_rules! describe_groups {
                 group_id: group_id.to_owned().into(),
                 ..DescribedGroup::default()
             };
+
             if is_off {
                 return refused(klamm_protocol::ErrorCode::UNSUPPORTED_VERSION, None);
             }
@@ -28,11 +30,12 @@ macro_rules! describe_groups {
             if group_id.is_empty() {
                 return refused(klamm_protocol::ErrorCode::INVALID_GROUP_ID, None);
             }
+
             let mut group = broker
                 .coordinators()
                 .groups()
-                .read(broker.coordinators().group_partition(group_id), |it| {
-                    it.$describe(group_id)
+                .read(broker.coordinators().group_partition(group_id), |shard| {
+                    shard.$describe(group_id)
                 });
             if let Err(error_code) = $context.check_visible($topics(&group)) {
                 return refused(
@@ -40,6 +43,7 @@ macro_rules! describe_groups {
                     Some("the group uses topics that the client may not describe"),
                 );
             }
+
             let is_asked = $request.include_authorized_operations && !group.error_code.is_error();
             group.authorized_operations =
                 broker
@@ -47,6 +51,7 @@ macro_rules! describe_groups {
                     .operations_if_asked($context.peer, is_asked, resource);
             group
         };
+
         $request
             .group_ids
             .iter()

@@ -77,7 +77,7 @@ pub(crate) fn respond(context: &RequestContext<'_>, reply: Reply) -> HandlerResu
     }
 }
 
-/// The reply, once it is there.
+/// Waits for the coordinator's response.
 pub(crate) async fn wait(reply: Reply) -> Result<GroupResponse, RequestError> {
     match reply {
         Reply::Now(response) => Ok(response),

@@ -60,6 +60,7 @@ pub(super) fn run(
         };
         let _ = respond.send(answer);
     };
+
     broker
         .environment()
         .executors

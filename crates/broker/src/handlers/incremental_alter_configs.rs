@@ -15,19 +15,22 @@ use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: IncrementalAlterConfigsRequest<'_> = context.decode(&mut body)?;
+
     let mut refused = Vec::new();
-    request.resources.retain(|resource| {
+    for resource in std::mem::take(&mut request.resources) {
         let resource_type = resource.resource_type;
         let name = &*resource.resource_name;
-        let may = access::check_config(context, Operation::AlterConfigs, resource_type, name);
-        refused.extend(may.err().map(|error_code| AlterConfigsResourceResponse {
-            error_code,
-            error_message: Some(access::reason(error_code).into()),
-            resource_type,
-            resource_name: name.to_owned().into(),
-        }));
-        may.is_ok()
-    });
+        match access::check_config(context, Operation::AlterConfigs, resource_type, name) {
+            Ok(()) => request.resources.push(resource),
+            Err(error_code) => refused.push(AlterConfigsResourceResponse {
+                error_code,
+                error_message: Some(access::reason(error_code).into()),
+                resource_type,
+                resource_name: name.to_owned().into(),
+            }),
+        }
+    }
+
     let request = request.into_static();
     let by_broker = context.peer.is_through_broker();
     context.decide(move |controller, _| {
@@ -41,6 +44,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: IncrementalAlterConfigsRequest<'_> = context.decode(&mut body)?;
     let validate_only = request.validate_only;
+
     let asked: Vec<_> = request.resources.iter().map(asked).collect();
     let order = Order::of(&asked);
     let verdicts = config_changes::judge(context, &asked, validate_only);
@@ -49,6 +53,7 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
         .into_iter()
         .map(|(resource, result)| answer(resource, result))
         .collect();
+
     let left = IncrementalAlterConfigsRequest {
         resources,
         validate_only,
@@ -59,6 +64,7 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
     } else {
         Some(forwarding::forward_request(context, &left)?)
     };
+
     context.respond_after(async move {
         let mut response = match others {
             Some(others) => others.await?,

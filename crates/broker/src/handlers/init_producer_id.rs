@@ -24,6 +24,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if (request.producer_id == -1) != (request.producer_epoch == -1) {
         return context.respond(&refusal(ErrorCode::INVALID_REQUEST));
     }
+
     let broker = context.broker.clone();
     let version = context.version;
     let user = context.peer.session.client().principal.name.clone();
@@ -34,12 +35,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context
             .respond_after(async move { transactional(&broker, &taker, &request, version).await });
     }
+
     if let Err(error_code) = count_id(&broker, &taker) {
         return context.respond(&refusal(error_code));
     }
     if let Some(producer_id) = broker.coordinators().producer_ids().take() {
         return context.respond(&granted(producer_id, 0));
     }
+
     context.respond_later(async move {
         Ok(
             match broker
@@ -100,6 +103,7 @@ async fn transactional(
         } else {
             None
         };
+
     let init = InitTransactionalProducer {
         transactional_id,
         timeout_ms: request.transaction_timeout_ms,
@@ -113,6 +117,7 @@ async fn transactional(
     let reply = transactions.call(now, partition, |shard, context| {
         shard.init_producer_id(context, &init)
     });
+
     match markers::wait(reply).await.ok_or(RequestError::Stopping)? {
         TransactionResponse::Producer(Ok((producer_id, epoch))) => Ok(granted(producer_id, epoch)),
         other => {

@@ -6,7 +6,8 @@ use klamm_metadata::cluster::{BrokerRegistration, Endpoint};
 
 use crate::broker::Broker;
 
-/// The brokers among `ids` that have the listener, each made into what the answer holds.
+/// Returns the brokers among `ids` that have the listener. `make` converts each to the response's
+/// type.
 pub(crate) fn leader_endpoints<T>(
     broker: &Broker,
     listener: &str,

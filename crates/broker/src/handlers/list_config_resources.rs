@@ -11,7 +11,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
-/// What v0, and a request that names no type, are about.
+/// The types that are listed for a request that names none.
 const ALL: [ConfigResourceType; 5] = [
     ConfigResourceType::Topic,
     ConfigResourceType::Broker,
@@ -40,6 +40,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..Default::default()
         });
     }
+
     let image = context.broker.image();
     let resources = kinds.into_iter().flat_map(|kind| {
         let names = names(&image, kind);

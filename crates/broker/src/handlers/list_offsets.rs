@@ -34,14 +34,16 @@ const NOT_AVAILABLE_SINCE: i16 = 5;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// Who asks the leader for the whole log, and who a replica wherever it is.
+/// The replica id of a consumer, which sees only what its isolation level allows.
 const CONSUMER: i32 = -1;
+/// The replica id of a tool that may ask any replica, not only the leader.
 const DEBUGGER: i32 = -2;
 
-/// What of the log is visible: to a consumer what its isolation says, to others all.
+/// How much of the log is visible: a consumer's isolation level, or `None` for the whole log.
 type View = Option<Isolation>;
 
 /// A special time, and the first version that knows it.
@@ -68,7 +70,7 @@ const SPECIALS: &[Special] = &[
         find: max_timestamp,
     },
     Special {
-        timestamp: -4,
+        timestamp: EARLIEST_LOCAL,
         since: 8,
         find: earliest_local,
     },
@@ -107,6 +109,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .flat_map(|topic| &topic.partitions)
         .map(|asked| asked.timestamp);
     context.leave_worker_if(times.any(|timestamp| offset_in_question(timestamp).is_some()))?;
+
     let asker = Asker {
         view: (request.replica_id == CONSUMER)
             .then(|| Isolation::from_wire(request.isolation_level)),
@@ -114,6 +117,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         version: context.version,
     };
     let duplicates = duplicates(&request);
+
     let mut response = ListOffsetsResponse::default();
     let mut searches = Vec::new();
     for topic in &request.topics {
@@ -155,9 +159,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             partitions,
         });
     }
+
     if searches.is_empty() {
         return context.respond(&response);
     }
+
     let broker = context.broker.clone();
     let timeout_ms = request.timeout_ms;
     context.respond_later(async move {
@@ -167,17 +173,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 .map(|search| search.run(broker.tier().cloned(), timeout_ms)),
         )
         .await;
-        for (
-            TierSearch {
-                place: (topic, at),
-                partition,
-                ..
-            },
-            found,
-        ) in searches.iter().zip(found)
-        {
-            response.topics[*topic].partitions[*at] =
-                answer(partition.index(), found, asker.version);
+        for (search, found) in searches.iter().zip(found) {
+            let (topic_at, partition_at) = search.place;
+            response.topics[topic_at].partitions[partition_at] =
+                answer(search.partition.index(), found, asker.version);
         }
         Ok(response)
     })
@@ -200,6 +199,7 @@ impl TierSearch {
         } else {
             tier.config().list_offsets_timeout_ms
         };
+
         let found =
             tokio::time::timeout(Duration::from_millis(timeout_ms as u64), self.find(&tier)).await;
         found
@@ -234,19 +234,22 @@ impl TierSearch {
     }
 }
 
-/// Partitions that the request names more than once.
+/// Returns the partitions that the request names more than once.
 fn duplicates<'r>(request: &'r ListOffsetsRequest<'_>) -> HashSet<(&'r str, i32)> {
     let mut seen = HashSet::new();
-    let all = request.topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|partition| (&*topic.name, partition.partition_index))
-    });
-    all.filter(|partition| !seen.insert(*partition)).collect()
+    let mut duplicates = HashSet::new();
+    for topic in &request.topics {
+        for asked in &topic.partitions {
+            let partition = (&*topic.name, asked.partition_index);
+            if !seen.insert(partition) {
+                duplicates.insert(partition);
+            }
+        }
+    }
+    duplicates
 }
 
-/// Who asks, and in which version.
+/// The sender of a request: what it may see, whether it needs the leader, and its version.
 struct Asker {
     view: View,
     needs_leader: bool,
@@ -263,12 +266,14 @@ fn find(
     } else {
         partition.check_replica(asked.current_leader_epoch)?
     }
+
     let log = partition.log();
     let end_is_known = asker.view.is_none() || partition.knows_committed_end();
     let not_available = match asker.version {
         ..NOT_AVAILABLE_SINCE => ErrorCode::LEADER_NOT_AVAILABLE,
         _ => ErrorCode::OFFSET_NOT_AVAILABLE,
     };
+
     if asked.timestamp >= 0 {
         let found = at_time(&log, asked.timestamp, asker.view)?;
         return if found.offset < 0 && !end_is_known {
@@ -277,6 +282,7 @@ fn find(
             Ok(found)
         };
     }
+
     if let Some(offset) = offset_in_question(asked.timestamp) {
         let (offset, timestamp) = partition.first_waiting_batch(offset).ok_or(not_available)?;
         return Ok(Found {
@@ -285,6 +291,7 @@ fn find(
             leader_epoch: -1,
         });
     }
+
     let special = SPECIALS
         .iter()
         .find(|special| special.timestamp == asked.timestamp && special.since <= asker.version);
@@ -295,7 +302,7 @@ fn find(
     (special.find)(&log, asker.view)
 }
 
-/// The end of what may be seen.
+/// Returns the end offset of the visible part of the log.
 fn visible_end(log: &Log, view: View) -> i64 {
     match view {
         Some(Isolation::ReadUncommitted) => log.high_watermark(),

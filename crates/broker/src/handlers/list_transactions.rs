@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use klamm_coordinator::re2::TopicPattern;
-use klamm_coordinator::{ListedTransaction, TransactionShard, TransactionState as State};
+use klamm_coordinator::{ListedTransaction, TransactionShard};
 use klamm_protocol::messages::ListTransactionsRequest;
 use klamm_protocol::messages::list_transactions_response::{
     ListTransactionsResponse, TransactionState,
@@ -29,12 +29,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(pattern) => pattern,
         Err(_) => return context.respond(&refusal(ErrorCode::INVALID_REGULAR_EXPRESSION)),
     };
+
     let filter = Filter::new(&request, context.now_ms);
     let listed = context
         .broker
         .coordinators()
         .transactions()
         .read_all(|shard| filter.list(shard));
+
     let may_know = |state: &TransactionState<'_>| {
         context.may_list(Resource::TransactionalId(&state.transactional_id))
     };
@@ -42,8 +44,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let matches = |state: &TransactionState<'_>| {
         pattern
             .as_ref()
-            .is_none_or(|it| it.matches(&state.transactional_id))
+            .is_none_or(|pattern| pattern.matches(&state.transactional_id))
     };
+
     let unknown = request.state_filters.iter().filter(|name| !is_state(name));
     context.respond(&match listed {
         Ok(lists) => ListTransactionsResponse {
@@ -68,7 +71,7 @@ fn refusal(error_code: ErrorCode) -> ListTransactionsResponse<'static> {
 }
 
 fn is_state(name: &str) -> bool {
-    NEVER_LISTED.contains(&name) || State::from_name(name).is_some()
+    NEVER_LISTED.contains(&name) || klamm_coordinator::TransactionState::from_name(name).is_some()
 }
 
 struct Filter<'r> {

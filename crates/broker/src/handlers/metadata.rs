@@ -35,6 +35,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&refused);
     }
     keep_each_once(&mut request);
+
     // franz-go acts on an answer for five seconds. Other clients ask again at once, and their Produce and Fetch
     // requests would queue behind an answer that waits.
     let asks_for_brokers_only =
@@ -44,6 +45,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if needs_lasting_leaders && context.broker.is_newly_cut_off() {
         return Err(RequestError::CutOff);
     }
+
     let missing = topics_to_create(context, &request);
     let names_any =
         |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
@@ -58,6 +60,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             &request,
         ));
     }
+
     let broker = context.broker.clone();
     let peer = context.peer.clone();
     let responder = context.responder();
@@ -74,6 +77,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             responder.encode(&answer(&broker, &peer, responder.version, &request))
         })));
     }
+
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         broker
             .coordinators()
@@ -83,8 +87,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })))
 }
 
-/// Before v12 a topic is named by its name, and only by that; a request that does otherwise gets nothing but
-/// errors.
+/// Returns a refusal of all topics if a request before v12 names one by id, or without a name.
 fn refuse(version: i16, request: &MetadataRequest<'_>) -> Option<MetadataResponse<'static>> {
     let topics = request.topics.as_ref().filter(|_| version < BY_ID_SINCE)?;
     let is_wrong =
@@ -92,6 +95,7 @@ fn refuse(version: i16, request: &MetadataRequest<'_>) -> Option<MetadataRespons
     if !topics.iter().any(is_wrong) {
         return None;
     }
+
     let refused = topics.iter().map(|topic| {
         let name = topic.name.as_deref().unwrap_or_default();
         missing_topic(ErrorCode::INVALID_REQUEST, Some(name), topic.topic_id)
@@ -108,21 +112,24 @@ fn keep_each_once(request: &mut MetadataRequest<'_>) {
     let Some(topics) = &mut request.topics else {
         return;
     };
-    let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
-    let mut seen = HashSet::new();
-    topics.retain_mut(|topic| {
-        if by_id {
+
+    if topics.iter().any(|topic| !topic.topic_id.is_zero()) {
+        topics.retain(|topic| !topic.topic_id.is_zero());
+        for topic in topics.iter_mut() {
             topic.name = None;
         }
-        (!by_id || !topic.topic_id.is_zero()) && seen.insert((topic.topic_id, topic.name.clone()))
-    });
+    }
+
+    let mut seen = HashSet::new();
+    topics.retain(|topic| seen.insert((topic.topic_id, topic.name.clone())));
 }
 
-/// The topics that the request names, that do not exist, and that it allows to be created.
+/// Returns the topics that the request names, that do not exist, and that it allows to be created.
 fn topics_to_create(context: &RequestContext<'_>, request: &MetadataRequest<'_>) -> Vec<String> {
     if !request.allow_auto_topic_creation || !context.broker.config().auto_create_topics_enable {
         return Vec::new();
     }
+
     let image = context.broker.image();
     let names = request
         .topics
@@ -140,17 +147,22 @@ fn topics_to_create(context: &RequestContext<'_>, request: &MetadataRequest<'_>)
             && (may(Operation::Create, Resource::Cluster)
                 || may(Operation::Create, Resource::Topic(name)))
     };
+
     let missing = names
         .filter(|name| image.topics.by_name(name).is_none())
         .filter(may_create);
     let creatable = missing.filter(|name| topic_name::reason_invalid(name).is_none());
+
     // A client over its mutation quota finds the topic missing, and asks again.
     let mut mutations = context.mutations(0);
     let partitions = context.broker.config().num_partitions.max(1);
-    creatable
-        .filter(|_| mutations.charge(partitions as usize))
-        .map(str::to_owned)
-        .collect()
+    let mut within_quota = Vec::new();
+    for name in creatable {
+        if mutations.charge(partitions as usize) {
+            within_quota.push(name.to_owned());
+        }
+    }
+    within_quota
 }
 
 /// Whether one of these brokers leads a partition that the request is about.
@@ -164,6 +176,7 @@ fn is_led_by(
             .partitions()
             .any(|(_, partition)| leaders.contains(&partition.leader))
     };
+
     match &request.topics {
         Some(topics) if !topics.is_empty() => topics.iter().any(|wanted| {
             let topic = match &wanted.name {
@@ -193,6 +206,7 @@ fn answer<'r>(
         operations,
         creates,
     };
+
     let topics = match &request.topics {
         Some(topics) if !(topics.is_empty() && version == 0) => topics
             .iter()
@@ -208,6 +222,7 @@ fn answer<'r>(
             seen.map(|topic| view.topic(topic)).collect()
         }
     };
+
     let mut brokers = view.brokers(|id, is_fenced| !is_fenced && !broker.is_shunned(id));
     let controller_id = some_broker(&brokers, peer);
     // librdkafka forgets a partition's new leader if the same answer drops the old one from the brokers, and
@@ -216,6 +231,7 @@ fn answer<'r>(
         let lost = broker.replicas().lost_leaders();
         brokers.extend(view.brokers(|id, is_fenced| is_fenced && lost.contains(&id)));
     }
+
     MetadataResponse {
         controller_id,
         brokers,
@@ -230,7 +246,8 @@ fn answer<'r>(
     }
 }
 
-/// Any live broker forwards what a controller must do; different connections are given different ones.
+/// Picks the broker that is named as controller. Any live broker forwards requests to the
+/// controller, so different connections are given different ones.
 fn some_broker(brokers: &[MetadataResponseBroker<'_>], peer: &Peer) -> i32 {
     let count = brokers.len().max(1) as u64;
     brokers
@@ -284,6 +301,7 @@ impl View<'_> {
                 security.may(self.peer, ApiKey::Metadata, Operation::Describe, topic)
             }
         };
+
         let refused = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         match &wanted.name {
             Some(name) if !may_see(name) => missing_topic(refused, Some(name), Uuid::ZERO),
@@ -342,6 +360,7 @@ impl View<'_> {
         } else {
             -1
         };
+
         let answer = MetadataResponsePartition {
             error_code,
             partition_index: index,
@@ -358,7 +377,7 @@ impl View<'_> {
         }
     }
 
-    /// The oldest clients take every replica they are told of for alive.
+    /// Removes dead replicas, because clients of v0 assume that every listed replica is alive.
     fn without_dead_replicas(
         &self,
         mut answer: MetadataResponsePartition,
@@ -369,6 +388,7 @@ impl View<'_> {
                 .broker(*id)
                 .is_some_and(|broker| !broker.fenced)
         };
+
         let count = answer.replica_nodes.len() + answer.isr_nodes.len();
         answer.replica_nodes.retain(is_alive);
         answer.isr_nodes.retain(is_alive);
@@ -386,6 +406,7 @@ impl View<'_> {
         else {
             return ErrorCode::LEADER_NOT_AVAILABLE;
         };
+
         match broker.endpoint(&self.peer.listener) {
             Some(_) => ErrorCode::NONE,
             None if self.version >= LISTENER_NOT_FOUND_SINCE => ErrorCode::LISTENER_NOT_FOUND,

@@ -36,6 +36,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             });
         }
     };
+
     let fetch = MetadataFetch {
         broker: context.broker.clone(),
         responder: context.responder(),
@@ -81,6 +82,7 @@ impl MetadataFetch {
             if self.is_complete(&told.answer) || Instant::now() >= self.deadline {
                 return self.respond(told).await;
             }
+
             let epoch = told.answer.info.epoch;
             let is_news = |status: &ReplicaStatus| self.is_news(status, epoch);
             let _ = timeout_at(self.deadline, status.wait_for(is_news)).await;
@@ -96,7 +98,8 @@ impl MetadataFetch {
         }
     }
 
-    /// Whether the answer would be another than nothing, in the epoch it was given in.
+    /// Whether the log or the leadership has changed since the empty answer that was given in
+    /// `epoch`.
     fn is_news(&self, status: &ReplicaStatus, epoch: i32) -> bool {
         status.end_offset > self.fetch.offset
             || status.leader_high_watermark > self.fetch.high_watermark
@@ -114,6 +117,7 @@ impl MetadataFetch {
             log.log().log_start_offset(),
             leader.on(&self.listener).as_ref(),
         );
+
         let mut slices = Vec::new();
         let partition = response
             .responses
@@ -128,6 +132,7 @@ impl MetadataFetch {
                 slices.iter().map(|slice| slice.length).sum(),
             ));
         }
+
         let cold = slices
             .iter()
             .filter(|slice| !slice.is_cached())

@@ -28,6 +28,7 @@ const TOPIC_IDS_SINCE: i16 = 10;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: OffsetCommitRequest<'_> = context.decode(&mut body)?;
+
     let image = context.broker.image();
     let asked = std::mem::take(&mut request.topics);
     let mut unknown = Vec::new();
@@ -47,12 +48,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
         unknown.extend(missing);
     }
+
     if request.topics.is_empty() && !unknown.is_empty() {
         return context.respond(&OffsetCommitResponse {
             topics: unknown,
             ..OffsetCommitResponse::default()
         });
     }
+
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.offset_commit(caller, &request)
     });
@@ -92,12 +95,13 @@ pub(super) fn may_read(
     } else {
         Some(&*topic.name)
     };
-    name.map_or(Ok(()), |name| {
-        context.check(Operation::Read, Resource::Topic(name))
-    })
+    match name {
+        Some(name) => context.check(Operation::Read, Resource::Topic(name)),
+        None => Ok(()),
+    }
 }
 
-/// The answer for a topic whose offsets are not stored.
+/// Returns the answer for a topic whose offsets are not stored.
 pub(super) fn refuse_topic(
     topic: &OffsetCommitRequestTopic<'_>,
     error: ErrorCode,
@@ -137,10 +141,12 @@ pub(super) fn resolve<'r>(
             .collect();
         return (None, Some(refused(&asked, &indexes, error)));
     };
+
     if by_id {
         asked.name = topic.name.to_string().into();
     }
     asked.topic_id = topic.id;
+
     let count = topic.partition_count();
     let missing: Vec<i32> = asked
         .partitions
@@ -172,7 +178,7 @@ fn refused(
     }
 }
 
-/// The answer to a commit that does not reach the coordinator.
+/// Returns the answer to a commit that does not reach the coordinator.
 pub(super) fn refuse(
     request: &OffsetCommitRequest<'_>,
     error_code: ErrorCode,
@@ -210,10 +216,12 @@ pub(super) fn merge(
     mut response: OffsetCommitResponse<'static>,
     unknown: Vec<OffsetCommitResponseTopic<'static>>,
 ) -> OffsetCommitResponse<'static> {
+    // Reversed, so that the map keeps the first place of a topic that is there twice.
     let known = response.topics.iter().enumerate().rev();
     let mut places: HashMap<_, _> = known
         .map(|(place, topic)| ((topic.name.clone(), topic.topic_id), place))
         .collect();
+
     for topic in unknown {
         let end = response.topics.len();
         match *places

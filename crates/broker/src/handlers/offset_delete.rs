@@ -29,12 +29,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             take_unknown(&image, topic, refusal)
         })
         .collect();
+
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.offset_delete(caller, &request)
     });
     if unknown.is_empty() {
         return group_reply::respond(context, reply);
     }
+
     context.respond_later(async move {
         let mut response = OffsetDeleteResponse::default();
         if let GroupResponse::OffsetDelete(deleted) = group_reply::wait(reply).await? {
@@ -47,8 +49,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// Takes the partitions that do not exist out of a topic, all where the client may not read it, and answers
-/// them.
+/// Takes the partitions that do not exist out of a topic, and returns their answer. With a
+/// `refusal` it takes all partitions.
 fn take_unknown(
     image: &MetadataImage,
     topic: &mut OffsetDeleteRequestTopic<'_>,
@@ -61,6 +63,7 @@ fn take_unknown(
     let is_unknown = |index: i32| {
         refusal.is_some() || usize::try_from(index).map_or(true, |index| index >= count)
     };
+
     let unknown: Vec<_> = topic
         .partitions
         .extract_if(.., |partition| is_unknown(partition.partition_index))
@@ -69,6 +72,7 @@ fn take_unknown(
             error_code: refusal.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         })
         .collect();
+
     let name = topic.name.to_string().into();
     (!unknown.is_empty()).then_some(OffsetDeleteResponseTopic {
         name,

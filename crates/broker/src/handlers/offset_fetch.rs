@@ -46,6 +46,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     } else {
         vec![only_group(request)]
     };
+
     context.check_repeats(groups.iter().map(|group| &group.group_id))?;
     for group in &groups {
         let topics = group.topics.iter().flatten();
@@ -56,6 +57,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 .map(move |index| (topic.topic_id, &topic.name, index))
         }))?;
     }
+
     let may_wait = groups.len() == 1 && context.peer.is_librdkafka();
     let mut replies = Vec::with_capacity(groups.len());
     let mut asked = Vec::new();
@@ -66,6 +68,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 .map(|topic| (topic.name.to_string(), topic.partition_indexes.clone()))
                 .collect();
         }
+
         if let Err(error_code) =
             context.check(Operation::Describe, Resource::Group(&group.group_id))
         {
@@ -78,6 +81,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             replies.push((Reply::Now(GroupResponse::OffsetFetch(refused)), Vec::new()));
             continue;
         }
+
         let mut unknown = if context.version >= TOPIC_IDS_SINCE {
             take_unknown(&image, &mut group)
         } else {
@@ -87,6 +91,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let reply = group_reply::call(context, &group.group_id, |shard, caller| {
             shard.offset_fetch(caller, &group, require_stable)
         });
+
         if may_wait && is_early(context.broker, &reply) {
             let broker = context.broker.clone();
             let peer = context.peer.clone();
@@ -101,6 +106,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
         replies.push((reply, unknown));
     }
+
     respond(context, replies, asked)
 }
 
@@ -134,7 +140,7 @@ async fn ask_again(
     }
 }
 
-/// The group of a request from before v8, in the shape of later ones.
+/// Returns the group of a request from before v8, in the shape of later ones.
 fn only_group(request: OffsetFetchRequest<'_>) -> OffsetFetchRequestGroup<'_> {
     let topics = request.topics.map(|topics| {
         topics
@@ -161,6 +167,7 @@ fn take_unknown(
     let Some(topics) = &mut group.topics else {
         return Vec::new();
     };
+
     let unknown: Vec<_> = topics
         .extract_if(.., |topic| image.topics.by_id(topic.topic_id).is_none())
         .collect();
@@ -169,6 +176,7 @@ fn take_unknown(
             topic.name = known.name.to_string().into();
         }
     }
+
     unknown
         .iter()
         .map(|topic| failed_topic(topic, ErrorCode::UNKNOWN_TOPIC_ID))
@@ -221,7 +229,8 @@ type Asked = (String, Vec<i32>);
 
 type Pending = (Reply, Vec<OffsetFetchResponseTopics<'static>>);
 
-/// `asked` is what gets the group's error where the answer has no place for it.
+/// Answers when all groups have. Before v2 a response has no place for the group's error, so each
+/// partition in `asked` gets it.
 fn respond(
     context: &RequestContext<'_>,
     replies: Vec<Pending>,
@@ -230,6 +239,7 @@ fn respond(
     let broker = context.broker.clone();
     let peer = context.peer.clone();
     let version = context.version;
+
     if replies
         .iter()
         .all(|(reply, _)| matches!(reply, Reply::Now(_)))
@@ -247,6 +257,7 @@ fn respond(
             &asked,
         ));
     }
+
     context.respond_later(async move {
         let mut groups = Vec::with_capacity(replies.len());
         for (reply, unknown) in replies {
@@ -260,7 +271,7 @@ fn respond(
     })
 }
 
-/// A group's answer, without topics that the client has not named and may not see.
+/// Returns a group's answer, without topics that the client has not named and may not see.
 fn group_of(
     (broker, peer): (&Broker, &Peer),
     response: GroupResponse,
@@ -285,14 +296,18 @@ fn put_together(
     asked: &[Asked],
 ) -> OffsetFetchResponse<'static> {
     if version >= TOPIC_IDS_SINCE {
-        groups.iter_mut().for_each(|group| name_by_id(image, group));
+        for group in &mut groups {
+            name_by_id(image, group);
+        }
     }
+
     if version >= GROUPS_SINCE {
         return OffsetFetchResponse {
             groups,
             ..OffsetFetchResponse::default()
         };
     }
+
     let group = groups.into_iter().next().unwrap_or_default();
     let error_code = group.error_code;
     let topics = if version < GROUP_ERROR_SINCE && error_code.is_error() {

@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch v2–4: where a leader epoch ends in this log, for those who must find out where theirs
-//! parts from it.
+//! OffsetForLeaderEpoch v2–4: where a leader epoch ends in this log. Followers and consumers use it
+//! to find where their records diverge from the leader's.
 
 use klamm_protocol::messages::OffsetForLeaderEpochRequest;
 use klamm_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -21,6 +21,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Operation::ClusterAction,
         Resource::Cluster,
     );
+
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|asked| {
             let partition = if is_broker {
@@ -43,6 +44,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             partitions: partitions.collect(),
         }
     });
+
     let topics = topics.collect();
     context.respond(&OffsetForLeaderEpochResponse {
         topics,

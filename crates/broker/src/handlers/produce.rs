@@ -62,11 +62,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if mirror_write::is_meant(&request, context.version) {
         return produce_from_mirror::handle_old_spelling(context, request);
     }
+
     context
         .broker
         .replicas()
         .gathering()
         .count_produce_request();
+
     let may_transact = may_transact(context, &request);
     if request.transactional_id.is_some() && may_transact.is_ok() && !context.broker.is_cut_off() {
         let checks = produce_in_transaction::checks(context, &request);
@@ -74,6 +76,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             return produce_in_transaction::handle(context, request, checks);
         }
     }
+
     match append(context, &request, may_transact, &Verified::default(), None)? {
         Appending::Done(produced) => produced.answer(context, &request),
         Appending::NeedsSchemas(questions) => {
@@ -92,6 +95,7 @@ fn may_transact(
     if !batches(request).any(is_transactional) {
         return Ok(());
     }
+
     let id = request
         .transactional_id
         .as_deref()
@@ -155,13 +159,16 @@ impl Produced {
             awaits_hand_over,
         } = self;
         if request.acks == 0 {
-            return first_error.map_or(Ok(Outcome::Silent), |error| {
-                Err(RequestError::Unacknowledged(error))
-            });
+            return match first_error {
+                Some(error) => Err(RequestError::Unacknowledged(error)),
+                None => Ok(Outcome::Silent),
+            };
         }
+
         if waits.is_empty() && !awaits_hand_over {
             return context.respond(&response);
         }
+
         let deadline = deadline(request);
         context.respond_later(async move {
             // The refusal is delayed until the leadership has moved. Otherwise the client would
@@ -216,6 +223,7 @@ pub(super) fn append(
         bytes: batches(request).map(<[u8]>::len).sum(),
         batch_count: batches(request).count(),
     };
+
     // First pass: check each batch. `checked` gets one entry for each partition, in the request's
     // order.
     let mut checked = Vec::with_capacity(request.topic_data.len());
@@ -231,12 +239,14 @@ pub(super) fn append(
     if !produce.questions.is_empty() {
         return Ok(Appending::NeedsSchemas(produce.questions));
     }
+
     // Second pass: append. From here on the request cannot start again.
     let mut checked = checked.into_iter();
     let topics = request.topic_data.iter().enumerate();
     let responses = topics
         .map(|(topic_at, topic)| produce.topic(topic_at, topic, &mut checked))
         .collect();
+
     let Produce {
         waits,
         due_flushes,
@@ -246,6 +256,7 @@ pub(super) fn append(
         ..
     } = produce;
     drop(due_flushes);
+
     let node_endpoints = leader_endpoints(
         context.broker,
         &context.peer.listener,
@@ -415,6 +426,7 @@ impl<'p> Produce<'p> {
                 }
             });
         }
+
         TopicProduceResponse {
             name: data.name.clone().into_owned().into(),
             topic_id: data.topic_id,
@@ -427,6 +439,7 @@ impl<'p> Produce<'p> {
     fn find(&self, data: &TopicProduceData<'_>) -> Result<Option<&'p HostedTopic>, ErrorCode> {
         self.acks?;
         may_write(self.context, data)?;
+
         let topic = if self.is_by_id() {
             self.hosted.by_id(data.topic_id)
         } else {
@@ -437,6 +450,7 @@ impl<'p> Produce<'p> {
         {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }
+
         Ok(topic
             .filter(|_| !self.context.broker.is_cut_off())
             .map(|topic| &**topic))
@@ -477,6 +491,7 @@ impl<'p> Produce<'p> {
         let Some(records) = data.records.as_ref().and_then(|records| records.as_bytes()) else {
             return Ok(Err(ErrorCode::INVALID_RECORD.into()));
         };
+
         let (mut rules, validating) = partition.rules_and_validation(self.context.now_ms);
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
         if self.context.is_on_worker() {
@@ -487,6 +502,7 @@ impl<'p> Produce<'p> {
             let share = by_size.max(LIGHT_INFLATED_BYTES_MAX / self.batch_count.max(1));
             rules.limits.batch_bytes_max = rules.limits.batch_bytes_max.min(share);
         }
+
         let (batch, verdict) = match validating {
             None => (validate_produce(records, &rules), Verdict::Passed),
             Some(config) => {
@@ -495,12 +511,14 @@ impl<'p> Produce<'p> {
                 self.inspect(partition, &config, records, rules)
             }
         };
+
         // On a worker the batch may only have exceeded its share, so it is checked again with the
         // full limit.
         self.context.leave_worker_if(matches!(
             batch,
             Err(ProduceError::Records(RecordError::BatchTooLarge { .. }))
         ))?;
+
         let batch = batch
             .map_err(Refusal::invalid)
             .and_then(|batch| self.follow(verdict).map(|()| batch));
@@ -559,7 +577,7 @@ impl<'p> Produce<'p> {
         }
     }
 
-    /// Says why a partition is not here, and who leads it.
+    /// Returns why a partition is not served here, with its leader if that is another broker.
     fn not_here(&self, topic: &TopicProduceData<'_>, index: i32) -> Refusal {
         let broker = self.context.broker;
         let found = if self.is_by_id() {
@@ -568,6 +586,7 @@ impl<'p> Produce<'p> {
             broker.replicas().partition_by_name(&topic.name, index)
         };
         let error_code = found.err().unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+
         let image = broker.image();
         let known = if self.is_by_id() {
             image.topics.by_id(topic.topic_id)
@@ -581,6 +600,7 @@ impl<'p> Produce<'p> {
             leader_id: state.leader,
             leader_epoch: state.leader_epoch,
         });
+
         let is_elsewhere = error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
         Refusal {
             leader: leader.filter(|_| is_elsewhere),
@@ -601,6 +621,7 @@ impl<'p> Produce<'p> {
         } else {
             TransactionRules::default()
         };
+
         let records = batch.header().count;
         let bytes = batch.size();
         let appended = partition.append(
@@ -615,6 +636,7 @@ impl<'p> Produce<'p> {
         {
             self.awaits_hand_over = true;
         }
+
         let appended = appended.map_err(|error| match Refusal::not_appended(error) {
             // Kafka refuses this batch during verification, before it reaches the log.
             fenced
@@ -624,6 +646,7 @@ impl<'p> Produce<'p> {
             }
             refusal => refusal.by(partition),
         })?;
+
         let producer = self
             .context
             .broker
@@ -659,6 +682,7 @@ impl<'p> Produce<'p> {
                 format!("client {client_id:?}, {}-{index}: {reason}", topic.name)
             });
         }
+
         let knows_leader = self.context.version >= CURRENT_LEADER_SINCE;
         if let Some(leader) = refusal.leader.as_ref().filter(|_| knows_leader) {
             self.leaders.insert(leader.leader_id);
@@ -731,6 +755,7 @@ impl Refusal {
             }
             ProduceError::Refused(_) => ErrorCode::INVALID_RECORD,
         };
+
         let records = match &error {
             ProduceError::Refused(records) => records.iter().map(record_error).collect(),
             _ => Vec::new(),

@@ -37,7 +37,8 @@ enum Rest {
     },
 }
 
-/// What the writes of one request may still inflate to, and what they have.
+/// How many bytes the writes of one request may still inflate to, and how many bytes and batches
+/// they have so far.
 struct Room {
     bytes: usize,
     inflated: usize,
@@ -72,6 +73,7 @@ fn serve<M: Encode + 'static>(
         inflated: 0,
         batches: 0,
     };
+
     // All writes are read before the first has an effect, because only then their weight is known.
     let mut writes = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -88,6 +90,7 @@ fn serve<M: Encode + 'static>(
         }
         writes.push((topic.topic_id, partitions));
     }
+
     let mut topics = Vec::with_capacity(writes.len());
     for (topic_id, partitions) in writes {
         let begun = partitions.into_iter().map(|(index, write)| {
@@ -98,6 +101,7 @@ fn serve<M: Encode + 'static>(
         });
         topics.push((topic_id, begun.collect::<Vec<_>>()));
     }
+
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
     let throttle_time_ms = throttle(context, request);
     context.respond_later(async move {
@@ -112,6 +116,7 @@ fn serve<M: Encode + 'static>(
                 partitions: partition_responses,
             });
         }
+
         Ok(spell(MirrorWriteResponse {
             throttle_time_ms,
             topics: responses,
@@ -168,6 +173,7 @@ fn read<'r>(
         context.check_topic_id(Operation::Write, topic_id)?;
         context.check_topic_id(Operation::Delete, topic_id)?;
     }
+
     let bytes_max = if context.is_on_worker() {
         room.bytes.min(LIGHT_RECORDS_BYTES_MAX)
     } else {
@@ -175,9 +181,11 @@ fn read<'r>(
     };
     let Ok(write) = MirrorWrite::decode(bytes, bytes_max) else {
         // It may only have been too large for a worker.
-        (room.bytes, room.inflated) = (0, usize::MAX);
+        room.bytes = 0;
+        room.inflated = usize::MAX;
         return Err(ErrorCode::INVALID_RECORD);
     };
+
     if let MirrorAction::Append { batches, .. } = &write.action {
         room.bytes = room.bytes.saturating_sub(batches.len());
         room.inflated = room.inflated.saturating_add(batches.len());
@@ -262,12 +270,14 @@ async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode
             -1,
         ),
     };
+
     let committed = timeout_at(
         deadline,
         partition.commits(end.end_offset, end.leader_epoch),
     )
     .await;
     committed.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))?;
+
     if log_start_offset > partition.log_start_offset() {
         partition.delete_records(log_start_offset.min(end.end_offset))?;
     }

@@ -41,7 +41,7 @@ pub(super) struct Check {
 pub(super) struct Verified(BTreeMap<PlaceInRequest, Result<VerificationGuard, ErrorCode>>);
 
 impl Verified {
-    /// What the log has to check of a transactional batch.
+    /// Returns what the log has to check of a transactional batch.
     pub(super) fn rules(
         &self,
         context: &RequestContext<'_>,
@@ -70,11 +70,12 @@ fn is_checked(context: &RequestContext<'_>) -> bool {
             .transaction_partition_verification_enable
 }
 
-/// The partitions that the coordinator has to be asked about.
+/// Returns the partitions that the coordinator has to be asked about.
 pub(super) fn checks(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> Vec<Check> {
     if !is_checked(context) {
         return Vec::new();
     }
+
     let adds = context.version >= ADDS_SINCE;
     let hosted = context.broker.replicas().hosted();
     let mut checks = Vec::new();
@@ -88,6 +89,7 @@ pub(super) fn checks(context: &RequestContext<'_>, request: &ProduceRequest<'_>)
         if produce::may_write(context, topic).is_err() {
             continue;
         }
+
         for (partition_at, data) in topic.partition_data.iter().enumerate() {
             let partition = found.and_then(|topic| topic.partition(data.index));
             let records = data
@@ -101,6 +103,7 @@ pub(super) fn checks(context: &RequestContext<'_>, request: &ProduceRequest<'_>)
             if !header.attributes.is_transactional() || !header.has_producer_id() {
                 continue;
             }
+
             let guard = partition
                 .log()
                 .start_verification(&header, adds, context.now_ms);
@@ -153,6 +156,7 @@ async fn ask(
     else {
         return Verified::default();
     };
+
     let membership = Membership {
         transactional_id: request
             .transactional_id
@@ -168,6 +172,7 @@ async fn ask(
         adds: version >= ADDS_SINCE,
     };
     let errors = membership.confirm(broker.coordinators()).await;
+
     let outcomes = checks.into_iter().zip(errors).map(|(check, error)| {
         // The coordinator was asked only about the first producer, so its answer does not cover
         // another.

@@ -76,6 +76,7 @@ impl Waiting {
         } else {
             context
         };
+
         match produce::append(
             &context,
             &self.request,

@@ -24,6 +24,7 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
     if instance.as_u128() <= 1 {
         return Err(ErrorCode::INVALID_REQUEST);
     }
+
     let subscription = clients.subscription(&context.pusher(), instance);
     if request.subscription_id != subscription.id() {
         return Err(ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
@@ -32,6 +33,7 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
     if !request.terminating && clients.is_too_early(instance, &subscription, now_ms) {
         return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
     }
+
     let codec = Compression::from_id(request.compression_type as u8)
         .ok_or(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE)?;
     let bytes_max = context.broker.config().telemetry_max_bytes as usize;
@@ -41,6 +43,7 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
     if request.metrics.is_empty() || subscription.prefixes.is_empty() {
         return Ok(());
     }
+
     let metrics = codec
         .decompress(&request.metrics, bytes_max)
         .map_err(|_| ErrorCode::INVALID_RECORD)?;

@@ -19,6 +19,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         after_beat,
         max_wait_ms,
     } = context.decode(&mut body)?;
+
     let refuse = |error_code| {
         context.respond(&RelayPointersResponse {
             error_code,
@@ -32,9 +33,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if context.broker.image().cluster.broker(replica_id).is_none() {
         return refuse(ErrorCode::BROKER_ID_NOT_REGISTERED);
     }
+
     context.peer.meter.note_follower();
     context.is_exempt.set(true);
     let wait = Duration::from_millis((max_wait_ms.max(0) as u64).min(RELAY_POINTERS_WAIT_MS));
+
     context.respond_later(async move {
         let news = relay
             .news_for(&replicas, replica_id, after_beat, Instant::now() + wait)

@@ -21,6 +21,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(key) => key,
         Err(error_code) => return refuse(context, body, error_code),
     };
+
     let controller = context.broker.controller().clone();
     let patience_ms = context
         .broker
@@ -43,7 +44,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// A controller that does not lead the quorum says so in the quorum's words.
+/// Refuses the request. A controller that does not lead the quorum answers
+/// `NOT_LEADER_OR_FOLLOWER`.
 pub(crate) fn refuse(
     context: &RequestContext<'_>,
     _: Reader<'_>,

@@ -45,6 +45,7 @@ fn serve_as<R: Request + 'static, M: Encode + 'static>(
     request
         .encode(&mut body, version)
         .map_err(|error| RequestError::Answer { api, error })?;
+
     let responder = Responder {
         api,
         version,
@@ -59,6 +60,7 @@ fn serve_as<R: Request + 'static, M: Encode + 'static>(
     );
     let outcome = handler(&inner, Reader::new(body.as_bytes()))?;
     let blocks_connection = matches!(outcome, Outcome::BlocksConnection(_));
+
     let answer = async move {
         let response = outcome.response(api, responder.received_at).await?;
         let mut reader = Reader::new(response.bytes.get(frame::PREFIX_LEN..).unwrap_or_default());
@@ -70,6 +72,7 @@ fn serve_as<R: Request + 'static, M: Encode + 'static>(
                 .into_static(),
         ))
     };
+
     if blocks_connection {
         context.respond_after(answer)
     } else {

@@ -13,6 +13,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         error_message: Some(message.into()),
         ..Default::default()
     };
+
     match context.peer.session.authenticate(
         context.broker.security(),
         context.peer,

@@ -25,6 +25,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         error_code,
         mechanisms,
     };
+
     if enabled.is_empty() {
         return context.respond(&answer(ErrorCode::ILLEGAL_SASL_STATE));
     }
@@ -36,6 +37,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let Some((mechanism, logins)) = wanted.zip(logins) else {
         return context.respond_last(&answer(ErrorCode::UNSUPPORTED_SASL_MECHANISM));
     };
+
     let nonce = format!("{:032x}", context.broker.random_u128());
     let is_raw = context.version < REQUESTS_SINCE;
     if context

@@ -39,6 +39,7 @@ pub(super) fn credentials<'i>(
     if context.broker.security().authorizer().is_none() {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
+
     let credentials = image.scram.iter().map(|(key, credential)| DescribedKeys {
         user: key.user.to_string().into(),
         mechanism: key.mechanism,

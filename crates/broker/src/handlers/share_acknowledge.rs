@@ -1,4 +1,4 @@
-//! ShareAcknowledge v1–2: a member of a share group says what became of records that it acquired.
+//! ShareAcknowledge v1–2: a member of a share group acknowledges records that it acquired.
 
 use std::collections::BTreeSet;
 
@@ -35,10 +35,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             });
         }
     };
+
     let acknowledgements =
         Acknowledgements::of_acknowledge(&request).apply(context, &session, request.is_renew_ack);
     let is_last = request.share_session_epoch == FINAL_EPOCH;
     let listener = context.peer.listener.clone();
+
     context.respond_later(async move {
         let acknowledged = acknowledgements.outcomes().await;
         if is_last {
@@ -101,10 +103,12 @@ fn answer(
             }),
         }
     }
+
     let settings = ShareSettings::of(&session.group_id, &image, &broker.config());
     ShareAcknowledgeResponse {
-        acquisition_lock_timeout_ms: settings
-            .map_or(0, |it| it.records.record_lock_duration_ms as i32),
+        acquisition_lock_timeout_ms: settings.map_or(0, |settings| {
+            settings.records.record_lock_duration_ms as i32
+        }),
         responses,
         node_endpoints: leader_endpoints(broker, listener, &leaders, node_endpoint),
         ..ShareAcknowledgeResponse::default()

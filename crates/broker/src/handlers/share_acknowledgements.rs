@@ -22,8 +22,8 @@ const MEMBER_ID_LENGTH_MAX: usize = 36;
 /// What became of the acknowledgements of each partition: an error code, and perhaps a reason.
 pub(crate) type Acknowledged = BTreeMap<SessionPartition, (ErrorCode, Option<String>)>;
 
-/// Checks who sends a request, and says whose session it is about. Whether the member is in the group is not
-/// asked.
+/// Checks the sender's ids, and returns the key of its session. It does not check that the member
+/// is in the group.
 ///
 /// # Errors
 /// `UNSUPPORTED_VERSION` where the cluster has no share groups, `INVALID_REQUEST` for bad ids.
@@ -35,6 +35,7 @@ pub(crate) fn check_member(
     if broker.image().features.level(SHARE_VERSION.name) == 0 {
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
+
     let is_valid = |id: &&str| (1..=MEMBER_ID_LENGTH_MAX).contains(&id.encode_utf16().count());
     let member_id = member_id
         .filter(is_valid)
@@ -70,10 +71,10 @@ pub(crate) fn leader_hint(
     }
 }
 
-/// The acknowledgements of one request, before they are taken.
+/// The acknowledgements of one request, before they are applied.
 pub(crate) struct Requested<'r>(Vec<(SessionPartition, Vec<Acknowledgement<'r>>)>);
 
-/// The acknowledgements of one request, which are taken and perhaps not yet stored.
+/// The acknowledgements of one request, which are applied and perhaps not yet stored.
 #[derive(Default)]
 pub(crate) struct Acknowledgements {
     settled: Acknowledged,
@@ -146,7 +147,7 @@ impl Requested<'_> {
         self.0.iter().any(|(_, batches)| !batches.is_empty())
     }
 
-    /// Takes them. A request without any is answered for no partition.
+    /// Applies the acknowledgements. A request without any gets no outcome for any partition.
     pub(crate) fn apply(
         self,
         context: &RequestContext<'_>,
@@ -157,6 +158,7 @@ impl Requested<'_> {
         if !self.has_any() {
             return all;
         }
+
         for (at, batches) in self.0 {
             match acknowledge(context, session, at, &batches, may_renew) {
                 Ok(Some(stored)) => all.waiting.get_mut().push((at, stored)),
@@ -183,6 +185,7 @@ fn acknowledge(
     context
         .check_topic_id(Operation::Read, at.topic_id)
         .map_err(|error| (error, None))?;
+
     let broker = context.broker;
     let partition = broker
         .replicas()
@@ -194,6 +197,7 @@ fn acknowledge(
     if batches.is_empty() {
         return Ok(None);
     }
+
     let shared = broker.shared_partitions().known(&session.group_id, at);
     let shared = shared.ok_or((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None))?;
     shared

@@ -43,7 +43,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     match ShareFetch::begin(context, &request) {
         Ok(fetch) => Ok(Outcome::Later(Box::pin(fetch.run()))),
         Err(error_code) => {
-            // Whoever finds no room for its session asks again at once, unless it is made to wait.
+            // A client that finds no room for its session would ask again at once, so it is made to
+            // wait.
             let is_full = error_code == ErrorCode::SHARE_SESSION_LIMIT_REACHED;
             let wait_ms = if is_full {
                 request.max_wait_ms.max(0) as u64
@@ -98,15 +99,18 @@ impl ShareFetch {
             request.member_id.as_deref(),
         )?;
         let settings = ShareSettings::of(&session.group_id, &broker.image(), &broker.config())?;
+
         let limits = [
             request.max_bytes,
             request.min_bytes,
             request.max_records,
             request.max_wait_ms,
         ];
+        // A request that renews locks fetches nothing.
         if request.is_renew_ack && limits != [0; 4] {
             return Err(ErrorCode::INVALID_REQUEST);
         }
+
         let acknowledgements = Acknowledgements::of_fetch(request);
         let named: Vec<_> = request
             .topics
@@ -133,6 +137,7 @@ impl ShareFetch {
                 topic.partitions.iter().map(at)
             })
             .collect();
+
         let partitions = broker.shared_partitions().sessions().fetch(
             &session,
             request.share_session_epoch,
@@ -150,12 +155,14 @@ impl ShareFetch {
                 .release(&session, &held.unwrap_or_default());
             return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
         }
+
         let mode = match request.share_acquire_mode {
             0 => AcquireMode::BatchOptimized,
             1 => AcquireMode::RecordLimit,
             _ => return Err(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         let acknowledgements = acknowledgements.apply(context, &session, request.is_renew_ack);
+
         let max_bytes = request
             .max_bytes
             .min(broker.config().fetch_max_bytes)
@@ -166,6 +173,7 @@ impl ShareFetch {
                 .as_ref()
                 .map_or(usize::MAX, Account::fetch_bytes_max),
         );
+
         let topics: BTreeSet<Uuid> = partitions.iter().map(|at| at.topic_id).collect();
         let refusal = |topic_id| {
             Some((
@@ -174,6 +182,7 @@ impl ShareFetch {
             ))
         };
         let refused = topics.into_iter().filter_map(refusal).collect();
+
         Ok(Self {
             refused,
             account,
@@ -207,6 +216,7 @@ impl ShareFetch {
             self.fetch().await?
         };
         let acknowledged = self.acknowledgements.outcomes().await;
+
         if self.epoch == FINAL_EPOCH {
             let closed = self
                 .broker
@@ -238,9 +248,11 @@ impl ShareFetch {
                     .collect(),
             )
             .await?;
+
             let places: Vec<Waiting> = known()
                 .flat_map(|shared| shared.wake(self.reader(), &woken))
                 .collect();
+
             let is_last = Instant::now() >= self.deadline;
             let available =
                 || known().map(|shared| shared.available_bytes(&self.settings, self.max_bytes));
@@ -250,6 +262,7 @@ impl ShareFetch {
                     return Ok(taken);
                 }
             }
+
             let _ = timeout_at(self.deadline, woken.notified()).await;
             drop(places);
         }
@@ -296,6 +309,7 @@ impl ShareFetch {
                 woken,
                 request_bytes_max: self.max_bytes,
             };
+
             let taken = match shared {
                 Ok(_) if records >= self.records_max => Taken::default(),
                 Ok(shared) => shared.take(&wish, &self.settings, now_ms),
@@ -308,7 +322,8 @@ impl ShareFetch {
         all
     }
 
-    /// The frame: of a session only what is new, and what was acknowledged.
+    /// Encodes the response. Of a session it has only the partitions with news, and those with
+    /// acknowledgements.
     fn answer(
         &self,
         mut taken: Vec<(SessionPartition, Taken)>,
@@ -317,6 +332,7 @@ impl ShareFetch {
         let mut slices = Vec::new();
         let mut leaders = BTreeSet::new();
         let mut responses: Vec<ShareFetchableTopicResponse<'static>> = Vec::new();
+
         // The answer lists partitions by topic, and the slices have to be in the same order.
         taken.sort_by_key(|(at, _)| at.topic_id);
         for (at, taken) in taken {
@@ -329,6 +345,7 @@ impl ShareFetch {
             if !is_named && outcome.is_none() {
                 continue;
             }
+
             if let Some(traffic) = &taken.traffic {
                 self.broker
                     .metrics()
@@ -349,12 +366,14 @@ impl ShareFetch {
             }
             push(&mut responses, at.topic_id, data);
         }
+
         for (at, (error_code, message)) in acknowledged {
             let mut data = partition_data(at.partition, Taken::default(), &mut slices);
             data.acknowledge_error_code = error_code;
             data.acknowledge_error_message = message.map(Into::into);
             push(&mut responses, at.topic_id, data);
         }
+
         let bytes: usize = slices.iter().map(|slice| slice.length).sum();
         let response = ShareFetchResponse {
             throttle_time_ms: self

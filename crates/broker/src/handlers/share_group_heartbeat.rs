@@ -24,10 +24,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..Default::default()
         });
     }
+
     let request: ShareGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.share_group_heartbeat(caller, &request)
     });
+
     // The states are initialised even if the member does not wait for its answer.
     let (sender, answered) = oneshot::channel();
     let broker = context.broker.clone();
@@ -43,5 +45,6 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 }
             }
         });
+
     context.respond_later(async move { answered.await.map_err(|_| RequestError::Stopping) })
 }

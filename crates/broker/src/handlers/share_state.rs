@@ -32,6 +32,7 @@ type Asked = (i32, ShareStateRequest);
 pub(crate) fn initialize(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     use initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
     let request: InitializeShareGroupStateRequest<'_> = context.decode(&mut body)?;
+
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter().map(|partition| {
             let state_epoch = partition.state_epoch;
@@ -47,6 +48,7 @@ pub(crate) fn initialize(context: &RequestContext<'_>, mut body: Reader<'_>) -> 
         (topic.topic_id, asked.collect())
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
+
     context.respond_later(async move {
         let results =
             asking
@@ -69,6 +71,7 @@ pub(crate) fn initialize(context: &RequestContext<'_>, mut body: Reader<'_>) -> 
 pub(crate) fn read(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     use read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch};
     let request: ReadShareGroupStateRequest<'_> = context.decode(&mut body)?;
+
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter().map(|partition| {
             (
@@ -81,6 +84,7 @@ pub(crate) fn read(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handle
         (topic.topic_id, asked.collect())
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
+
     let batch = |batch: ShareStateBatch| StateBatch {
         first_offset: batch.first_offset,
         last_offset: batch.last_offset,
@@ -105,6 +109,7 @@ pub(crate) fn read(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handle
             ..PartitionResult::default()
         },
     };
+
     context.respond_later(async move {
         let results = asking
             .await
@@ -122,6 +127,7 @@ pub(crate) fn read(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handle
 pub(crate) fn write(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     use write_share_group_state_response::{PartitionResult, WriteStateResult};
     let request: WriteShareGroupStateRequest<'_> = context.decode(&mut body)?;
+
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter().map(|partition| {
             let batches = partition.state_batches.iter().map(|batch| ShareStateBatch {
@@ -142,6 +148,7 @@ pub(crate) fn write(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handl
         (topic.topic_id, asked.collect())
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
+
     context.respond_later(async move {
         let results = asking
             .await
@@ -163,6 +170,7 @@ pub(crate) fn write(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handl
 pub(crate) fn delete(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     use delete_share_group_state_response::{DeleteStateResult, PartitionResult};
     let request: DeleteShareGroupStateRequest<'_> = context.decode(&mut body)?;
+
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter();
         (
@@ -173,6 +181,7 @@ pub(crate) fn delete(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         )
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
+
     context.respond_later(async move {
         let results = asking
             .await
@@ -194,12 +203,14 @@ pub(crate) fn delete(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 pub(crate) fn read_summary(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     use read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
     let request: ReadShareGroupStateSummaryRequest<'_> = context.decode(&mut body)?;
+
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter();
         let asked = asked.map(|partition| (partition.partition, ShareStateRequest::ReadSummary));
         (topic.topic_id, asked.collect())
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
+
     let result = |partition, error_code, reply| match reply {
         Some(ShareStateReply::Summary {
             state_epoch,
@@ -220,6 +231,7 @@ pub(crate) fn read_summary(context: &RequestContext<'_>, mut body: Reader<'_>) -
             ..PartitionResult::default()
         },
     };
+
     context.respond_later(async move {
         let results =
             asking

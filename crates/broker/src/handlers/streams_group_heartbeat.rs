@@ -37,6 +37,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..Default::default()
         });
     }
+
     let request: StreamsGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
     if let Some(reason) = request.topology.as_ref().and_then(unusable_topic) {
         return context.respond(&StreamsGroupHeartbeatResponse {
@@ -45,6 +46,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..StreamsGroupHeartbeatResponse::default()
         });
     }
+
     let named = request
         .topology
         .iter()
@@ -55,6 +57,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..StreamsGroupHeartbeatResponse::default()
         });
     }
+
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.streams_group_heartbeat(caller, &request)
     });
@@ -65,7 +68,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-/// Why one of the topology's topics cannot be.
+/// Returns why one of the topology's topics cannot be used, if there is such a topic.
 fn unusable_topic(topology: &Topology<'_>) -> Option<String> {
     topology
         .subtopologies
@@ -92,7 +95,7 @@ fn topics<'t>(subtopology: &'t Subtopology<'_>) -> impl Iterator<Item = &'t str>
         .chain(infos.map(|topic| &*topic.name))
 }
 
-/// The answer. The topics that are missing are created meanwhile; a later heartbeat finds them.
+/// Returns the response, and begins to create the missing topics. A later heartbeat finds them.
 async fn finish(
     broker: &Arc<Broker>,
     peer: &Peer,
@@ -135,6 +138,7 @@ async fn create(
             refused.join(", ")
         ));
     }
+
     let asked = broker.controller_client().clone();
     let (sender, failures) = oneshot::channel();
     broker
@@ -142,10 +146,12 @@ async fn create(
         .spawn(Place::Control, move || async move {
             drop(sender.send(asked.create_topics(missing).await));
         });
+
     let Ok(Ok(failures)) = tokio::time::timeout(REFUSAL_WAIT, failures).await else {
         return Ok(());
     };
-    failures.first().map_or(Ok(()), |(name, reason)| {
-        Err(format!("Internal topic {name} cannot be created: {reason}"))
-    })
+    match failures.first() {
+        Some((name, reason)) => Err(format!("Internal topic {name} cannot be created: {reason}")),
+        None => Ok(()),
+    }
 }

@@ -23,8 +23,8 @@ pub(crate) fn call(
         .call(moment(broker.environment()), partition, input)
 }
 
-/// The error as a request of this version knows it: before `fenced_since` a fenced producer has an invalid
-/// epoch.
+/// Returns the error as a request of this version knows it: before `fenced_since` a fenced producer
+/// has an invalid epoch.
 pub(crate) fn known_error(error: ErrorCode, version: i16, fenced_since: i16) -> ErrorCode {
     match error {
         ErrorCode::PRODUCER_FENCED if version < fenced_since => ErrorCode::INVALID_PRODUCER_EPOCH,

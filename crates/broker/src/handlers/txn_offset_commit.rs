@@ -36,6 +36,7 @@ const LOADING_SINCE: i16 = 2;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: TxnOffsetCommitRequest<'_> = context.decode(&mut body)?;
+
     let image = context.broker.image().clone();
     let by_id = context.version >= TOPIC_IDS_SINCE;
     let mut topics = Vec::new();
@@ -58,6 +59,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         topics.extend(known);
         unknown.extend(missing);
     }
+
     if topics.is_empty() && !unknown.is_empty() {
         let refused = OffsetCommitResponse {
             topics: unknown,
@@ -65,6 +67,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         return context.respond(&answer(refused, context.version));
     }
+
     let commit = OffsetCommitRequest {
         group_id: request.group_id.clone(),
         generation_id_or_member_epoch: request.generation_id_or_member_epoch,
@@ -73,12 +76,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         topics,
         ..OffsetCommitRequest::default()
     };
+
     let request = request.into_static();
     let commit = commit.into_static();
     let broker = context.broker.clone();
     let responder = context.responder();
     let client_id = context.client_id.to_owned();
     let client_host = format!("/{}", context.peer.address.ip());
+
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         let version = responder.version;
         let partition = broker.coordinators().group_partition(&request.group_id);
@@ -131,6 +136,9 @@ fn offsets(topic: TxnOffsetCommitRequestTopic<'_>) -> OffsetCommitRequestTopic<'
 }
 
 /// Asks the transaction's coordinator, where this would be its first batch in the group's partition.
+///
+/// Returns `None` if verification is off, `Some(None)` if the coordinator need not be asked, and
+/// otherwise the number of the log's verification guard.
 async fn verify(
     broker: &std::sync::Arc<crate::broker::Broker>,
     request: &TxnOffsetCommitRequest<'_>,
@@ -141,6 +149,7 @@ async fn verify(
     if !adds && !broker.config().transaction_partition_verification_enable {
         return Ok(None);
     }
+
     let Ok(log) = broker
         .replicas()
         .partition_by_name(CONSUMER_OFFSETS, partition)
@@ -157,6 +166,7 @@ async fn verify(
     let Some(guard) = log.log().start_verification(&header, adds, now_ms) else {
         return Ok(Some(None));
     };
+
     let membership = Membership {
         transactional_id: request.transactional_id.to_string(),
         producer_id: request.producer_id,
@@ -192,6 +202,7 @@ fn answer(
         }
         other => other,
     };
+
     let topics = response
         .topics
         .into_iter()

@@ -19,6 +19,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(voter) => voter,
         Err(error) => return refuse(context, error),
     };
+
     let epoch = request.current_leader_epoch;
     let controller = context.broker.controller().clone();
     let listener = context.peer.listener.clone();
