@@ -22,6 +22,7 @@ pub(crate) enum EventKind {
     Reload,
     Condition,
     Balancer,
+    Repair,
 }
 
 impl EventKind {
@@ -35,6 +36,7 @@ impl EventKind {
             Self::Reload => "reload",
             Self::Condition => "condition",
             Self::Balancer => "balancer",
+            Self::Repair => "repair",
         }
     }
 }

@@ -462,3 +462,14 @@ pub(crate) const RELAY_APPEND_STEP_BYTES: usize = 256 << 10;
 pub(crate) const RELAY_RETRY_MS: u64 = 1000;
 /// Failures of the store are reported once they have gone on for this long, and until there is none for thrice as long.
 pub(crate) const RELAY_TROUBLE_MS: i64 = 5000;
+
+/// The time between two attempts to repair a suspect copy.
+pub(crate) const REPAIR_RETRY_MS: u64 = 500;
+/// The bytes that a repair fetches at a time. They become one segment.
+pub(crate) const REPAIR_FETCH_BYTES: i32 = 32 << 20;
+/// How long a repair waits for another replica's answer.
+pub(crate) const REPAIR_FETCH_MS_MAX: u64 = 10_000;
+/// The bytes that a scrub reads at a time. More than the system reads ahead, so that a step shows whether it was cached.
+pub(crate) const SCRUB_STEP_BYTES: u64 = 4 << 20;
+/// How often a broker looks whether a scrub is due, and stores the place of one that runs.
+pub(crate) const SCRUB_LOOK_MS: u64 = 60_000;

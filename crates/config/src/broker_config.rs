@@ -44,6 +44,8 @@ snapshot! {
         klamm_disk_timeout_ms: i32 = "klamm.disk.timeout.ms",
         klamm_producer_ids_per_hour_max: i64 = "klamm.producer.ids.per.hour.max",
         klamm_rack_subnets: Vec<String> = "klamm.rack.subnets",
+        klamm_scrub_bytes_per_second: i64 = "klamm.scrub.bytes.per.second",
+        klamm_scrub_interval_ms: i64 = "klamm.scrub.interval.ms",
         klamm_step_down_enable: bool = "klamm.step.down.enable",
         klamm_metadata_reserve_bytes: i64 = "klamm.metadata.reserve.bytes",
         controller_quorum_auto_join_enable: bool = "controller.quorum.auto.join.enable",

@@ -222,6 +222,11 @@ impl Controller {
     /// record, since sessions matter only to the active controller.
     pub fn touch(&mut self, now_ms: i64, request: &BrokerHeartbeatRequest) {
         self.reports.forget_old(&self.image.cluster, now_ms);
+        let broker = self.image.cluster.broker(request.broker_id);
+        if let Some(broker) = broker.filter(|broker| broker.epoch == request.broker_epoch) {
+            self.log_reports.keep(broker, request, now_ms);
+        }
+
         let last_offset = self.image.provenance.last_offset;
         let leaving = self
             .image
@@ -263,8 +268,20 @@ impl Controller {
         // older leadership.
         let is_caught_up = request.current_metadata_offset >= self.registration_offset(broker);
         let current = state_of(broker);
+
+        // A short log loses its standing before the broker can be elected with it. All else waits for the next
+        // heartbeat, since both would change the same partitions, computed from the same image.
+        let mut records = self.drop_short_logs(request);
+        if !records.is_empty() {
+            let response = BrokerHeartbeatResponse {
+                is_caught_up,
+                is_fenced: broker.fenced,
+                ..Default::default()
+            };
+            return Ok(Decision::new(records, response));
+        }
+
         let next = self.next_state(broker, current, request, is_caught_up);
-        let mut records = Vec::new();
         if current != next {
             match next {
                 BrokerState::Fenced | BrokerState::ShutdownNow => self.fence(broker, &mut records),
@@ -275,6 +292,10 @@ impl Controller {
             }
         }
         self.directories_reported(broker, request, &mut records);
+        if records.is_empty() && next == BrokerState::Unfenced {
+            records = self.elect_reported(request);
+        }
+
         let response = BrokerHeartbeatResponse {
             is_caught_up,
             is_fenced: matches!(next, BrokerState::Fenced | BrokerState::ShutdownNow),

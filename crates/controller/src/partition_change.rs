@@ -35,6 +35,33 @@ pub(crate) struct ChangeRules<'a> {
     pub(crate) is_acceptable_leader: &'a dyn Fn(i32) -> bool,
     /// The directory of a replica that is new to a broker.
     pub(crate) default_directory: &'a dyn Fn(i32) -> Uuid,
+    /// What the replicas say of their logs.
+    pub(crate) logs: &'a dyn Logs,
+}
+
+/// The replicas' reports of their logs. A replica without one counts as whole.
+pub(crate) trait Logs {
+    /// Whether the replica's log ends before records that it has had as committed ones.
+    fn is_short(&self, id: TopicIdPartition, partition: &Partition, broker_id: i32) -> bool;
+
+    /// Whether the replica's log lacks records in its middle, which it is fetching from the others.
+    fn is_damaged(&self, id: TopicIdPartition, broker_id: i32) -> bool;
+
+    /// Compares the logs of the replicas that `may_lead`.
+    fn best(&self, id: TopicIdPartition, partition: &Partition, may_lead: &dyn Fn(i32) -> bool) -> BestLog;
+}
+
+/// The result of a comparison of logs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum BestLog {
+    /// There is nothing to compare, or some replica reports no logs.
+    Unknown,
+    Found {
+        /// The replica with the best log so far.
+        leader: Option<i32>,
+        /// The replicas that may have a better one.
+        awaited: Vec<i32>,
+    },
 }
 
 /// A partition, and what it should become.
@@ -97,7 +124,7 @@ impl<'a> PartitionChange<'a> {
         // ISR, those give the ELR, and the election chooses from both.
         self.complete_reassignment();
         self.remember_eligible_leaders();
-        self.elect(&mut record);
+        self.elect(id, &mut record);
         // Naming the same leader raises the leader epoch, which fences the fetches of a removed
         // replica.
         if record.leader == NO_LEADER_CHANGE
@@ -166,8 +193,8 @@ impl<'a> PartitionChange<'a> {
         self.elr = candidates.into_iter().filter(is_eligible).collect();
     }
 
-    fn elect(&mut self, record: &mut PartitionChangeRecord) {
-        let Elected { leader, unclean } = self.choose_leader();
+    fn elect(&mut self, id: TopicIdPartition, record: &mut PartitionChangeRecord) {
+        let Elected { leader, unclean } = self.choose_leader(id);
         if leader == self.partition.leader {
             return;
         }
@@ -187,39 +214,58 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    fn choose_leader(&self) -> Elected {
-        let clean = |leader| Elected {
-            leader,
-            unclean: false,
-        };
-        let preferred = self
-            .replicas
-            .first()
-            .filter(|_| self.election == Election::Preferred);
-        let current = Some(&self.partition.leader);
-        let in_order = preferred
-            .into_iter()
-            .chain(current)
-            .chain(self.replicas.iter());
-        if let Some(&leader) = in_order.into_iter().find(|id| self.may_lead(**id)) {
-            return clean(leader);
-        }
-        if let Some(leader) = self.last_known_leader() {
+    fn choose_leader(&self, id: TopicIdPartition) -> Elected {
+        if let Some(leader) = self.complete_replica(id) {
             return Elected {
                 leader,
-                unclean: true,
+                unclean: false,
             };
         }
-        let unclean = self
-            .replicas
-            .iter()
-            .find(|id| (self.rules.is_acceptable_leader)(**id));
-        match unclean.filter(|_| self.election == Election::Unclean) {
-            Some(&leader) => Elected {
-                leader,
-                unclean: true,
-            },
-            None => clean(NO_LEADER),
+
+        let leader = self.best_guess(id);
+        Elected {
+            leader: leader.unwrap_or(NO_LEADER),
+            unclean: leader.is_some(),
+        }
+    }
+
+    /// Returns a live replica that has all committed records.
+    fn complete_replica(&self, id: TopicIdPartition) -> Option<i32> {
+        let logs = self.rules.logs;
+        let current = self.partition.leader;
+        let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
+        let in_order = preferred.into_iter().chain([&current]).chain(&self.replicas);
+        let mut candidates = in_order.copied().filter(|broker| {
+            self.may_lead(*broker) && (*broker == current || !logs.is_short(id, self.partition, *broker))
+        });
+
+        // A damaged log leads only if all are damaged. A present leader is replaced by a planned election.
+        let is_whole = |broker: &i32| *broker == current || !logs.is_damaged(id, *broker);
+        candidates.clone().find(is_whole).or_else(|| candidates.next())
+    }
+
+    /// Returns a replica that may lack committed records, if none is better or the election may lose records.
+    fn best_guess(&self, id: TopicIdPartition) -> Option<i32> {
+        let logs = self.rules.logs;
+        let may_lead = self.rules.is_acceptable_leader;
+        // Without the ELR, the last member stays in the ISR.
+        let is_last_kept = !self.rules.elr_enabled && self.isr.is_empty();
+        let isr = if is_last_kept { &self.partition.isr[..] } else { &self.isr[..] };
+        let is_none_complete = isr.iter().chain(&self.elr).all(|broker| logs.is_short(id, self.partition, *broker));
+
+        let is_unclean = self.election == Election::Unclean;
+        if !is_none_complete && !is_unclean {
+            return None;
+        }
+        let any_replica = || self.replicas.iter().copied().find(|broker| is_unclean && may_lead(*broker));
+        match logs.best(id, self.partition, may_lead) {
+            BestLog::Found { leader, awaited } => leader
+                .filter(|leader| self.replicas.contains(leader) && (is_unclean || awaited.is_empty()))
+                .or_else(any_replica),
+            BestLog::Unknown => {
+                let short_member = isr.iter().copied().find(|broker| self.may_lead(*broker));
+                short_member.or_else(|| self.last_known_leader()).or_else(any_replica)
+            }
         }
     }
 
@@ -349,6 +395,23 @@ mod tests {
         partition: 0,
     };
 
+    /// The logs of Apache Kafka's brokers.
+    struct Unreported;
+
+    impl Logs for Unreported {
+        fn is_short(&self, _: TopicIdPartition, _: &Partition, _: i32) -> bool {
+            false
+        }
+
+        fn is_damaged(&self, _: TopicIdPartition, _: i32) -> bool {
+            false
+        }
+
+        fn best(&self, _: TopicIdPartition, _: &Partition, _: &dyn Fn(i32) -> bool) -> BestLog {
+            BestLog::Unknown
+        }
+    }
+
     fn partition(replicas: &[i32], isr: &[i32], leader: i32) -> Partition {
         Partition {
             replicas: replicas.into(),
@@ -378,6 +441,7 @@ mod tests {
             min_isr,
             is_acceptable_leader: &is_acceptable_leader,
             default_directory: &|_| Uuid([9; 16]),
+            logs: &Unreported,
         };
         let mut change = PartitionChange::of(partition, &rules);
         edit(&mut change);

@@ -15,6 +15,7 @@ use crate::config_rules::ConfigRules;
 use crate::health::Reports;
 use crate::heartbeats::Heartbeats;
 use crate::index::PartitionIndex;
+use crate::log_reports::LogReports;
 use crate::partition_change::ChangeRules;
 use crate::refusal::Refusal;
 use klamm_metadata::topic_name::collision_key;
@@ -109,6 +110,7 @@ pub struct Controller {
     pub(crate) index: PartitionIndex,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) reports: Reports,
+    pub(crate) log_reports: LogReports,
     /// Topics by the form in which names collide.
     pub(crate) collisions: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// Where in the log each broker's newest registration is.
@@ -139,6 +141,7 @@ impl Controller {
             rules,
             heartbeats,
             reports: Reports::default(),
+            log_reports: LogReports::default(),
             image: image.clone(),
         };
         image
@@ -297,6 +300,7 @@ impl Controller {
             min_isr: self.effective_min_isr(topic),
             is_acceptable_leader,
             default_directory: &|id| self.default_directory(id),
+            logs: self,
         })
     }
 
@@ -380,6 +384,7 @@ impl Controller {
         for &id in &delta.brokers {
             let Some(broker) = self.image.cluster.broker(id) else {
                 self.heartbeats.end(id);
+                self.log_reports.forget(id);
                 self.registration_offsets.remove(&id);
                 continue;
             };

@@ -89,17 +89,17 @@ impl StorageError {
 
     /// Whether only a broken disk explains it.
     pub(crate) fn is_of_broken_disk(&self) -> bool {
-        // A name that is taken, or a folder that somebody has put files into.
-        let is_of_name = matches!(
+        // A read that a truncation has overtaken, a name that is taken, or a folder that somebody has put files into.
+        let is_of_race = matches!(
             self.source.kind(),
-            io::ErrorKind::AlreadyExists | io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::IsADirectory
+            io::ErrorKind::Interrupted | io::ErrorKind::AlreadyExists | io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::IsADirectory
         );
         !(self.is_full()
             || self.is_shortage()
             || self.is_damage()
             || self.is_not_found()
             || self.awaits_repair()
-            || is_of_name)
+            || is_of_race)
     }
 
     /// Whether the volume had no room for a write: a state that passes, unlike a broken disk. A sync that

@@ -35,7 +35,7 @@ pub use checkpoint::{
 pub use config::LogConfig;
 pub use dirs::{
     Copied, CreateError, DirectoryDescription, DirsError, FailedReplica, LoadReport, Loading,
-    LogDirectory, LogDirs, Move, MoveError, Replica, ReplicaDescription,
+    LogDirectory, LogDirs, Move, MoveError, Replica, ReplicaDescription, ScrubSchedule,
 };
 pub use epochs::EpochEnd;
 pub use error::StorageError;

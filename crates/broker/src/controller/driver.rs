@@ -25,6 +25,7 @@ use klamm_quorum::{Leadership, OffsetAndEpoch, Output, Quorum, QuorumDescription
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::active::{FormerLeader, LeadEnd};
+use super::awaited_logs::AwaitedBrokers;
 use super::decision::{Request, Requests};
 use super::download::{Download, DownloadError};
 use super::explanations::Explanations;
@@ -162,6 +163,7 @@ pub(crate) struct Driver {
     /// For the event that explains this node's next election.
     pub(super) former_leader: Option<FormerLeader>,
     pub(super) explanations: Explanations,
+    pub(super) awaited_brokers: AwaitedBrokers,
     joining: Joining,
     pub(super) known_commits: KnownCommits,
     /// Callers that wait until the other nodes know of this node's resignation.
@@ -208,6 +210,7 @@ impl Driver {
             leadership: None,
             former_leader: None,
             explanations: Explanations::default(),
+            awaited_brokers: AwaitedBrokers::default(),
             known_commits: KnownCommits::default(),
             resigned: Vec::new(),
             checkers: Checkers::default(),

@@ -10,6 +10,7 @@
 //! `outbound`.
 
 mod active;
+mod awaited_logs;
 mod channel;
 pub(crate) mod config_rules;
 pub(crate) mod dead_brokers;

@@ -1,5 +1,5 @@
-//! Periodic elections: leadership goes back to the preferred replicas and leaves brokers in maintenance, and
-//! leaderless partitions get an unclean leader if their topic allows it.
+//! Periodic elections: leadership goes back to the preferred replicas and leaves brokers in maintenance
+//! and damaged logs, and leaderless partitions get an unclean leader if their topic allows it.
 
 use klamm_config::BrokerConfig;
 use klamm_controller::{Controller, Decision};
@@ -7,7 +7,7 @@ use klamm_metadata::MetadataRecord;
 
 use crate::limits::ANNOUNCEMENT_MS;
 
-/// Between two looks for leaders on brokers in maintenance.
+/// Between two looks for leaders on brokers in maintenance, and for leaders with damaged logs.
 const MAINTENANCE_INTERVAL_MS: i64 = 1000;
 
 /// When they are due.
@@ -18,6 +18,7 @@ pub(crate) struct PeriodicElections {
     balance: Planned,
     next_unclean_ms: i64,
     maintenance: Planned,
+    damage: Planned,
 }
 
 /// Elections that replace working leaders, and so are announced first.
@@ -69,6 +70,7 @@ impl PeriodicElections {
             balance: Planned::at(i64::MAX),
             next_unclean_ms: i64::MAX,
             maintenance: Planned::at(i64::MAX),
+            damage: Planned::at(i64::MAX),
         }
     }
 
@@ -80,6 +82,7 @@ impl PeriodicElections {
         );
         self.next_unclean_ms = now_ms.saturating_add(self.unclean_interval_ms);
         self.maintenance = Planned::at(now_ms);
+        self.damage = Planned::at(now_ms);
     }
 
     /// The records of the elections that are due. Where one step was not enough, the next follows at once.
@@ -114,6 +117,13 @@ impl PeriodicElections {
             let records = self
                 .maintenance
                 .step(controller, moved, now_ms, MAINTENANCE_INTERVAL_MS);
+            if !records.is_empty() {
+                return Some(records);
+            }
+        }
+        if now_ms >= self.damage.next_ms {
+            let moved = controller.move_leaders_off_damage();
+            let records = self.damage.step(controller, moved, now_ms, MAINTENANCE_INTERVAL_MS);
             return Some(records).filter(|records| !records.is_empty());
         }
         None

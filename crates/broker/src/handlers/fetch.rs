@@ -732,6 +732,7 @@ fn partition_data(
         preferred_read_replica: fetched.preferred_read_replica.unwrap_or(-1),
         records: Some(Records::External(length)),
         klamm_replicated_offset: fetched.replicated_offset,
+        klamm_purged_offset: fetched.purged_offset,
         ..PartitionData::default()
     }
 }

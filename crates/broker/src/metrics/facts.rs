@@ -12,7 +12,7 @@ use crate::replicas::traffic::TrafficSample;
 pub(crate) type Fact = (&'static str, fn(&Metrics) -> Value);
 
 /// Taking a fact takes time for each partition or connection.
-pub(crate) const FACTS: [Fact; 7] = [
+pub(crate) const FACTS: [Fact; 8] = [
     (facts::EVENTS, events),
     (facts::TOPICS, topics),
     (facts::PARTITIONS, partitions),
@@ -20,6 +20,7 @@ pub(crate) const FACTS: [Fact; 7] = [
     (facts::RACKS, super::racks::fact),
     (facts::CONDITION, condition),
     (facts::BALANCER, super::balancer::fact),
+    (facts::COPIES, super::copies::fact),
 ];
 
 fn events(metrics: &Metrics) -> Value {

@@ -12,6 +12,7 @@
 
 mod backups;
 mod balancer;
+mod copies;
 mod clients;
 mod cluster;
 mod condition;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use klamm_config::BrokerConfig;
-use klamm_log::{CreateError, LogDirs, Replica, TopicPartition};
+use klamm_log::{CreateError, LogDirs, PartitionMetadata, Replica, TopicPartition};
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::{MetadataDelta, MetadataImage, Topic, TopicIdPartition, directory_id};
 use klamm_protocol::Uuid;
@@ -25,7 +25,7 @@ use crate::replicas::catching_up::is_announcement;
 use crate::replicas::partition::{HostedTopics, Partition, PartitionSettings};
 use crate::replicas::replication::key_of;
 use crate::replicas::{
-    Dependents, Replicas, catching_up, directory_assignments, offline_directories,
+    Dependents, Replicas, catching_up, directory_assignments, offline_directories, repair,
 };
 
 /// Applies each committed image to this broker's replicas, and then publishes it to the request
@@ -35,6 +35,8 @@ pub(crate) struct MetadataPublisher {
     dependents: Arc<dyn Dependents>,
     /// Whether the latest metadata had this incarnation of the broker.
     is_registered: bool,
+    /// Whether the image that is being applied gives this broker logs to report to the controller.
+    has_reports: bool,
     /// Each image tries these again.
     unopened: Unopened,
 }
@@ -99,6 +101,7 @@ impl MetadataPublisher {
             replicas,
             dependents,
             is_registered: false,
+            has_reports: false,
             unopened: Unopened::new(),
         }
     }
@@ -147,6 +150,9 @@ impl MetadataPublisher {
         self.dependents.image_is_coming(&image);
         self.replicas.node().publish_image(image.clone());
         self.dependents.image_is_published(&image, &delta);
+        if std::mem::take(&mut self.has_reports) {
+            self.replicas.node().heartbeat_soon();
+        }
         // A coordinator starts loading only now, because it reads the published image.
         for LeadershipChange { partition, is_led } in coordinating {
             if is_led {
@@ -414,6 +420,7 @@ impl MetadataPublisher {
             return coordinating;
         }
         let mut expects_followers = false;
+        let mut has_reports = false;
         let mut announced = Vec::new();
         let all = (!self.is_registered).then(|| everything(image).changed_partitions);
         self.is_registered = true;
@@ -438,6 +445,15 @@ impl MetadataPublisher {
             if let Some(proposal) = followed.proposal {
                 self.replicas.isr_changes().propose(local.clone(), proposal);
             }
+            if let Some(loss) = &followed.loss {
+                repair::tell_of_loss(&self.replicas, local, loss);
+            }
+            // The controller may need this log's end to choose a leader.
+            let is_leaderless = !state.has_leader() && state.replicas.len() > 1;
+            if is_leaderless || !local.log().flaws().is_empty() {
+                self.replicas.repairs.watch(local);
+                has_reports |= !state.isr.contains(&self.replicas.node().node_id());
+            }
             expects_followers |= has_lead && (followed.is_new_epoch || state.is_reassigning());
             if has_lead || !state.has_leader() {
                 self.replicas.fetchers().leave(key_of(local));
@@ -457,6 +473,7 @@ impl MetadataPublisher {
             }
         }
         catching_up::prepare_announced_hand_over(&self.replicas, announced);
+        self.has_reports = has_reports;
         if expects_followers {
             self.replicas
                 .parking
@@ -661,14 +678,22 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
             }
             return Ok(replica);
         }
+        // An only copy stays in its place for a person. Any other is fetched again.
+        let is_unloaded = dirs.failed(&partition).is_some_and(|failed| failed.directory.is_online());
+        if is_unloaded && !wanted.is_alone {
+            tracing::warn!("the folder of {partition} cannot be loaded: it is set aside as stray");
+            dirs.replace_unusable(&partition, known, now_ms)?;
+        }
+    } else if known == Some(Uuid::ZERO) {
+        tracing::warn!(
+            "the folder of {partition} has lost its topic's id, and may be another topic's: it is set aside as stray"
+        );
+        dirs.replace_unusable(&partition, known, now_ms)?;
     } else {
-        let whose = match known {
-            Some(Uuid::ZERO) => "lost its topic's id with the power, and may be another topic's",
-            _ => "belongs to another topic of that name",
-        };
-        tracing::warn!("the folder of {partition} {whose}: it is set aside as stray");
+        tracing::warn!("the folder of {partition} belongs to another topic of that name: it is set aside as stray");
         dirs.set_aside(&partition, known, now_ms)?;
     }
+
     let directory = Some(wanted.directory).filter(|id| !is_left_to_us(dirs, *id));
     dirs.create(
         &partition,
@@ -686,7 +711,7 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
 fn is_of_topic(known: Option<Uuid>, topic_id: Uuid, is_alone: bool) -> bool {
     match known {
         Some(Uuid::ZERO) => is_alone,
-        known => known.is_none_or(|known| known == topic_id),
+        known => known.is_none_or(|known| known == topic_id || PartitionMetadata::is_damaged_id(known, topic_id)),
     }
 }
 

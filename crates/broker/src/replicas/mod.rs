@@ -10,6 +10,7 @@ pub(crate) mod offline_directories;
 pub(crate) mod parking;
 pub(crate) mod partition;
 pub(crate) mod relay;
+pub(crate) mod repair;
 pub(crate) mod replica_move;
 pub(crate) mod replication;
 pub(crate) mod throttles;
@@ -30,6 +31,7 @@ use self::offline_directories::OfflineDirectories;
 use self::parking::Parking;
 use self::partition::{HostedTopics, Partition};
 use self::relay::Relay;
+use self::repair::Repairs;
 use self::replica_move::Moves;
 use self::replication::{Fetchers, IsrChanges};
 use self::throttles::Throttles;
@@ -52,6 +54,7 @@ pub(crate) struct Replicas {
     parking: Parking,
     gathering: Arc<Gathering>,
     moves: Moves,
+    repairs: Repairs,
     directory_assignments: DirectoryAssignments,
     isr_changes: IsrChanges,
     fetchers: Fetchers,
@@ -118,6 +121,7 @@ impl Replicas {
             parking: Parking::default(),
             gathering,
             moves: Moves::default(),
+            repairs: Repairs::default(),
             directory_assignments: DirectoryAssignments::default(),
             isr_changes: IsrChanges::default(),
             fetchers: Fetchers::default(),
@@ -194,6 +198,10 @@ impl Replicas {
         self.relay.as_ref()
     }
 
+    pub(crate) fn repairs(&self) -> &Repairs {
+        &self.repairs
+    }
+
     pub(crate) fn offline_directories(&self) -> &OfflineDirectories {
         &self.offline_directories
     }
@@ -209,6 +217,9 @@ impl Replicas {
     /// Reports what the disk refused outside of a request. A directory whose disk is broken goes offline by
     /// it.
     pub(crate) fn note_storage_error(&self, error: &klamm_log::StorageError) {
+        if error.awaits_repair() {
+            return tracing::debug!("{error}");
+        }
         tracing::error!("{error}");
         self.log_dirs.note_error(error);
     }

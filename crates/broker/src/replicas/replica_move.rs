@@ -7,12 +7,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::{LogDirs, Move, MoveError};
+use klamm_log::{LogDirs, Move, MoveError, ReadError};
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
 use crate::environment::Place;
+use crate::limits::REPAIR_RETRY_MS;
 use crate::replicas::partition::Partition;
 use crate::replicas::{Replicas, directory_assignments};
 
@@ -113,13 +114,16 @@ async fn move_one(replicas: &Arc<Replicas>, partition: Arc<Partition>) {
                 };
                 return directory_assignments::report(replicas, &replicas.node().image(), [&id]);
             }
+            Ok(Err(MoveError::Suspect)) => {
+                // Other replicas may move meanwhile.
+                tokio::time::sleep(Duration::from_millis(REPAIR_RETRY_MS)).await;
+                replicas.moves.add(partition);
+                return;
+            }
             Ok(Err(MoveError::NoReplica(_))) => {
                 return tracing::info!("cancelled the move of {name}");
             }
             Ok(Err(error)) => {
-                if let MoveError::Storage(error) = &error {
-                    replicas.log_dirs().note_error(error);
-                }
                 return tracing::error!("{name} cannot be moved: {error}");
             }
             Err(_) => return tracing::debug!("no more moves: the broker is stopping"),
@@ -156,8 +160,19 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
             .then(|| dirs.finish_move(&moving, now_ms))
             .transpose()
     });
+    let copied = copied.map_err(|error| {
+        if let MoveError::Storage(cause) | MoveError::Read(ReadError::Storage(cause)) = &error {
+            dirs.note_error(cause);
+        }
+        // The copy has met damage in the original, which is repaired first.
+        if partition.log().first_suspect_offset().is_some() { MoveError::Suspect } else { error }
+    });
+
     // Until a move is over the log is not compacted, so one that failed must not stay.
-    let moved = copied.inspect_err(|_| {
+    let moved = copied.inspect_err(|error| {
+        if matches!(error, MoveError::Suspect) {
+            return;
+        }
         if let Err(error) = dirs.give_up_move(&moving, now_ms) {
             replicas.note_storage_error(&error);
         }

@@ -66,6 +66,7 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::BrokerHeartbeat
         | A::ReportHealth
         | A::RelayPointers
+        | A::FetchRange
         | A::ControllerRegistration
         | A::AllocateProducerIds
         | A::InitializeShareGroupState
@@ -90,6 +91,7 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::UnregisterController
         | A::AddRaftVoter
         | A::RemoveRaftVoter
+        | A::AlterCopies
         | A::HoldCommits => Need::Cluster(Alter),
         A::ListConfigResources | A::DescribeClientQuotas => Need::Cluster(DescribeConfigs),
         A::DescribeNode | A::DescribeScramKeys => Need::Cluster(DescribeConfigs),

@@ -4,7 +4,7 @@
 //! holds anything but the error and names from the request.
 
 use klamm_protocol::extensions::{
-    DescribeNodeResponse, DescribeScramKeysResponse, HoldCommitsResponse, RelayPointersResponse,
+    AlterCopiesResponse, FetchRangeResponse, DescribeNodeResponse, DescribeScramKeysResponse, HoldCommitsResponse, RelayPointersResponse,
     ReportHealthResponse,
 };
 use klamm_protocol::messages::*;
@@ -107,6 +107,8 @@ pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
         ApiKey::HoldCommits => bare!(HoldCommitsResponse),
         ApiKey::ReportHealth => bare!(ReportHealthResponse),
         ApiKey::RelayPointers => bare!(RelayPointersResponse),
+        ApiKey::FetchRange => bare!(FetchRangeResponse),
+        ApiKey::AlterCopies => bare!(AlterCopiesResponse),
         ApiKey::ShareFetch => bare!(ShareFetchResponse),
         ApiKey::ShareAcknowledge => bare!(ShareAcknowledgeResponse),
         ApiKey::InitProducerId => {

@@ -30,7 +30,7 @@ use crate::metrics::{self, Sampling, Telemetry};
 use crate::node::Node;
 use crate::observer::Observer;
 use crate::replicas::apply_metadata::{self, MetadataPublisher};
-use crate::replicas::{log_maintenance, offline_directories, relay, replica_move, replication};
+use crate::replicas::{log_maintenance, offline_directories, relay, repair, replica_move, replication};
 use crate::security::peer::ListenerRole;
 use crate::security::stored_credentials::StoredCredentials;
 use crate::security::{Security, SecurityError, SecuritySetup, token_expiry, transport};
@@ -468,6 +468,7 @@ async fn settle(broker: &Arc<Broker>) -> Result<(), StartError> {
     let settling = broker.replicas().clone();
     let settle = move || {
         apply_metadata::set_strays_aside(&settling);
+        settling.log_dirs().forget_vanished();
         replica_move::resume(&settling);
     };
     Ok(broker.environment().blocking(settle).await?)
@@ -502,6 +503,7 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
             .spawn(Place::Control, move || cut_off::watch(watching, answers));
     }
     replication::start(broker.replicas());
+    repair::start(broker.replicas());
     relay::start_sweeps(broker.replicas());
     tier::start(broker.replicas(), broker.tier().cloned());
 }

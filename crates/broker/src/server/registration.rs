@@ -27,7 +27,7 @@ use crate::broker::Broker;
 use crate::events::{Event, EventKind};
 use crate::limits::{CONTROLLED_SHUTDOWN_ALONE_MS_MAX, CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS};
 use crate::replicas::catching_up::leave_only_complete_followers;
-use crate::replicas::offline_directories;
+use crate::replicas::{offline_directories, repair};
 
 /// How long to wait before asking again for what takes others a moment.
 const RETRY_MS: u64 = 10;
@@ -410,6 +410,8 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
         cordoned_log_dirs: (wish != Wish::StayFenced)
             .then(|| offline_directories::cordoned(broker.replicas()))
             .flatten(),
+        klamm_reports_logs: true,
+        klamm_logs: repair::log_reports(broker.replicas()),
     };
     let timeout = match wish {
         Wish::ShutDown => Duration::from_millis(2 * election_timeout_ms(broker)),

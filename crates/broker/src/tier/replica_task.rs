@@ -50,6 +50,10 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
             .lock()
             .copied_to
             .insert(id_of(partition), plan.copied_to);
+        if plan.earlier_epochs.is_empty() && plan.evict_below.is_none() {
+            partition.note_missing_in_tier(step.local.suspect_end_offset);
+        }
+
         let gap = plan.unlisted_offset.map(|offset| {
             format!(
                 "offset {offset} is neither local nor in a segment that __remote_log_metadata lists: that topic \
@@ -107,6 +111,7 @@ impl<'a> Step<'a> {
             epochs: epochs_of(&seen.epochs),
             segments: seen.segments.iter().cloned().map(local_segment).collect(),
             leads_at: leadership.is_here.then_some(metadata_offset),
+            suspect_end_offset: log.holes().last().map_or(0, |hole| hole.offsets.end),
         };
         let step = Self {
             tier,

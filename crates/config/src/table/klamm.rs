@@ -91,6 +91,10 @@ settings! { pub(super) KLAMM:
         "A file with further settings of the REST proxy, as `klamm rest` takes them.";
     string "klamm.sasl.oauthbearer.groups.claim.name" = null, any, read_only, done:
         "The claim with a user's groups, which ACLs name as `Group:NAME`; a path such as `realm_access.roles` works too.";
+    long "klamm.scrub.bytes.per.second" = "16777216", at_least(0), cluster_wide, done:
+        "The rate at which a broker's [scrub](disasters.md#the-scrub) reads; 0 is no limit.";
+    long "klamm.scrub.interval.ms" = "604800000", at_least(0), cluster_wide, done:
+        "How often a broker reads all its logs to find damage; with 0 only `klamm cluster scrub` does.";
     boolean "klamm.step.down.enable" = "true", any, cluster_wide, done:
         "Whether a [sick broker](sick-nodes.md) reports to the controller, which may then move its leaders; with `false` it only logs its faults.";
     int "klamm.worker.threads" = "0", at_least(0), read_only, done:

@@ -17,6 +17,7 @@ mod namesakes;
 mod parallel;
 mod removal;
 mod room;
+mod scrub_schedule;
 mod stop;
 mod summaries;
 mod suspects;
@@ -35,6 +36,7 @@ pub use describe::{DirectoryDescription, ReplicaDescription};
 pub use directory::LogDirectory;
 pub use load::{LoadReport, Loading};
 pub use movement::{Copied, Move, MoveError};
+pub use scrub_schedule::ScrubSchedule;
 
 use crate::checkpoint::{MetaProperties, PARTITION_METADATA_FILE, PartitionMetadata};
 use crate::config::LogConfig;

@@ -9,6 +9,7 @@ use klamm_protocol::Uuid;
 use super::checkpoints::Offsets;
 use super::{LogDirs, Replica};
 use crate::error::StorageError;
+use crate::log::Log;
 
 /// A copy that a partition had here.
 #[derive(Clone, Debug)]
@@ -23,6 +24,12 @@ impl LogDirs {
     /// must only pass the word on. The first call counts.
     pub fn tell_flaws(&self, tell: impl Fn() + Send + Sync + 'static) {
         self.flaw_listener.set(tell);
+    }
+
+    /// Has the segment with `offset` inspected.
+    pub fn doubt(&self, log: &Log, offset: i64, cause: &str) {
+        log.doubt(offset, cause);
+        self.flaw_listener.tell();
     }
 
     /// Doubts the segment that an error is about. Returns false if the error is about none, or about one of the
@@ -43,8 +50,7 @@ impl LogDirs {
 
         // The error of a segment that has been deleted since says nothing about the others.
         if log.segment_base_offsets().contains(&base_offset) {
-            log.doubt(base_offset, &error.to_string());
-            self.flaw_listener.tell();
+            self.doubt(&log, base_offset, &error.to_string());
         }
         true
     }

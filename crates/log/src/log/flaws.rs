@@ -294,9 +294,12 @@ impl Log {
         }
     }
 
-    /// Notes that the log is a new one in place of a copy that had the committed records below `end_offset`.
-    pub(crate) fn note_short(&self, end_offset: i64, cause: &str) -> Result<(), StorageError> {
+    /// Notes that this copy has had the committed records below `end_offset`, and has to fetch some of them again.
+    pub fn note_short(&self, end_offset: i64, cause: &str) -> Result<(), StorageError> {
         let flaw = Flaw::new(FlawKind::Short, self.log_end_offset()..end_offset, cause);
+        if flaw.offsets.is_empty() {
+            return Ok(());
+        }
         self.change_flaws(&self.lock(), |flaws| flaws.add(flaw))
     }
 

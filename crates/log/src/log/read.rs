@@ -230,10 +230,10 @@ impl Log {
         Ok(slice)
     }
 
-    /// Has a range from [`bytes_to_read`](Self::bytes_to_read) checked again, because it is not in the page cache.
-    pub fn note_cold(&self, offset: i64, cold: &FileSlice) {
+    /// Has a range from [`bytes_to_read`](Self::bytes_to_read) checked again, as when it is not in the page cache.
+    pub fn forget_checks(&self, offset: i64, part: &FileSlice) {
         let segments = self.segments.load();
-        segments[floor(&segments, offset)].forget_checks(cold.position..cold.position + cold.length as u64);
+        segments[floor(&segments, offset)].forget_checks(part.position..part.position + part.length as u64);
     }
 
     /// The aborted transactions that a reader of `slice`, which was read from `offset` on, must know.

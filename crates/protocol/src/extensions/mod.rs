@@ -11,6 +11,8 @@
 //! | [`HoldCommitsRequest`] | delays the commits of transactions for a moment, so that a backup finds a cut between them | Alter on the cluster |
 //! | [`ReportHealthRequest`] | tells the controller that a broker or its disks are sick, and learns what it has decided | ClusterAction on the cluster |
 //! | [`RelayPointersRequest`] | waits for the objects in which a leader has relayed records to this follower | ClusterAction on the cluster |
+//! | [`FetchRangeRequest`] | asks any replica for offsets that this one has lost | ClusterAction on the cluster |
+//! | [`AlterCopiesRequest`] | starts a broker's scrub, or accepts the losses of its copies | Alter on the cluster |
 //!
 //! A node offers them in ApiVersions, but only to a client whose software is named [`SOFTWARE_NAME`]. So other
 //! clients, tools and nodes get the answer that Apache Kafka gives. A client that is offered no extension uses
@@ -45,6 +47,8 @@ pub mod facts {
     pub const CONDITION: &str = "condition";
     /// The status of the balancer beside this broker; `null` if none runs there.
     pub const BALANCER: &str = "balancer";
+    /// The broker's suspect copies, its losses and its scrub.
+    pub const COPIES: &str = "copies";
 }
 
 impl ApiKey {

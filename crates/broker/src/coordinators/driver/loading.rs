@@ -5,6 +5,7 @@
 //! because another leader might not have them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_metadata::MetadataDelta;
 use klamm_records::{AnyBatch, DecompressLimits, EndTxnMarker, NO_PRODUCER_ID, any_batches};
@@ -13,6 +14,7 @@ use super::hosted::Hosted;
 use super::moment;
 use crate::coordinators::machine::Machine;
 use crate::environment::{Environment, Place};
+use crate::limits::REPAIR_RETRY_MS;
 use crate::replicas::partition::{LogReadError, Partition};
 
 /// How much of the log is read at a time (`offsets.load.buffer.size` in Kafka).
@@ -39,12 +41,33 @@ pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>
 
         match replay(partition, &mut machine) {
             Ok(end_offset) => finish(&environment, hosted, machine, end_offset),
+            Err(LoadError::Log(error)) if error.may_pass() => {
+                tracing::debug!("{} is loaded after its repair: {error}", hosted.name());
+                start_again(&environment, hosted);
+            }
             Err(error) => tracing::error!(
                 "{} cannot be loaded, and requests for its coordinator stay refused: {error}",
                 hosted.name()
             ),
         }
     }));
+}
+
+/// Starts the replay again once the log is whole, unless this broker has lost the lead by then.
+fn start_again<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>) {
+    let starting = environment.clone();
+    environment.spawn(Place::Control, move || async move {
+        loop {
+            tokio::time::sleep(Duration::from_millis(REPAIR_RETRY_MS)).await;
+            let partition = hosted.partition();
+            if !partition.leadership().lasts_since(hosted.leader_epoch()) {
+                return;
+            }
+            if partition.log().first_suspect_offset().is_none() {
+                return start(&starting, hosted);
+            }
+        }
+    });
 }
 
 /// Waits until what was replayed is committed. If the lead is lost meanwhile, the machine is dropped.

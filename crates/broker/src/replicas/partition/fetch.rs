@@ -64,6 +64,8 @@ pub(crate) struct FetchedPartition {
     pub(crate) log_start_offset: i64,
     /// For a follower of a compacted topic, the offset below which every replica has all records.
     pub(crate) replicated_offset: i64,
+    /// For a follower, the offset below which this log has lost tombstones or markers.
+    pub(crate) purged_offset: i64,
     pub(crate) aborted_transactions: Option<Vec<AbortedTransaction>>,
     pub(crate) current_leader: Option<LeaderIdAndEpoch>,
     pub(crate) diverging_epoch: Option<EpochEndOffset>,
@@ -88,6 +90,7 @@ impl FetchedPartition {
             last_stable_offset: -1,
             log_start_offset: -1,
             replicated_offset: UNTOLD,
+            purged_offset: UNTOLD,
             aborted_transactions: None,
             current_leader: None,
             diverging_epoch: None,
@@ -229,6 +232,7 @@ impl Partition {
         };
         if matches!(reader, Reader::Follower { .. }) {
             fetched.replicated_offset = self.replicated_offset_to_tell();
+            fetched.purged_offset = log.purged_offset().min(fetched.high_watermark);
         }
         if wanted.fetch_offset < fetched.log_start_offset {
             fetched.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
@@ -331,7 +335,12 @@ impl Partition {
         let looked_at = log.bytes_to_read(offset, bytes_max, self.hints.get(offset));
         // The fetch itself meets the same error.
         let part = looked_at.ok().flatten()?;
-        (!part.file.is_cached(part.position, part.length)).then(|| file_slice(part))
+        if part.file.is_cached(part.position, part.length) {
+            return None;
+        }
+
+        log.forget_checks(offset, &part);
+        Some(file_slice(part))
     }
 
     fn take_slice(
@@ -354,8 +363,7 @@ impl Partition {
                         Some(aborted.iter().map(aborted_transaction).collect())
                 }
                 Err(error) => {
-                    tracing::error!("{}-{}: {error}", self.topic, self.index);
-                    fetched.error_code = ErrorCode::KAFKA_STORAGE_ERROR;
+                    fetched.error_code = self.read_error(offset, &error.into());
                     return;
                 }
             }
@@ -370,17 +378,16 @@ impl Partition {
     fn read_error(&self, offset: i64, error: &ReadError) -> ErrorCode {
         match error {
             ReadError::OffsetOutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
+            // The repair of a suspect copy makes its own reports.
+            ReadError::Storage(error) if error.awaits_repair() => ErrorCode::KAFKA_STORAGE_ERROR,
             ReadError::Storage(error) => {
                 self.log_dirs.note_error(error);
                 // Consumers repeat a failed fetch, so each offset is logged only once in a row.
                 if self.unreadable_at.swap(offset, Ordering::Relaxed) != offset {
                     tracing::error!("{}-{} cannot be read: {error}", self.topic, self.index);
                 }
-                if error.is_damage() {
-                    ErrorCode::CORRUPT_MESSAGE
-                } else {
-                    ErrorCode::KAFKA_STORAGE_ERROR
-                }
+                // Clients end at CORRUPT_MESSAGE. With this code they try again, and find the records repaired.
+                ErrorCode::KAFKA_STORAGE_ERROR
             }
         }
     }

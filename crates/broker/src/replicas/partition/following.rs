@@ -4,14 +4,13 @@
 //! held, and only if the replica is still at that position, so a late response changes nothing.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use klamm_log::{FlushDue, Log, StorageError, TierStart};
 use klamm_protocol::ErrorCode;
 use klamm_replica::follower::{OutOfRange, out_of_range, truncation};
 use klamm_replica::{EpochEnd, Position};
 
-use super::{Leadership, Partition};
+use super::{GapPolicy, Leadership, Partition};
 
 /// What a leader answered about a partition.
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +44,7 @@ impl Partition {
     pub(crate) fn position(&self) -> Option<Position> {
         let leadership = self.leadership();
         let log = self.log.load();
-        let (fetch_offset, epoch) = match self.first_missing_offset(&log) {
+        let (fetch_offset, epoch) = match self.gap_to_ask_from(&log) {
             Some(gap) => (
                 gap,
                 gap.checked_sub(1)
@@ -96,6 +95,7 @@ impl Partition {
         log.advance_log_start(fetched.log_start_offset);
         self.check_log();
         self.high_watermark_waiters.advance(log.high_watermark());
+
         refusal.map_or(Ok(must_flush), |error| Err(error.into()))
     }
 
@@ -160,28 +160,40 @@ impl Partition {
         self.truncate_to(parting_offset(&self.log.load_full()))
     }
 
-    /// Whether records are missing in the middle that the leader may have.
-    pub(crate) fn has_gap(&self) -> bool {
-        self.first_missing_offset(&self.log.load()).is_some()
-    }
-
-    /// Returns the offset of a gap that this replica should close by truncating and fetching again.
-    ///
-    /// A replica that has led since the broker started keeps its log. It may be in the ISR, and the
-    /// records behind its gap were acknowledged on that basis. The next start counts as unclean,
-    /// which takes it out of the ISR if there are other replicas.
-    fn first_missing_offset(&self, log: &Log) -> Option<i64> {
-        log.first_missing_offset()
-            .filter(|_| !self.has_led.load(Ordering::Relaxed))
-    }
-
     /// Truncates the log at its gap, to fetch everything from there on again. Waits for the disk.
     pub(crate) fn cut_at_gap(&self, asked: Position) -> Result<(), FollowError> {
         let log = self.log.load_full();
         let _prepared = log.prepare_truncation(asked.fetch_offset);
         let _leader = self.leader.lock();
         self.check_following(asked)?;
-        self.truncate_to(asked.fetch_offset)
+        let high_watermark = log.high_watermark();
+        self.truncate_to(asked.fetch_offset)?;
+        self.note_refetch(&log, high_watermark)
+    }
+
+    /// Keeps a log from counting as complete until it has its committed records again.
+    fn note_refetch(&self, log: &Log, high_watermark: i64) -> Result<(), FollowError> {
+        self.set_gap_policy(GapPolicy::Keep);
+        Ok(log.note_short(high_watermark, "it fetches them again")?)
+    }
+
+    /// Notes that this empty log is a copy of one that has lost tombstones below `offset`. Waits for the disk.
+    pub(crate) fn adopt_purged_offset(&self, asked: Position, offset: i64) -> Result<(), FollowError> {
+        let _leader = self.leader.lock();
+        self.check_following(asked)?;
+        Ok(self.log().raise_purged_offset(offset)?)
+    }
+
+    /// Keeps the committed records from `offset` on in the trash, before a truncation removes them.
+    fn keep_committed_from(&self, log: &Log, offset: i64, reason: &str) -> Result<(), FollowError> {
+        let name = self.name();
+        let kept = log.keep_committed_from(offset, reason).inspect_err(|error| {
+            tracing::error!("{name}: the truncation is tried again: {error}");
+        })?;
+        if let Some(folder) = kept {
+            tracing::warn!("{name}: the committed records from offset {offset} on are kept in {}", folder.display());
+        }
+        Ok(())
     }
 
     /// Handles OFFSET_OUT_OF_RANGE: truncates or empties the log, so that it ends within the
@@ -199,7 +211,7 @@ impl Partition {
         let log = self.log.load();
         // If the leader no longer has the records of the gap, this log can only start over.
         let beyond_gap = self
-            .first_missing_offset(&log)
+            .gap_to_ask_from(&log)
             .filter(|gap| *gap < leader_start)
             .map(|_| leader_start);
         let out_of_range = match beyond_gap {
@@ -232,15 +244,19 @@ impl Partition {
         let topic = &self.topic;
         let index = self.index;
         let log = self.log();
+        let high_watermark = log.high_watermark();
+        self.keep_committed_from(&log, leader_start, "the replica was copied again from its leader")?;
         tracing::warn!(
             "{topic}-{index} is copied again, because its leader may have removed tombstones that it has not fetched"
         );
+
         self.hints.clear();
         let now_ms = self.environment.clock.now_ms();
         self.finish_truncation(
             &log,
             log.truncate_fully_and_start_at(leader_start, leader_start, now_ms),
-        )
+        )?;
+        self.note_refetch(&log, high_watermark)
     }
 
     /// Replaces the log by an empty one behind the records in tiered storage. Waits for the disk.
@@ -278,6 +294,7 @@ impl Partition {
                 })?;
         }
         if offset < high_watermark {
+            self.keep_committed_from(&log, offset, "a truncation has cut them below the high watermark")?;
             tracing::warn!(
                 "{topic}-{index}: truncated to {offset}, below its high watermark {high_watermark}"
             );
@@ -304,7 +321,9 @@ impl Partition {
     ) -> Result<(), FollowError> {
         self.check_log();
         cut.inspect_err(|error| {
-            if error.postpones_truncation() {
+            if error.awaits_repair() {
+                tracing::debug!("{}: the truncation waits: {error}", self.name())
+            } else if error.postpones_truncation() {
                 tracing::error!(
                     "{}-{}: the truncation is tried again: {error}",
                     self.topic,

@@ -5,10 +5,9 @@
 //! controller's answer counts only in the epoch that it was meant for.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::Waker;
 
-use klamm_log::Log;
+use klamm_log::{Flaw, Log};
 use klamm_metadata::cluster::{BrokerRegistration, ClusterImage};
 use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::ErrorCode;
@@ -18,7 +17,7 @@ use klamm_replica::{
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Partition, Waiting};
+use super::{GapPolicy, Partition, Waiting};
 
 /// Who leads a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +59,7 @@ impl Leadership {
 
     /// Whether this broker has led without a break since `epoch`, so that no other leader has
     /// replaced what it appended then.
-    pub(super) fn lasts_since(&self, epoch: i32) -> bool {
+    pub(crate) fn lasts_since(&self, epoch: i32) -> bool {
         self.is_here && self.led_since_epoch <= epoch
     }
 
@@ -86,6 +85,8 @@ pub(crate) struct Followed {
     pub(crate) is_new_epoch: bool,
     /// In-sync replicas to be proposed to the controller.
     pub(crate) proposal: Option<IsrProposal>,
+    /// The committed records that this broker lacks as it begins to lead.
+    pub(crate) loss: Option<Flaw>,
 }
 
 /// Returns a look-up of the broker epoch of each replica that may be in the ISR. It gives `None`
@@ -128,10 +129,13 @@ impl Partition {
         let is_here = state.leader == broker_id;
         let is_alone = is_here && state.replicas.len() == 1;
         let is_new_epoch = old.leader_epoch != state.leader_epoch;
-        if is_here {
-            self.has_led.store(true, Ordering::Relaxed);
-        }
         let log = self.log.load();
+        let mut loss = None;
+        if is_here {
+            self.set_gap_policy(GapPolicy::Keep);
+            loss = log.settle_end();
+        }
+
         // The log is fenced first. From here on it refuses appends of earlier epochs, so the log
         // end that is read below is where the new epoch starts.
         log.begin_epoch(state.leader_epoch, is_alone);
@@ -191,6 +195,7 @@ impl Partition {
         Followed {
             is_new_epoch,
             proposal,
+            loss,
         }
     }
 

@@ -25,6 +25,7 @@ mod promises;
 mod record_time;
 mod replicated;
 mod settings;
+mod suspect;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -53,6 +54,7 @@ pub(crate) use leadership::Leadership;
 pub(crate) use mirrored::MirrorEnd;
 pub(crate) use offset_waiters::{OffsetWaiters, Waiting};
 pub(crate) use settings::PartitionSettings;
+pub(crate) use suspect::GapPolicy;
 
 use crate::environment::Environment;
 use crate::replicas::traffic::Traffic;
@@ -74,8 +76,10 @@ pub(crate) struct Partition {
     /// The leader machine; `None` unless this broker leads. A follower holds the lock while it
     /// appends or truncates, so that the broker cannot become the leader in between.
     leader: Mutex<Option<Leader>>,
-    /// This broker has led the partition since it started.
-    has_led: AtomicBool,
+    /// What this replica does about a hole in its log.
+    gap_policy: Mutex<GapPolicy>,
+    /// Tiered storage lacks some of the offsets below this one.
+    missing_in_tier_below: AtomicI64,
     /// The leader epoch in which an exact mirror last truncated the log.
     truncated_in_epoch: AtomicI32,
     /// The bytes that mirrors have appended since the partition was opened.
@@ -121,6 +125,13 @@ pub(crate) struct Partition {
 #[error(transparent)]
 pub(crate) struct LogReadError(#[from] ReadFailure);
 
+impl LogReadError {
+    /// Whether a repair or a retry may end it.
+    pub(crate) fn may_pass(&self) -> bool {
+        matches!(self.0, ReadFailure::Log(_))
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 enum ReadFailure {
     #[error(transparent)]
@@ -143,6 +154,12 @@ impl Partition {
         environment: Environment,
     ) -> Self {
         log.set_config(settings.log.clone());
+        // A hole that is found later may be found while the replica is in the ISR.
+        let gap_policy = match log.first_missing_offset() {
+            Some(_) => GapPolicy::Wait,
+            None => GapPolicy::Keep,
+        };
+
         Self {
             topic,
             topic_id,
@@ -151,7 +168,8 @@ impl Partition {
             settings: ArcSwap::new(settings),
             leadership: ArcSwap::from_pointee(Leadership::NONE),
             leader: Mutex::default(),
-            has_led: AtomicBool::new(false),
+            gap_policy: Mutex::new(gap_policy),
+            missing_in_tier_below: AtomicI64::new(0),
             truncated_in_epoch: AtomicI32::new(i32::MIN),
             copied_bytes: AtomicU64::new(0),
             high_watermark_waiters: Arc::default(),
@@ -207,6 +225,11 @@ impl Partition {
     /// Whether this is a follower whose disk has refused its latest append.
     pub(crate) fn is_resting(&self) -> bool {
         self.appends_fail.load(Ordering::Relaxed) && !self.leadership().is_here
+    }
+
+    /// Whether this broker has given up the replica.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.leadership().is_retired
     }
 
     pub(crate) fn follower_lag(&self) -> i64 {
@@ -365,6 +388,10 @@ impl Partition {
     ) -> Result<Vec<u8>, LogReadError> {
         let read = || {
             let log = self.log.load();
+            // The broker decides from these records, so they are checked even if it has just written them.
+            if let Some(part) = log.bytes_to_read(offset, bytes_max, None)? {
+                log.forget_checks(offset, &part);
+            }
             let slice = log.read(offset, i64::MAX, bytes_max, true, None)?;
             let Some(data) = slice.data else {
                 return Ok(Vec::new());

@@ -14,10 +14,11 @@ use klamm_replica::relay::section;
 use klamm_replica::{EpochEnd, FetchKey, Fetcher, Position};
 
 use super::fetcher::{back_off_ms, socket_timeout};
+use super::fetchers::key_of;
 use crate::limits::RELAY_APPEND_STEP_BYTES;
 use crate::peers::{PeerConnection, PeerError};
-use crate::replicas::Replicas;
-use crate::replicas::partition::{FetchedRecords, FollowError, Partition};
+use crate::replicas::{Replicas, repair};
+use crate::replicas::partition::{FetchedRecords, FollowError, GapPolicy, Partition};
 use crate::replicas::traffic::Route;
 
 /// The time that stands for the log's end.
@@ -44,6 +45,8 @@ pub(super) enum Duty {
     Cut(EpochEnd),
     /// Truncate the log at its gap, to fetch the missing records.
     CutAtGap,
+    /// Note that this empty log is a copy of one that has lost tombstones below this offset.
+    AdoptPurgedOffset(i64),
     /// Ask for the leader's offsets, and move the log end between them.
     ComeIntoRange,
     /// Empty the log, and fetch from the leader's log start.
@@ -97,7 +100,7 @@ pub(super) fn take(
             start_from_tier(replicas, known.partition.clone(), asked);
         }
         let log_start_offset = known.partition.log_start_offset();
-        let taken = take_one(&known.partition, asked, data);
+        let taken = take_one(replicas, &known.partition, asked, data);
         if known.partition.log_start_offset() > log_start_offset {
             replicas.moved_log_starts.note(&known.partition);
         }
@@ -195,6 +198,7 @@ fn partitions<'r>(
 }
 
 fn take_one(
+    replicas: &Arc<Replicas>,
     partition: &Arc<Partition>,
     asked: Position,
     data: &PartitionData<'_>,
@@ -215,8 +219,12 @@ fn take_one(
     // The gap is cut only now that the leader has accepted the position. Until then the records
     // behind it may be the only copy.
     if partition.has_gap() {
-        return Ok(Some(Duty::CutAtGap));
+        return duty_at_gap(replicas, partition, data).map(Some);
     }
+    if let Some(duty) = duty_below_purge(partition, data) {
+        return Ok(Some(duty));
+    }
+
     let fetched = FetchedRecords {
         records: records_of(data),
         high_watermark: data.high_watermark,
@@ -229,7 +237,13 @@ fn take_one(
         }));
     }
     match partition.take_fetched(asked, fetched) {
-        Ok(must_flush) => Ok(must_flush.then_some(Duty::Flush)),
+        Ok(must_flush) => {
+            // A log that was short has all that there is now.
+            if fetched.records.is_empty() && asked.fetch_offset >= data.high_watermark {
+                partition.log().forget_short();
+            }
+            Ok(must_flush.then_some(Duty::Flush))
+        }
         // The partition's former fetcher may have appended meanwhile, and not flushed yet.
         Err(FollowError::Outdated) => Ok(partition.owes_flush().then_some(Duty::Flush)),
         // The log is about to be replaced, or to close.
@@ -243,6 +257,7 @@ fn take_one(
             Err(error.error_code())
         }
         Err(error) => {
+            repair::have_leader_check(replicas, partition, asked.fetch_offset);
             tracing::error!(
                 "{}-{}: cannot append the leader's records at offset {}: {error}",
                 partition.topic(),
@@ -252,6 +267,56 @@ fn take_one(
             Err(error.error_code())
         }
     }
+}
+
+/// Returns how a follower closes the hole from which it has asked.
+///
+/// # Errors
+/// While it has to wait for a repair, or until the controller has taken it out of the ISR.
+fn duty_at_gap(replicas: &Replicas, partition: &Partition, data: &PartitionData<'_>) -> Result<Duty, ErrorCode> {
+    let serves_repairs = data.klamm_purged_offset >= 0;
+    let is_waiting = match partition.gap_policy() {
+        GapPolicy::Refetch => counts_as_complete(replicas, partition),
+        GapPolicy::Wait | GapPolicy::Keep => serves_repairs,
+    };
+    if is_waiting {
+        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+
+    // The leader may have removed tombstones behind the hole whose records this log has before it.
+    Ok(if partition.log().config().compact {
+        Duty::CopyAgain {
+            leader_start: data.log_start_offset,
+        }
+    } else {
+        Duty::CutAtGap
+    })
+}
+
+/// Whether the controller could elect this replica as one that has all committed records.
+fn counts_as_complete(replicas: &Replicas, partition: &Partition) -> bool {
+    let node_id = replicas.node().node_id();
+    let image = replicas.node().image();
+    let state = image.topics.partition(key_of(partition));
+    state.is_none_or(|state| state.isr.contains(&node_id) || state.elr.contains(&node_id))
+}
+
+/// Returns what a follower does if its leader has removed tombstones or markers that it has not fetched. Its own log
+/// may have the records that those were for, as after a restore of its disk from an old copy.
+fn duty_below_purge(partition: &Partition, data: &PartitionData<'_>) -> Option<Duty> {
+    let log = partition.log();
+    let end_offset = log.log_end_offset();
+    if data.klamm_purged_offset <= end_offset.max(log.purged_offset()) {
+        return None;
+    }
+
+    Some(if end_offset <= log.log_start_offset() {
+        Duty::AdoptPurgedOffset(data.klamm_purged_offset)
+    } else {
+        Duty::CopyAgain {
+            leader_start: data.log_start_offset,
+        }
+    })
 }
 
 /// Updates the follower's lag and charges its throttle. A follower that has caught up is not
@@ -423,6 +488,7 @@ fn fulfil(
         }
         (Duty::Cut(end), _) => partition.cut_diverging(asked, end),
         (Duty::CutAtGap, _) => partition.cut_at_gap(asked),
+        (Duty::AdoptPurgedOffset(offset), _) => partition.adopt_purged_offset(asked, offset),
         (Duty::CopyAgain { leader_start }, _) => partition.copy_again(asked, leader_start),
         (Duty::ComeIntoRange, Some(range)) => {
             partition.come_into_range(asked, range.start_offset, range.end_offset)

@@ -1,0 +1,52 @@
+//! Says whom the controller waits for, while it cannot tell which replica of a partition has the best log.
+
+use std::collections::BTreeSet;
+
+use klamm_controller::Controller;
+
+use crate::events::{Event, EventKind};
+
+/// The time between two looks. A restart of all brokers ends its waits sooner, and so causes no event.
+const LOOK_MS: i64 = 3000;
+
+/// The brokers that were awaited at the last looks.
+#[derive(Default)]
+pub(super) struct AwaitedBrokers {
+    next_look_ms: i64,
+    seen: BTreeSet<i32>,
+    told: BTreeSet<i32>,
+}
+
+impl AwaitedBrokers {
+    /// Returns an event if the same brokers are awaited at two looks, and it has not named them yet.
+    pub(super) fn look(&mut self, now_ms: i64, controller: &Controller) -> Option<Event> {
+        if now_ms < self.next_look_ms {
+            return None;
+        }
+        self.next_look_ms = now_ms + LOOK_MS;
+
+        let awaited = controller.awaited_logs();
+        let broker_ids: BTreeSet<i32> = awaited.iter().flat_map(|logs| &logs.broker_ids).copied().collect();
+        let is_lasting = broker_ids == self.seen;
+        self.seen = broker_ids;
+        if !is_lasting || self.seen == self.told {
+            return None;
+        }
+        self.told.clone_from(&self.seen);
+
+        let first = awaited.first()?.partition;
+        let topic = &controller.image().topics.by_id(first.topic_id)?.name;
+        let more = match awaited.len() - 1 {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let brokers: Vec<String> = self.seen.iter().map(ToString::to_string).collect();
+        let text = format!(
+            "no leader for {topic}-{}{more}: no replica is known to be complete, and the log of broker {} may be the \
+             best one. Start that broker, or run `klamm partition elect-leader --unclean` to go on without it",
+            first.partition,
+            brokers.join(" or ")
+        );
+        Some(Event::new(EventKind::Election, "", &text).warning_if(true))
+    }
+}

@@ -1,0 +1,295 @@
+//! Makes suspect copies whole again: inspects doubted segments, and fetches missing offsets from other replicas.
+//!
+//! One task does this for the whole broker, one partition at a time. Leaders and followers repair alike, so three
+//! replicas that are damaged in three places all become whole.
+//!
+//! Invariant: offsets are given up only when every other replica has answered that it lacks them, or a person has
+//! said so.
+
+mod reports;
+pub(crate) mod scrub;
+mod sources;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use klamm_log::{Flaw, FlawKind, Hole, Inspected, Log, StorageError};
+use klamm_metadata::TopicIdPartition;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+pub(crate) use self::reports::log_reports;
+pub(crate) use self::sources::have_leader_check;
+use self::scrub::Scrubs;
+use self::sources::Outcome;
+use super::Replicas;
+use super::partition::{GapPolicy, Partition};
+use super::replication::key_of;
+use crate::environment::Place;
+use crate::events::{Event, EventKind};
+use crate::limits::REPAIR_RETRY_MS;
+
+/// The suspect copies of a broker, and their repair.
+#[derive(Default)]
+pub(crate) struct Repairs {
+    /// The partitions that may have flaws, or no leader. Heartbeats and repairs look only at these.
+    watched: Mutex<BTreeMap<TopicIdPartition, Arc<Partition>>>,
+    /// A log has become suspect, and only a look at all logs tells which.
+    has_news: AtomicBool,
+    woken: Notify,
+    /// For each partition, the replicas whose answers its repair waits for.
+    awaited: Mutex<BTreeMap<TopicIdPartition, Vec<i32>>>,
+    pub(crate) counts: RepairCounts,
+    pub(crate) scrubs: Scrubs,
+}
+
+/// What has happened since the broker started.
+#[derive(Default)]
+pub(crate) struct RepairCounts {
+    /// Ranges of offsets that were found missing or damaged.
+    pub(crate) findings: AtomicU64,
+    /// Segments whose indexes were rebuilt after a failed read.
+    pub(crate) reindexed_segments: AtomicU64,
+    /// Offsets that were fetched from other replicas.
+    pub(crate) repaired_offsets: AtomicU64,
+    /// Offsets that no replica had.
+    pub(crate) lost_offsets: AtomicU64,
+}
+
+impl Repairs {
+    /// Includes a partition in the heartbeats and the repairs, for as long as it needs them.
+    pub(super) fn watch(&self, partition: &Arc<Partition>) {
+        self.watched.lock().insert(key_of(partition), partition.clone());
+        self.woken.notify_one();
+    }
+
+    /// Returns the partitions that may have flaws.
+    pub(crate) fn watched(&self) -> Vec<Arc<Partition>> {
+        self.watched.lock().values().cloned().collect()
+    }
+
+    /// Returns the replicas that a partition's repair waits for.
+    pub(crate) fn awaited_by(&self, partition: &Partition) -> Vec<i32> {
+        let awaited = self.awaited.lock();
+        awaited.get(&key_of(partition)).cloned().unwrap_or_default()
+    }
+
+    fn unwatch_settled(&self) {
+        self.watched.lock().retain(|_, partition| {
+            let leadership = partition.leadership();
+            let has_flaws = !partition.log().flaws().is_empty();
+            !partition.is_retired() && (has_flaws || leadership.leader_id < 0)
+        });
+    }
+}
+
+/// Starts the repairs and the scrubs.
+pub(crate) fn start(replicas: &Arc<Replicas>) {
+    let told = Arc::downgrade(replicas);
+    replicas.log_dirs().tell_flaws(move || {
+        if let Some(replicas) = told.upgrade() {
+            replicas.repairs.has_news.store(true, Relaxed);
+            replicas.repairs.woken.notify_one();
+        }
+    });
+    replicas.repairs.has_news.store(true, Relaxed);
+
+    let environment = replicas.node().environment();
+    let repairing = replicas.clone();
+    environment.spawn(Place::Control, move || run(repairing));
+    let scrubbing = replicas.clone();
+    environment.spawn(Place::Control, move || scrub::run(scrubbing));
+}
+
+/// Gives up the offsets that a partition's repair still waits for, and notes that a person knows of its losses. Waits
+/// for the disk.
+pub(crate) fn accept_losses(replicas: &Replicas, partition: &Partition) -> Result<(), StorageError> {
+    let log = partition.log();
+    for loss in log.give_up_offsets(0..i64::MAX)? {
+        tell_of_loss(replicas, partition, &loss);
+    }
+    partition.set_gap_policy(GapPolicy::Keep);
+    log.accept_losses()
+}
+
+/// Names offsets that no replica has.
+pub(super) fn tell_of_loss(replicas: &Replicas, partition: &Partition, loss: &Flaw) {
+    let count = (loss.offsets.end - loss.offsets.start) as u64;
+    replicas.repairs.counts.lost_offsets.fetch_add(count, Relaxed);
+    tell(replicas, partition, true, &format!("{loss}. No replica has them; see docs/disasters.md"));
+}
+
+fn tell(replicas: &Replicas, partition: &Partition, is_warning: bool, text: &str) {
+    let name = partition.name();
+    let event = Event::new(EventKind::Repair, &name, &format!("{name}: {text}"));
+    replicas.node().tell(event.warning_if(is_warning));
+}
+
+async fn run(replicas: Arc<Replicas>) {
+    let repairs = &replicas.repairs;
+    let mut told = BTreeMap::new();
+    loop {
+        if repairs.has_news.swap(false, Relaxed) {
+            let hosted = replicas.hosted().clone();
+            let flawed = hosted.partitions().filter(|partition| !partition.log().flaws().is_empty());
+            repairs.watched.lock().extend(flawed.map(|partition| (key_of(partition), partition.clone())));
+            replicas.node().heartbeat_soon();
+        }
+
+        let mut suspects = repairs.watched();
+        suspects.retain(|partition| partition.log().is_suspect() && !partition.is_retired());
+        let mut awaited = BTreeMap::new();
+        let mut was_told = std::mem::take(&mut told);
+        for partition in &suspects {
+            let mut repair = Repair {
+                replicas: &replicas,
+                partition,
+                told: was_told.remove(&key_of(partition)).unwrap_or_default(),
+                awaited: Vec::new(),
+            };
+            if repair.go_on().await.is_err() {
+                return tracing::debug!("no more repairs: the broker is stopping");
+            }
+            told.insert(key_of(partition), repair.told);
+            awaited.insert(key_of(partition), repair.awaited);
+        }
+        *repairs.awaited.lock() = awaited;
+        repairs.unwatch_settled();
+
+        // The controller keeps leaders away from a copy until it hears that the copy is whole.
+        if suspects.iter().any(|partition| !partition.log().is_suspect()) {
+            replicas.node().heartbeat_soon();
+        }
+        if suspects.is_empty() {
+            repairs.woken.notified().await;
+        } else {
+            let _ = tokio::time::timeout(Duration::from_millis(REPAIR_RETRY_MS), repairs.woken.notified()).await;
+        }
+    }
+}
+
+/// The broker's helper threads have ended.
+struct Stopping;
+
+/// One attempt at one partition.
+struct Repair<'a> {
+    replicas: &'a Replicas,
+    partition: &'a Arc<Partition>,
+    /// The texts of the events so far. An attempt is repeated each second, and says only what is new.
+    told: Vec<String>,
+    awaited: Vec<i32>,
+}
+
+impl Repair<'_> {
+    /// Repairs as much as the disk and the other replicas allow now.
+    async fn go_on(&mut self) -> Result<(), Stopping> {
+        while let Some(inspected) = self.on_log(|log, now_ms| log.inspect(now_ms)).await?.flatten() {
+            self.tell_of_inspection(&inspected);
+        }
+        self.tell_of_findings();
+
+        // A later hole may be filled while an earlier one waits for a replica that is down.
+        let mut passed_to = i64::MIN;
+        loop {
+            let holes = self.partition.log().holes();
+            let Some(hole) = holes.into_iter().find(|hole| hole.offsets.end > passed_to) else {
+                return Ok(());
+            };
+            if !self.fill(&hole).await? {
+                passed_to = hole.offsets.end;
+            }
+        }
+    }
+
+    /// Returns whether the hole has become smaller.
+    async fn fill(&mut self, hole: &Hole) -> Result<bool, Stopping> {
+        match sources::fetch(self, hole).await? {
+            Outcome::Repaired { offsets, source } => {
+                let count = (offsets.end - offsets.start) as u64;
+                self.replicas.repairs.counts.repaired_offsets.fetch_add(count, Relaxed);
+                let last = offsets.end - 1;
+                let text = format!("offsets {} to {last} are repaired from broker {source}", offsets.start);
+                tell(self.replicas, self.partition, false, &text);
+                self.partition.note_repair();
+                Ok(true)
+            }
+            Outcome::Lost(offsets) => {
+                let losses = self.on_log(move |log, _| log.give_up_offsets(offsets)).await?;
+                for loss in losses.iter().flatten() {
+                    tell_of_loss(self.replicas, self.partition, loss);
+                }
+                self.partition.note_repair();
+                Ok(losses.is_some())
+            }
+            Outcome::Refetch => {
+                self.tell_once(true, "its repair cannot join the leader's records with its own, so it fetches again".to_owned());
+                self.partition.set_gap_policy(GapPolicy::Refetch);
+                self.replicas.node().heartbeat_soon();
+                Ok(false)
+            }
+            Outcome::Waiting(broker_ids) => {
+                self.awaited.extend(broker_ids);
+                self.awaited.sort_unstable();
+                self.awaited.dedup();
+                Ok(false)
+            }
+        }
+    }
+
+    fn tell_of_inspection(&self, inspected: &Inspected) {
+        self.partition.note_repair();
+        if inspected.holes.is_empty() {
+            self.replicas.repairs.counts.reindexed_segments.fetch_add(1, Relaxed);
+            let text = format!("a segment has all its records, and its indexes are rebuilt ({})", inspected.doubt.cause);
+            tell(self.replicas, self.partition, true, &text);
+        }
+    }
+
+    fn tell_of_findings(&mut self) {
+        for flaw in self.partition.log().flaws() {
+            let is_finding = matches!(flaw.kind, FlawKind::Missing | FlawKind::Gap | FlawKind::Short);
+            // A repair moves the start of a flaw, so only its end and its cause tell it from another.
+            let key = format!("{} {}", flaw.offsets.end, flaw.cause);
+            if is_finding && !self.told.contains(&key) {
+                self.told.push(key);
+                self.replicas.repairs.counts.findings.fetch_add(1, Relaxed);
+                tell(self.replicas, self.partition, true, &format!("this copy is suspect: {flaw}"));
+            }
+        }
+    }
+
+    fn tell_once(&mut self, is_warning: bool, text: String) {
+        if !self.told.contains(&text) {
+            tell(self.replicas, self.partition, is_warning, &text);
+            self.told.push(text);
+        }
+    }
+
+    /// Does something to the log on a helper thread. `None` if the disk has refused it.
+    async fn on_log<T: Send + 'static>(
+        &mut self,
+        act: impl FnOnce(&Log, i64) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<Option<T>, Stopping> {
+        let environment = self.replicas.node().environment();
+        let log = Arc::clone(&self.partition.log());
+        let now_ms = environment.clock.now_ms();
+        let acting = log.clone();
+        let outcome = environment.blocking(move || act(&acting, now_ms)).await;
+        self.partition.check_log();
+
+        match outcome.map_err(|_| Stopping)? {
+            Ok(done) => Ok(Some(done)),
+            Err(error) => {
+                if log.is_failed() {
+                    self.replicas.log_dirs().give_up(&log, &error);
+                } else {
+                    self.replicas.log_dirs().note_error(&error);
+                }
+                self.tell_once(true, format!("its repair is tried again: {error}"));
+                Ok(None)
+            }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Asks the other replicas for the offsets of a hole, and judges their answers.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_log::{Filled, Hole, Offer};
+use klamm_protocol::extensions::{FetchRangeRequest, FetchRangeResponse};
+
+use super::{Repair, Stopping};
+use crate::environment::Place;
+use crate::limits::{REPAIR_FETCH_BYTES, REPAIR_FETCH_MS_MAX};
+use crate::replicas::Replicas;
+use crate::replicas::partition::{GapPolicy, Partition};
+use crate::replicas::replication::key_of;
+
+/// What has become of the start of a hole.
+pub(super) enum Outcome {
+    Repaired { offsets: Range<i64>, source: i32 },
+    /// No replica has these offsets.
+    Lost(Range<i64>),
+    /// The leader has them, but only a truncation and a new fetch can join them with this log.
+    Refetch,
+    /// These replicas may have them, and have not said so.
+    Waiting(Vec<i32>),
+}
+
+/// Fills the start of a hole from the first replica that has it.
+pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcome, Stopping> {
+    let partition = repair.partition;
+    let leadership = partition.leadership();
+    let Some(sources) = other_replicas(repair.replicas, partition) else {
+        return Ok(Outcome::Waiting(Vec::new()));
+    };
+
+    let mut lacking_to = hole.offsets.end;
+    let mut awaited = Vec::new();
+    let mut is_refetch_due = false;
+    for source in sources {
+        let Some(offer) = ask(repair.replicas, partition, source, hole.offsets.clone(), REPAIR_FETCH_BYTES).await else {
+            awaited.push(source);
+            continue;
+        };
+        let wanted = hole.clone();
+        let filled = repair.on_log(move |log, now_ms| log.fill(&wanted, &offer, now_ms)).await?;
+
+        let is_leader = source == leadership.leader_id;
+        match filled {
+            Some(Filled::Repaired(offsets)) => return Ok(Outcome::Repaired { offsets, source }),
+            // A leader that ends before the hole has another history there, and the next fetch truncates this log.
+            Some(Filled::Lacking(i64::MAX)) if is_leader => awaited.push(source),
+            Some(Filled::Lacking(end_offset)) => {
+                lacking_to = lacking_to.min(end_offset);
+                // Fetching again would gain nothing, and new records need this replica.
+                if is_leader {
+                    partition.set_gap_policy(GapPolicy::Keep);
+                }
+            }
+            Some(Filled::Diverged | Filled::Unsafe) if is_leader => is_refetch_due = true,
+            // Records of another history are not the missing ones.
+            Some(Filled::Diverged) => {}
+            Some(Filled::Unsafe) => awaited.push(source),
+            Some(Filled::Outdated) | None => return Ok(Outcome::Waiting(awaited)),
+        }
+    }
+
+    if is_refetch_due {
+        return Ok(Outcome::Refetch);
+    }
+    // Without a leader, this log's history may not be the one that stays.
+    let is_decided = leadership.leader_id >= 0 && partition.leadership() == leadership;
+    if !awaited.is_empty() || !is_decided || partition.may_be_in_tier(hole.offsets.end) {
+        return Ok(Outcome::Waiting(awaited));
+    }
+    Ok(Outcome::Lost(hole.offsets.start..lacking_to))
+}
+
+/// Has the leader check its log at `offset`, because this follower has got a batch with a wrong CRC from there.
+pub(crate) fn have_leader_check(replicas: &Arc<Replicas>, partition: &Arc<Partition>, offset: i64) {
+    let asking = replicas.clone();
+    let partition = partition.clone();
+    let bytes_max = replicas.node().config().replica_fetch_max_bytes;
+    replicas.node().environment().spawn(Place::Control, move || async move {
+        // The leader checks what it offers, and repairs what is wrong. The answer itself is not needed.
+        let leader_id = partition.leadership().leader_id;
+        ask(&asking, &partition, leader_id, offset..i64::MAX, bytes_max).await;
+    });
+}
+
+/// Returns the partition's other replicas, the leader first. `None` if the metadata lacks the partition.
+fn other_replicas(replicas: &Replicas, partition: &Partition) -> Option<Vec<i32>> {
+    let image = replicas.node().image();
+    let state = image.topics.partition(key_of(partition))?;
+    let mut others = state.replicas.to_vec();
+    others.retain(|broker_id| *broker_id != replicas.node().node_id());
+    others.sort_by_key(|broker_id| (*broker_id != state.leader, !state.isr.contains(broker_id)));
+    Some(others)
+}
+
+/// Returns a replica's offer. `None` if it is down, is Apache Kafka or an earlier release, or doubts its own copy.
+async fn ask(
+    replicas: &Replicas,
+    partition: &Partition,
+    broker_id: i32,
+    offsets: Range<i64>,
+    bytes_max: i32,
+) -> Option<Offer> {
+    let node = replicas.node();
+    let image = node.image().clone();
+    // A fenced broker would only cost each attempt a time-out.
+    let broker = image.cluster.broker(broker_id).filter(|broker| !broker.fenced)?;
+    let endpoint = broker.endpoint(node.inter_broker_listener())?;
+
+    let request = FetchRangeRequest {
+        replica_id: node.node_id(),
+        topic_id: partition.topic_id(),
+        partition_index: partition.index(),
+        start_offset: offsets.start,
+        end_offset: offsets.end,
+        max_bytes: bytes_max,
+    };
+    let timeout = Duration::from_millis(REPAIR_FETCH_MS_MAX);
+    let answer = replicas.peers().call(&endpoint.host, endpoint.port, &request, timeout).await;
+
+    match answer {
+        Ok(response) if !response.error_code.is_error() => Some(offer_of(response)),
+        Ok(response) => {
+            tracing::debug!("{}: broker {broker_id} offers nothing: {}", partition.name(), response.error_code);
+            None
+        }
+        Err(error) => {
+            tracing::debug!("{}: broker {broker_id} offers nothing: {error}", partition.name());
+            None
+        }
+    }
+}
+
+fn offer_of(response: FetchRangeResponse<'_>) -> Offer {
+    Offer {
+        batches: response.batches.into_owned(),
+        end_offset: response.end_offset,
+        is_lacking: response.is_lacking,
+        witness_offset: response.witness_offset,
+        witness_epoch: response.witness_epoch,
+        high_watermark: response.high_watermark,
+        compacted_to: response.compacted_offset,
+        purged_offset: response.purged_offset,
+    }
+}
