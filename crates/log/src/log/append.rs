@@ -449,14 +449,8 @@ impl Log {
         let active = &segments[segments.len() - 1];
         state.is_changed = true;
         active.finish(&mut state.appender)?;
-        // With a snapshot at each segment's start, a recovery or a truncation replays at most one
-        // segment for the producer state.
-        state.producers.set_end_offset(base_offset);
-        state.snapshots.take(&self.home, &state.producers)?;
-        let next = Arc::new(Segment::empty(&self.home, base_offset));
-        // The empty file is created now. If retention deletes all other segments, its name is what
-        // keeps the log end offset.
-        next.file().handle_or_create()?;
+        let next = self.prepare_segment(state, base_offset)?;
+
         let mut rolled = Vec::clone(&segments);
         // An empty segment is replaced, not kept.
         if active.size() == 0 {
@@ -468,7 +462,37 @@ impl Log {
         rolled.push(next);
         self.segments.store(Arc::new(rolled));
         state.appender = Appender::new(now_ms);
+        // A follower rolls at its leader's next batch, which lies beyond the log end after
+        // compaction. If the disk then refuses that batch, no lower one may get into this segment.
+        self.end_offset.fetch_max(base_offset, Ordering::AcqRel);
         Ok(())
+    }
+
+    /// Creates the files of the next segment. After an error the producer state is as it was.
+    fn prepare_segment(
+        &self,
+        state: &mut State,
+        base_offset: i64,
+    ) -> Result<Arc<Segment>, StorageError> {
+        let end_offset = state.producers.end_offset();
+        let next = Arc::new(Segment::empty(&self.home, base_offset));
+
+        // With a snapshot at each segment's start, a recovery or a truncation replays at most one
+        // segment for the producer state. The empty log file is created now: if retention deletes
+        // all other segments, its name is what keeps the log end offset.
+        state.producers.set_end_offset(base_offset);
+        let snapshot = state.snapshots.take(&self.home, &state.producers);
+        let Err(error) = snapshot.and_then(|()| next.file().handle_or_create()) else {
+            return Ok(next);
+        };
+
+        // Another leader may still have batches below `base_offset`, which the snapshot would lack.
+        if base_offset > end_offset {
+            state.producers.set_end_offset(end_offset);
+            state.snapshots.remove(&self.home, base_offset)?;
+            state.snapshots.set_last_offset(end_offset - 1);
+        }
+        Err(error)
     }
 }
 

@@ -308,3 +308,37 @@ fn a_segment_that_is_nearly_full_has_no_blocks_to_free_at_its_roll() {
     assert_eq!(file.len(), log.size());
     assert!(file.blocks() * 512 < log.size() + (256 << 10), "{file:?}");
 }
+
+/// The follower has offsets 0 and 1. Its leader has compacted 2 away, and another one has not.
+#[test]
+fn a_roll_beyond_the_end_leaves_a_true_end_whichever_file_is_refused() {
+    let (_, leader) = new_log(small());
+    for value in ["a", "b", "c", "d"] {
+        append(&leader, batch(10, &[value])).unwrap();
+    }
+    let all = read_all(&leader, 0);
+    let batches: Vec<&[u8]> = all.chunks(all.len() / 4).collect();
+
+    let refusals = [
+        (Operation::Write, "3.snapshot", 2),
+        (Operation::Open, "3.log", 2),
+        (Operation::Write, "3.log", 3),
+    ];
+    for (operation, file, end_offset) in refusals {
+        let (disk, follower) = new_log(small());
+        follower
+            .append_as_follower(&batches[..2].concat(), 0, 0)
+            .unwrap();
+        disk.inject(Fault::once(operation, file, io::ErrorKind::StorageFull));
+
+        follower.append_as_follower(batches[3], 0, 0).unwrap_err();
+        follower.check_invariants();
+        assert_eq!(follower.log_end_offset(), end_offset, "{file}");
+
+        let rest = batches[end_offset as usize..].concat();
+        follower.append_as_follower(&rest, 0, 0).unwrap();
+        follower.close(true).unwrap();
+        assert_eq!(values(&follower, 2).last(), Some(&(3, "d".to_owned())));
+        assert_eq!(verify(&disk, Path::new(DIR)).unwrap(), [], "{file}");
+    }
+}
