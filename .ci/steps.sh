@@ -10,8 +10,6 @@ export CARGO_TARGET_DIR PYTHONPYCACHEPREFIX=$tools/pycache PYTHONPATH=$PWD/proof
 PATH=$PATH:/usr/sbin:$tools/minio/bin:$tools/go/bin:$tools/npm/bin
 # A debug build of the binary checks its invariants, whichever test or instrument starts it.
 export KLAMM_CHECK_INVARIANTS=1
-# A server compiles each commit once, so it gains nothing from incremental builds.
-[[ -z ${CI:-} ]] || export CARGO_INCREMENTAL=0
 # The servers of the tests listen on loopback, which a proxy of this machine cannot reach.
 no_proxy=${no_proxy:-${NO_PROXY:-}}
 [[ $no_proxy == '*' ]] || no_proxy=${no_proxy:+$no_proxy,}localhost,127.0.0.1,127.0.0.0/8
