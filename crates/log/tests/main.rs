@@ -11,4 +11,5 @@ mod many;
 mod missing_indexes;
 mod model;
 mod moves;
+mod repair;
 mod support;

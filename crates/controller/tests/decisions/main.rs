@@ -6,6 +6,7 @@ mod configs;
 mod features;
 mod giving_way;
 mod golden;
+mod log_reports;
 mod random;
 mod several_brokers;
 mod sick_brokers;

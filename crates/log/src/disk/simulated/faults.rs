@@ -2,7 +2,9 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use super::nodes::NodeId;
 
 /// A kind of operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +73,7 @@ pub(super) enum Verdict {
 pub(super) struct Faults {
     random: Random,
     faults: Vec<Fault>,
-    unreadable: Vec<(PathBuf, Range<u64>)>,
+    unreadable: Vec<(NodeId, Range<u64>)>,
 }
 
 impl Faults {
@@ -91,8 +93,8 @@ impl Faults {
         self.faults.push(fault);
     }
 
-    pub(super) fn add_unreadable(&mut self, path: PathBuf, range: Range<u64>) {
-        self.unreadable.push((path, range));
+    pub(super) fn add_unreadable(&mut self, file: NodeId, range: Range<u64>) {
+        self.unreadable.push((file, range));
     }
 
     pub(super) fn heal(&mut self) {
@@ -117,9 +119,9 @@ impl Faults {
         Ok(())
     }
 
-    pub(super) fn check_readable(&self, path: &Path, position: u64, length: u64) -> io::Result<()> {
-        let bad = |(bad_path, range): &(PathBuf, Range<u64>)| {
-            bad_path == path && range.start < position + length && position < range.end
+    pub(super) fn check_readable(&self, file: NodeId, position: u64, length: u64) -> io::Result<()> {
+        let bad = |(bad_file, range): &(NodeId, Range<u64>)| {
+            *bad_file == file && range.start < position + length && position < range.end
         };
         if self.unreadable.iter().any(bad) {
             return Err(io::Error::other("unreadable sector"));

@@ -182,9 +182,12 @@ impl SimulatedDisk {
         Ok(())
     }
 
-    /// Makes a range of a file unreadable, as a bad sector that shows only when it is read.
+    /// Makes a range of a file unreadable, as a bad sector that shows only when it is read. A new file of that name is sound.
     pub fn make_unreadable(&self, path: &Path, range: Range<u64>) {
-        self.0.lock().faults.add_unreadable(path.to_owned(), range);
+        let mut machine = self.0.lock();
+        if let Ok(file) = machine.nodes.file(path) {
+            machine.faults.add_unreadable(file, range);
+        }
     }
 
     /// The counted time since the last call, in microseconds.
@@ -433,7 +436,7 @@ impl File for SimulatedFile {
         self.run(Operation::Read, |machine, _| {
             machine
                 .faults
-                .check_readable(&self.path, position, buffer.len() as u64)?;
+                .check_readable(self.id, position, buffer.len() as u64)?;
             let content = machine.nodes.content(self.id);
             let start = content.len().min(position as usize);
             let read = buffer.len().min(content.len() - start);

@@ -1,0 +1,383 @@
+//! Damage to one copy of a log: it is noticed, no wrong record is read, and another copy repairs it.
+
+use std::io::IoSlice;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::{self, Access, Disk};
+use klamm_log::{
+    AbortedTransaction, Filled, FlawKind, LeaderAppend, Loading, Log, LogConfig, LogDirs, ReadError,
+    ScrubPosition, TopicPartition, verify,
+};
+use klamm_protocol::Uuid;
+use klamm_random::Random;
+
+use crate::support::dirs::{formatted, metadata, partition};
+use crate::support::{batch, marker, read_all, transactional};
+
+const FOLDER: &str = "/data/topic-0";
+
+/// A node with one partition.
+struct Node {
+    disk: SimulatedDisk,
+    dirs: LogDirs,
+}
+
+fn config() -> Arc<LogConfig> {
+    Arc::new(LogConfig {
+        segment_bytes: 600,
+        index_interval_bytes: 100,
+        ..LogConfig::default()
+    })
+}
+
+impl Node {
+    /// Has 40 committed batches of three leaders, with transactions that span segments.
+    fn filled() -> Self {
+        let disk = SimulatedDisk::seeded(1);
+        let node = Self::start(disk);
+        let log = node.log();
+
+        let mut sequence = 0;
+        for number in 0..40 {
+            let leader = LeaderAppend::client(number / 15, 0);
+            match number % 10 {
+                2 | 5 => {
+                    log.append_as_leader(&[transactional((9, 0), sequence, &["t"])], leader).unwrap();
+                    sequence += 1;
+                }
+                9 => {
+                    let end = marker((9, 0), number % 20 == 9, 0);
+                    log.append_as_leader(&[end], LeaderAppend::coordinator(number / 15, 0)).unwrap();
+                }
+                _ => {
+                    log.append_as_leader(&[batch(number.into(), &["a", "b"])], leader).unwrap();
+                }
+            }
+        }
+
+        log.advance_high_watermark(i64::MAX);
+        node.dirs.checkpoint_high_watermarks().unwrap();
+        node
+    }
+
+    fn start(disk: SimulatedDisk) -> Self {
+        let dirs = formatted(&disk, &["/data"]);
+        let config_of = |_: &TopicPartition| config();
+        let loading = Loading {
+            config_of: &config_of,
+            except: &metadata(),
+            threads: 1,
+            now_ms: 0,
+        };
+        let report = dirs.load(&loading).unwrap();
+        assert!(report.failed.is_empty(), "{:?}", report.failed);
+
+        if dirs.get(&partition(0)).is_none() {
+            let topic_id = Some(Uuid::from_u128(7));
+            dirs.create(&partition(0), topic_id, None, config(), 0).unwrap();
+        }
+        Self { disk, dirs }
+    }
+
+    fn stop(self, is_clean: bool) -> SimulatedDisk {
+        if is_clean {
+            self.dirs.close(1, 1).unwrap();
+        }
+        drop(self.dirs);
+        self.disk.restart(Crash::Process);
+        self.disk
+    }
+
+    fn log(&self) -> Arc<Log> {
+        self.dirs.get(&partition(0)).unwrap().log
+    }
+
+    fn scrub(&self) {
+        let mut next = Some(ScrubPosition::default());
+        while let Some(at) = next {
+            let step = self.log().scrub(at, 200);
+            if let Some(error) = &step.error {
+                self.dirs.note_error(error);
+            }
+            next = step.next;
+        }
+    }
+
+    /// Does what a broker does for a suspect follower of `source`.
+    fn repair_from(&self, source: &Self) {
+        let log = self.log();
+        while log.inspect(0).unwrap().is_some() {}
+        while let Some(hole) = log.holes().first() {
+            let offer = source.log().offer(hole.offsets.clone(), 300).unwrap();
+            let filled = log.fill(hole, &offer, 0).unwrap();
+            assert!(matches!(filled, Filled::Repaired(_)), "{filled:?} at {hole:?}");
+        }
+
+        let rest = read_all(&source.log(), log.log_end_offset());
+        if !rest.is_empty() {
+            log.append_as_follower(&rest, i32::MAX, 0).unwrap();
+        }
+        log.advance_high_watermark(i64::MAX);
+        log.check_invariants();
+    }
+
+    /// Reads from the start as a `read_committed` consumer does, until a read fails.
+    fn consume(&self) -> (Vec<u8>, Vec<AbortedTransaction>) {
+        let log = self.log();
+        let mut bytes = Vec::new();
+        let mut aborted = Vec::new();
+        let mut offset = log.log_start_offset();
+
+        while offset < log.log_end_offset() {
+            let read = log.read(offset, i64::MAX, 200, true, None).and_then(|slice| {
+                aborted.extend(log.aborted_transactions_in(offset, &slice)?);
+                Ok(slice)
+            });
+            let slice = match read {
+                Ok(slice) => slice,
+                Err(ReadError::Storage(error)) => {
+                    self.dirs.note_error(&error);
+                    break;
+                }
+                Err(error) => panic!("{error}"),
+            };
+            let Some(data) = slice.data else { break };
+            let start = bytes.len();
+            bytes.resize(start + data.length, 0);
+            disk::read_exact_at(&*data.file, &mut bytes[start..], data.position).unwrap();
+            offset = slice.end_offset;
+        }
+
+        aborted.sort_by_key(|entry| entry.last_offset);
+        aborted.dedup();
+        (bytes, aborted)
+    }
+
+    fn kinds(&self) -> Vec<FlawKind> {
+        self.log().flaws().iter().map(|flaw| flaw.kind).collect()
+    }
+}
+
+fn files(disk: &SimulatedDisk, ending: &str) -> Vec<PathBuf> {
+    let entries = disk.list(Path::new(FOLDER)).unwrap().into_iter();
+    entries
+        .filter(|entry| entry.name.ends_with(ending))
+        .map(|entry| Path::new(FOLDER).join(entry.name))
+        .collect()
+}
+
+fn flip(disk: &SimulatedDisk, path: &Path, position: u64, mask: u8) {
+    let content = disk::read_file(disk, path, u64::MAX).unwrap();
+    disk.corrupt(path, position, &[content[position as usize] ^ mask]).unwrap();
+}
+
+/// Damages one file of the folder, and says how.
+fn damage(disk: &SimulatedDisk, random: &mut Random) -> String {
+    let endings = [".log", ".log", ".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
+    let mut paths = files(disk, endings[random.below(endings.len() as u64) as usize]);
+    paths.retain(|path| disk.metadata(path).unwrap().size > 0);
+    let path = &paths[random.below(paths.len() as u64) as usize];
+    let size = disk.metadata(path).unwrap().size;
+    let position = random.below(size);
+
+    let how = match random.below(5) {
+        0 => {
+            disk.remove(path).unwrap();
+            "removed"
+        }
+        1 => {
+            disk.open(path, Access::Write).unwrap().set_size(position).unwrap();
+            "cut"
+        }
+        2 => {
+            let zeros = vec![0; (size - position).min(150) as usize];
+            let file = disk.open(path, Access::Write).unwrap();
+            disk::write_all_at(&*file, &mut [IoSlice::new(&zeros)], position).unwrap();
+            "zeroed"
+        }
+        _ => {
+            flip(disk, path, position, 1 << random.below(8));
+            "flipped"
+        }
+    };
+    format!("{} {how} at {position}", path.display())
+}
+
+/// Returns the batches without their leader epochs, which no checksum covers and no consumer hands out.
+fn without_epochs(bytes: &[u8]) -> Vec<(i64, &[u8])> {
+    klamm_records::batches(bytes)
+        .map(|batch| batch.unwrap())
+        .map(|batch| (batch.header().base_offset, &batch.bytes()[16..]))
+        .collect()
+}
+
+#[test]
+fn any_damage_to_a_stopped_copy_gives_no_wrong_record_and_is_repaired() {
+    let source = Node::filled();
+    let (all, aborted) = source.consume();
+    assert_eq!(aborted.len(), 2);
+
+    for seed in 0..600 {
+        let mut random = Random::new(seed);
+        let node = Node::filled();
+        let is_clean = seed % 3 == 0;
+        if seed % 3 == 1 {
+            node.log().flush(i64::MAX).unwrap();
+            node.dirs.checkpoint_offsets().unwrap();
+        }
+        let disk = node.stop(is_clean);
+        let what = format!("seed {seed}: {}", damage(&disk, &mut random));
+        // Only an inventory shows that the oldest segment is gone, and it lists flushed segments.
+        let is_unlisted = seed % 3 == 2 && what.contains("00.log removed");
+        if is_unlisted {
+            continue;
+        }
+
+        let node = Node::start(disk);
+        let (read, read_aborted) = node.consume();
+        assert!(without_epochs(&all).starts_with(&without_epochs(&read)), "{what}");
+        if read.len() == all.len() {
+            assert_eq!(read_aborted, aborted, "{what}");
+        }
+
+        node.scrub();
+        node.repair_from(&source);
+
+        let node = Node::start(node.stop(seed % 2 == 0));
+            let (read, read_aborted) = node.consume();
+            assert_eq!(without_epochs(&read), without_epochs(&all), "{what}");
+            assert_eq!(read_aborted, aborted, "{what}");
+            assert!(!node.log().is_suspect(), "{what}: {:?}", node.log().flaws());
+            assert_eq!(node.log().last_stable_offset(), node.log().high_watermark(), "{what}");
+            for time in [0, 8, 21, 38] {
+                let found = |node: &Node| node.log().offset_for_timestamp(time).unwrap().map(|record| record.offset);
+                assert_eq!(found(&node), found(&source), "{what}");
+            }
+    }
+}
+
+#[test]
+fn two_copies_that_are_damaged_in_other_places_repair_each_other() {
+    let (all, _) = Node::filled().consume();
+    let nodes = [1, 3].map(|number| {
+        let node = Node::filled();
+        flip(&node.disk, &files(&node.disk, ".log")[number], 100, 1);
+        node.scrub();
+        node.log().inspect(0).unwrap().unwrap();
+        assert_eq!(node.kinds(), [FlawKind::Missing]);
+        node
+    });
+
+    nodes[0].repair_from(&nodes[1]);
+    nodes[1].repair_from(&nodes[0]);
+    for node in nodes {
+        assert_eq!(node.consume().0, all);
+        let disk = node.stop(true);
+        assert_eq!(verify(&disk, Path::new(FOLDER)).unwrap(), []);
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_repair_leaves_the_copy_suspect_or_whole() {
+    let source = Node::filled();
+    let expected = source.consume();
+
+    for operations in 0.. {
+        let node = Node::start(Node::filled().stop(true));
+        flip(&node.disk, &files(&node.disk, ".log")[1], 100, 1);
+        node.scrub();
+
+        node.disk.crash_after(operations);
+        let log = node.log();
+        let _ = log.inspect(0);
+        for hole in log.holes() {
+            let offer = source.log().offer(hole.offsets.clone(), 1000).unwrap();
+            let _ = log.fill(&hole, &offer, 0);
+        }
+        let is_done = !node.disk.is_down();
+        let disk = node.disk.clone();
+        drop((log, node));
+        disk.restart(Crash::Power);
+
+        let node = Node::start(disk);
+        assert!(expected.0.starts_with(&node.consume().0), "{operations}");
+        node.repair_from(&source);
+        assert_eq!(node.consume(), expected, "{operations}");
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn offsets_that_nobody_has_are_passed_over_only_once_they_are_named_as_lost() {
+    let node = Node::filled();
+    let (all, _) = node.consume();
+    flip(&node.disk, &files(&node.disk, ".log")[0], 70, 1);
+    let node = Node::start(node.stop(false));
+    assert_eq!(node.kinds(), [FlawKind::Gap]);
+    assert!(node.consume().0.is_empty());
+
+    let losses = node.log().give_up_offsets(0..i64::MAX).unwrap();
+    assert_eq!(losses[0].offsets, 0..2);
+
+    let node = Node::start(node.stop(true));
+    assert_eq!(node.kinds(), [FlawKind::Lost]);
+    assert_eq!(without_epochs(&node.consume().0), without_epochs(&all)[1..]);
+    let entries = node.disk.list(Path::new("/data")).unwrap();
+    assert!(entries.iter().any(|entry| entry.name.ends_with("-stray")), "the damaged segment is kept");
+}
+
+#[test]
+fn a_copy_whose_folder_is_gone_is_short_until_it_has_fetched_its_records_again() {
+    let source = Node::filled();
+    let disk = Node::filled().stop(true);
+    disk::remove_tree(&disk, Path::new(FOLDER)).unwrap();
+
+    let node = Node::start(disk);
+    node.dirs.checkpoint_high_watermarks().unwrap();
+    let node = Node::start(node.stop(true));
+    assert!(node.log().is_short());
+
+    node.repair_from(&source);
+    assert!(!node.log().is_suspect());
+}
+
+#[test]
+fn segments_that_another_broker_has_deleted_are_not_missing() {
+    let disk = Node::filled().stop(true);
+    disk.remove(&files(&disk, ".log")[0]).unwrap();
+    let checkpoint = Path::new("/data/replication-offset-checkpoint");
+    disk::replace_file(&disk, checkpoint, b"0\n1\ntopic 0 68\n", true).unwrap();
+
+    let node = Node::start(disk);
+    assert_eq!(node.kinds(), []);
+    assert!(node.log().log_start_offset() > 0);
+}
+
+#[test]
+fn a_batch_inside_a_record_is_not_taken_for_one_of_the_log() {
+    let node = Node::start(SimulatedDisk::seeded(1));
+    let log = node.log();
+    let mut inner = klamm_records::BatchBuilder::new(0);
+    let record = |value| klamm_records::NewRecord {
+        timestamp: 0,
+        key: None,
+        value: Some(value),
+        headers: &[],
+    };
+    inner.append(&record(b"forged"));
+    let inner = inner.finish().into_bytes();
+    let mut outer = klamm_records::BatchBuilder::new(0);
+    outer.append(&record(&inner));
+    log.append_as_leader(&[outer.finish(), batch(0, &["next"])], LeaderAppend::client(0, 0))
+        .unwrap();
+
+    // The outer batch loses its magic byte, so its length cannot be trusted.
+    flip(&node.disk, &files(&node.disk, ".log")[0], 16, 0x40);
+    node.dirs.doubt(&log, 0, "a test");
+    let inspected = log.inspect(0).unwrap().unwrap();
+    assert_eq!(inspected.holes[0].offsets, 0..1);
+}
