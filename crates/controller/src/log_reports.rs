@@ -43,8 +43,16 @@ struct BrokerLogs {
 
 impl LogReports {
     /// Keeps the reports of a heartbeat of the broker's present incarnation.
-    pub(crate) fn keep(&mut self, broker: &BrokerRegistration, request: &BrokerHeartbeatRequest, now_ms: i64) {
-        let logs = request.klamm_logs.iter().map(|log| (id_of(log), log.clone()));
+    pub(crate) fn keep(
+        &mut self,
+        broker: &BrokerRegistration,
+        request: &BrokerHeartbeatRequest,
+        now_ms: i64,
+    ) {
+        let logs = request
+            .klamm_logs
+            .iter()
+            .map(|log| (id_of(log), log.clone()));
         let started_ms = match self.by_broker.get(&broker.id) {
             Some(earlier) if earlier.broker_epoch == broker.epoch => earlier.started_ms,
             _ => broker.fenced.then_some(now_ms),
@@ -78,7 +86,9 @@ impl Controller {
     pub fn awaited_logs(&self) -> Vec<AwaitedLogs> {
         let awaited = |id| {
             let partition = self.image.topics.partition(id)?;
-            let is_unknown = partition.isr.is_empty() && partition.elr.is_empty() && partition.replicas.len() > 1;
+            let is_unknown = partition.isr.is_empty()
+                && partition.elr.is_empty()
+                && partition.replicas.len() > 1;
             let may_lead = |broker| self.may_lead(partition, broker, self.is_active(broker));
             match is_unknown.then(|| self.best(id, partition, &may_lead))? {
                 BestLog::Found { awaited, .. } if !awaited.is_empty() => Some(AwaitedLogs {
@@ -94,10 +104,14 @@ impl Controller {
     /// Moves leaders whose log is damaged to in-sync replicas whose log is not. The response says whether there may
     /// be more.
     pub fn move_leaders_off_damage(&self) -> Decision<bool> {
-        let reported = self.log_reports.by_broker.iter().flat_map(|(broker_id, report)| {
-            let logs = report.logs.iter().flatten();
-            logs.map(move |(id, _)| (*broker_id, *id))
-        });
+        let reported = self
+            .log_reports
+            .by_broker
+            .iter()
+            .flat_map(|(broker_id, report)| {
+                let logs = report.logs.iter().flatten();
+                logs.map(move |(id, _)| (*broker_id, *id))
+            });
 
         let elections = reported.filter_map(|(broker_id, id)| {
             let topic = self.image.topics.by_id(id.topic_id)?;
@@ -114,22 +128,34 @@ impl Controller {
             };
             // Without a successor the election would leave the partition with no leader.
             partition.isr.iter().find(|broker| is_successor(**broker))?;
-            self.with_rules(topic, &is_successor, |rules| PartitionChange::of(partition, rules).record(id))
-                .filter(|record| record.leader >= 0)
+            self.with_rules(topic, &is_successor, |rules| {
+                PartitionChange::of(partition, rules).record(id)
+            })
+            .filter(|record| record.leader >= 0)
         });
         self.at_most_one_step(elections)
     }
 
     /// Returns the records that take a broker's short logs out of their ISRs and eligible leaders.
-    pub(crate) fn drop_short_logs(&self, request: &BrokerHeartbeatRequest) -> Vec<MetadataRecord<'static>> {
+    pub(crate) fn drop_short_logs(
+        &self,
+        request: &BrokerHeartbeatRequest,
+    ) -> Vec<MetadataRecord<'static>> {
         let broker_id = request.broker_id;
         let counts_as_complete = |id: &TopicIdPartition| {
             self.image.topics.partition(*id).is_some_and(|partition| {
-                let is_member = partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
-                is_member && partition.leader != broker_id && self.is_short(*id, partition, broker_id)
+                let is_member =
+                    partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
+                is_member
+                    && partition.leader != broker_id
+                    && self.is_short(*id, partition, broker_id)
             })
         };
-        let short = request.klamm_logs.iter().map(id_of).filter(counts_as_complete);
+        let short = request
+            .klamm_logs
+            .iter()
+            .map(id_of)
+            .filter(counts_as_complete);
 
         let mut records = Vec::new();
         let event = BrokerEvent::CrashedUnclean(broker_id);
@@ -138,7 +164,10 @@ impl Controller {
     }
 
     /// Returns the elections that an active broker's reports have made possible.
-    pub(crate) fn elect_reported(&self, request: &BrokerHeartbeatRequest) -> Vec<MetadataRecord<'static>> {
+    pub(crate) fn elect_reported(
+        &self,
+        request: &BrokerHeartbeatRequest,
+    ) -> Vec<MetadataRecord<'static>> {
         let is_leaderless = |id: &TopicIdPartition| {
             let partition = self.image.topics.partition(*id);
             partition.is_some_and(|partition| !partition.has_leader())
@@ -146,7 +175,11 @@ impl Controller {
         let leaderless = request.klamm_logs.iter().map(id_of).filter(is_leaderless);
 
         let mut records = Vec::new();
-        self.change_partitions(BrokerEvent::Returns(request.broker_id), leaderless, &mut records);
+        self.change_partitions(
+            BrokerEvent::Returns(request.broker_id),
+            leaderless,
+            &mut records,
+        );
         records.truncate(RECORDS_PER_DECISION_MAX);
         records
     }
@@ -170,7 +203,11 @@ impl Controller {
         }
 
         let now_ms = self.log_reports.now_ms;
-        let started_ms = self.log_reports.by_broker.get(&broker_id).and_then(|report| report.started_ms);
+        let started_ms = self
+            .log_reports
+            .by_broker
+            .get(&broker_id)
+            .and_then(|report| report.started_ms);
         let is_near = self.is_active(broker_id)
             || self.has_contact(broker_id)
             || started_ms.is_some_and(|started_ms| now_ms - started_ms < RETURNED_MS);
@@ -188,11 +225,20 @@ impl Logs for Controller {
     }
 
     fn is_damaged(&self, id: TopicIdPartition, broker_id: i32) -> bool {
-        self.reported_log(id, broker_id).is_some_and(|log| log.is_damaged)
+        self.reported_log(id, broker_id)
+            .is_some_and(|log| log.is_damaged)
     }
 
-    fn best(&self, id: TopicIdPartition, partition: &Partition, may_lead: &dyn Fn(i32) -> bool) -> BestLog {
-        let reports_nothing = |broker_id: i32| self.logs_of(broker_id).is_some_and(|report| report.logs.is_none());
+    fn best(
+        &self,
+        id: TopicIdPartition,
+        partition: &Partition,
+        may_lead: &dyn Fn(i32) -> bool,
+    ) -> BestLog {
+        let reports_nothing = |broker_id: i32| {
+            self.logs_of(broker_id)
+                .is_some_and(|report| report.logs.is_none())
+        };
         let is_foreign = |broker_id: &i32| may_lead(*broker_id) && reports_nothing(*broker_id);
         if partition.replicas.len() == 1 || partition.replicas.iter().any(is_foreign) {
             return BestLog::Unknown;
@@ -205,7 +251,11 @@ impl Logs for Controller {
             (is_current && self.may_lead(partition, broker_id, true)).then_some(log)
         };
         let mut best: Option<(i32, &KlammLog)> = None;
-        for &broker_id in partition.replicas.iter().filter(|broker_id| may_lead(**broker_id)) {
+        for &broker_id in partition
+            .replicas
+            .iter()
+            .filter(|broker_id| may_lead(**broker_id))
+        {
             if let Some(log) = log_of(broker_id)
                 && best.is_none_or(|(_, best)| is_better(log, best))
             {
@@ -214,7 +264,10 @@ impl Logs for Controller {
         }
 
         // If the best log lacks records that some replica knew as committed, any other replica may have them.
-        let logs = partition.replicas.iter().filter_map(|broker_id| log_of(*broker_id));
+        let logs = partition
+            .replicas
+            .iter()
+            .filter_map(|broker_id| log_of(*broker_id));
         let committed_offset = logs.map(|log| log.committed_offset).max();
         let lacks_records = best.is_some_and(|(_, best)| Some(best.end_offset) < committed_offset);
         let is_awaited = |broker_id: &i32| match log_of(*broker_id) {
@@ -224,7 +277,12 @@ impl Logs for Controller {
 
         BestLog::Found {
             leader: best.map(|(broker_id, _)| broker_id),
-            awaited: partition.replicas.iter().copied().filter(is_awaited).collect(),
+            awaited: partition
+                .replicas
+                .iter()
+                .copied()
+                .filter(is_awaited)
+                .collect(),
         }
     }
 }

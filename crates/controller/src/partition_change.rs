@@ -48,7 +48,12 @@ pub(crate) trait Logs {
     fn is_damaged(&self, id: TopicIdPartition, broker_id: i32) -> bool;
 
     /// Compares the logs of the replicas that `may_lead`.
-    fn best(&self, id: TopicIdPartition, partition: &Partition, may_lead: &dyn Fn(i32) -> bool) -> BestLog;
+    fn best(
+        &self,
+        id: TopicIdPartition,
+        partition: &Partition,
+        may_lead: &dyn Fn(i32) -> bool,
+    ) -> BestLog;
 }
 
 /// The result of a comparison of logs.
@@ -233,15 +238,25 @@ impl<'a> PartitionChange<'a> {
     fn complete_replica(&self, id: TopicIdPartition) -> Option<i32> {
         let logs = self.rules.logs;
         let current = self.partition.leader;
-        let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
-        let in_order = preferred.into_iter().chain([&current]).chain(&self.replicas);
+        let preferred = self
+            .replicas
+            .first()
+            .filter(|_| self.election == Election::Preferred);
+        let in_order = preferred
+            .into_iter()
+            .chain([&current])
+            .chain(&self.replicas);
         let mut candidates = in_order.copied().filter(|broker| {
-            self.may_lead(*broker) && (*broker == current || !logs.is_short(id, self.partition, *broker))
+            self.may_lead(*broker)
+                && (*broker == current || !logs.is_short(id, self.partition, *broker))
         });
 
         // A damaged log leads only if all are damaged. A present leader is replaced by a planned election.
         let is_whole = |broker: &i32| *broker == current || !logs.is_damaged(id, *broker);
-        candidates.clone().find(is_whole).or_else(|| candidates.next())
+        candidates
+            .clone()
+            .find(is_whole)
+            .or_else(|| candidates.next())
     }
 
     /// Returns a replica that may lack committed records, if none is better or the election may lose records.
@@ -250,21 +265,37 @@ impl<'a> PartitionChange<'a> {
         let may_lead = self.rules.is_acceptable_leader;
         // Without the ELR, the last member stays in the ISR.
         let is_last_kept = !self.rules.elr_enabled && self.isr.is_empty();
-        let isr = if is_last_kept { &self.partition.isr[..] } else { &self.isr[..] };
-        let is_none_complete = isr.iter().chain(&self.elr).all(|broker| logs.is_short(id, self.partition, *broker));
+        let isr = if is_last_kept {
+            &self.partition.isr[..]
+        } else {
+            &self.isr[..]
+        };
+        let is_none_complete = isr
+            .iter()
+            .chain(&self.elr)
+            .all(|broker| logs.is_short(id, self.partition, *broker));
 
         let is_unclean = self.election == Election::Unclean;
         if !is_none_complete && !is_unclean {
             return None;
         }
-        let any_replica = || self.replicas.iter().copied().find(|broker| is_unclean && may_lead(*broker));
+        let any_replica = || {
+            self.replicas
+                .iter()
+                .copied()
+                .find(|broker| is_unclean && may_lead(*broker))
+        };
         match logs.best(id, self.partition, may_lead) {
             BestLog::Found { leader, awaited } => leader
-                .filter(|leader| self.replicas.contains(leader) && (is_unclean || awaited.is_empty()))
+                .filter(|leader| {
+                    self.replicas.contains(leader) && (is_unclean || awaited.is_empty())
+                })
                 .or_else(any_replica),
             BestLog::Unknown => {
                 let short_member = isr.iter().copied().find(|broker| self.may_lead(*broker));
-                short_member.or_else(|| self.last_known_leader()).or_else(any_replica)
+                short_member
+                    .or_else(|| self.last_known_leader())
+                    .or_else(any_replica)
             }
         }
     }

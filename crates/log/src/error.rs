@@ -61,7 +61,11 @@ impl StorageError {
 
     /// Offsets of the log in `dir` that cannot be read until they are repaired.
     pub(crate) fn awaiting_repair(dir: &Path, what: String) -> Self {
-        Self::new("read", dir, io::Error::new(io::ErrorKind::ResourceBusy, what))
+        Self::new(
+            "read",
+            dir,
+            io::Error::new(io::ErrorKind::ResourceBusy, what),
+        )
     }
 
     /// Whether the offsets are known to be suspect. Their repair is reported, so this error needs no report.
@@ -74,7 +78,8 @@ impl StorageError {
     pub(crate) fn unreadable_file(&self) -> Option<(i64, FileKind)> {
         let name = self.path.file_name()?.to_str()?;
         let (base_offset, kind, suffix) = parse_file_name(name)?;
-        let is_of_read = ["read", READ_FOR_TRUNCATION].contains(&self.operation) && !self.is_shortage();
+        let is_of_read =
+            ["read", READ_FOR_TRUNCATION].contains(&self.operation) && !self.is_shortage();
         let is_evidence = is_of_read || self.is_damage() || self.is_not_found();
         (suffix.is_empty() && is_evidence).then_some((base_offset, kind))
     }
@@ -92,7 +97,10 @@ impl StorageError {
         // A read that a truncation has overtaken, a name that is taken, or a folder that somebody has put files into.
         let is_of_race = matches!(
             self.source.kind(),
-            io::ErrorKind::Interrupted | io::ErrorKind::AlreadyExists | io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::IsADirectory
+            io::ErrorKind::Interrupted
+                | io::ErrorKind::AlreadyExists
+                | io::ErrorKind::DirectoryNotEmpty
+                | io::ErrorKind::IsADirectory
         );
         !(self.is_full()
             || self.is_shortage()

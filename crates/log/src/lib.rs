@@ -53,9 +53,9 @@ pub use klamm_layout::names::{
     parse_folder_name,
 };
 pub use log::{
-    Filled, Flaw, FlawKind, Hole, Inspected, Offer, ScrubPosition, Scrubbed, AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice,
-    FlushDue, Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice,
-    Truncation,
+    AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice,
+    Filled, Flaw, FlawKind, FlushDue, Flushed, Hole, Inspected, LeaderAppend, Log, LogOpening,
+    Offer, ReadError, ReadHint, RecoveryReport, ScrubPosition, Scrubbed, Slice, Truncation,
 };
 pub use log::{
     ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart, flush_together,

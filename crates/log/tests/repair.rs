@@ -7,8 +7,8 @@ use std::sync::Arc;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::disk::{self, Access, Disk};
 use klamm_log::{
-    AbortedTransaction, Filled, FlawKind, LeaderAppend, Loading, Log, LogConfig, LogDirs, ReadError,
-    ScrubPosition, TopicPartition, verify,
+    AbortedTransaction, Filled, FlawKind, LeaderAppend, Loading, Log, LogConfig, LogDirs,
+    ReadError, ScrubPosition, TopicPartition, verify,
 };
 use klamm_protocol::Uuid;
 use klamm_random::Random;
@@ -44,15 +44,18 @@ impl Node {
             let leader = LeaderAppend::client(number / 15, 0);
             match number % 10 {
                 2 | 5 => {
-                    log.append_as_leader(&[transactional((9, 0), sequence, &["t"])], leader).unwrap();
+                    log.append_as_leader(&[transactional((9, 0), sequence, &["t"])], leader)
+                        .unwrap();
                     sequence += 1;
                 }
                 9 => {
                     let end = marker((9, 0), number % 20 == 9, 0);
-                    log.append_as_leader(&[end], LeaderAppend::coordinator(number / 15, 0)).unwrap();
+                    log.append_as_leader(&[end], LeaderAppend::coordinator(number / 15, 0))
+                        .unwrap();
                 }
                 _ => {
-                    log.append_as_leader(&[batch(number.into(), &["a", "b"])], leader).unwrap();
+                    log.append_as_leader(&[batch(number.into(), &["a", "b"])], leader)
+                        .unwrap();
                 }
             }
         }
@@ -76,7 +79,8 @@ impl Node {
 
         if dirs.get(&partition(0)).is_none() {
             let topic_id = Some(Uuid::from_u128(7));
-            dirs.create(&partition(0), topic_id, None, config(), 0).unwrap();
+            dirs.create(&partition(0), topic_id, None, config(), 0)
+                .unwrap();
         }
         Self { disk, dirs }
     }
@@ -112,7 +116,10 @@ impl Node {
         while let Some(hole) = log.holes().first() {
             let offer = source.log().offer(hole.offsets.clone(), 300).unwrap();
             let filled = log.fill(hole, &offer, 0).unwrap();
-            assert!(matches!(filled, Filled::Repaired(_)), "{filled:?} at {hole:?}");
+            assert!(
+                matches!(filled, Filled::Repaired(_)),
+                "{filled:?} at {hole:?}"
+            );
         }
 
         let rest = read_all(&source.log(), log.log_end_offset());
@@ -131,10 +138,12 @@ impl Node {
         let mut offset = log.log_start_offset();
 
         while offset < log.log_end_offset() {
-            let read = log.read(offset, i64::MAX, 200, true, None).and_then(|slice| {
-                aborted.extend(log.aborted_transactions_in(offset, &slice)?);
-                Ok(slice)
-            });
+            let read = log
+                .read(offset, i64::MAX, 200, true, None)
+                .and_then(|slice| {
+                    aborted.extend(log.aborted_transactions_in(offset, &slice)?);
+                    Ok(slice)
+                });
             let slice = match read {
                 Ok(slice) => slice,
                 Err(ReadError::Storage(error)) => {
@@ -170,12 +179,21 @@ fn files(disk: &SimulatedDisk, ending: &str) -> Vec<PathBuf> {
 
 fn flip(disk: &SimulatedDisk, path: &Path, position: u64, mask: u8) {
     let content = disk::read_file(disk, path, u64::MAX).unwrap();
-    disk.corrupt(path, position, &[content[position as usize] ^ mask]).unwrap();
+    disk.corrupt(path, position, &[content[position as usize] ^ mask])
+        .unwrap();
 }
 
 /// Damages one file of the folder, and says how.
 fn damage(disk: &SimulatedDisk, random: &mut Random) -> String {
-    let endings = [".log", ".log", ".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
+    let endings = [
+        ".log",
+        ".log",
+        ".log",
+        ".index",
+        ".timeindex",
+        ".txnindex",
+        ".snapshot",
+    ];
     let mut paths = files(disk, endings[random.below(endings.len() as u64) as usize]);
     paths.retain(|path| disk.metadata(path).unwrap().size > 0);
     let path = &paths[random.below(paths.len() as u64) as usize];
@@ -188,7 +206,10 @@ fn damage(disk: &SimulatedDisk, random: &mut Random) -> String {
             "removed"
         }
         1 => {
-            disk.open(path, Access::Write).unwrap().set_size(position).unwrap();
+            disk.open(path, Access::Write)
+                .unwrap()
+                .set_size(position)
+                .unwrap();
             "cut"
         }
         2 => {
@@ -237,7 +258,10 @@ fn any_damage_to_a_stopped_copy_gives_no_wrong_record_and_is_repaired() {
 
         let node = Node::start(disk);
         let (read, read_aborted) = node.consume();
-        assert!(without_epochs(&all).starts_with(&without_epochs(&read)), "{what}");
+        assert!(
+            without_epochs(&all).starts_with(&without_epochs(&read)),
+            "{what}"
+        );
         if read.len() == all.len() {
             assert_eq!(read_aborted, aborted, "{what}");
         }
@@ -246,15 +270,24 @@ fn any_damage_to_a_stopped_copy_gives_no_wrong_record_and_is_repaired() {
         node.repair_from(&source);
 
         let node = Node::start(node.stop(seed % 2 == 0));
-            let (read, read_aborted) = node.consume();
-            assert_eq!(without_epochs(&read), without_epochs(&all), "{what}");
-            assert_eq!(read_aborted, aborted, "{what}");
-            assert!(!node.log().is_suspect(), "{what}: {:?}", node.log().flaws());
-            assert_eq!(node.log().last_stable_offset(), node.log().high_watermark(), "{what}");
-            for time in [0, 8, 21, 38] {
-                let found = |node: &Node| node.log().offset_for_timestamp(time).unwrap().map(|record| record.offset);
-                assert_eq!(found(&node), found(&source), "{what}");
-            }
+        let (read, read_aborted) = node.consume();
+        assert_eq!(without_epochs(&read), without_epochs(&all), "{what}");
+        assert_eq!(read_aborted, aborted, "{what}");
+        assert!(!node.log().is_suspect(), "{what}: {:?}", node.log().flaws());
+        assert_eq!(
+            node.log().last_stable_offset(),
+            node.log().high_watermark(),
+            "{what}"
+        );
+        for time in [0, 8, 21, 38] {
+            let found = |node: &Node| {
+                node.log()
+                    .offset_for_timestamp(time)
+                    .unwrap()
+                    .map(|record| record.offset)
+            };
+            assert_eq!(found(&node), found(&source), "{what}");
+        }
     }
 }
 
@@ -327,7 +360,10 @@ fn offsets_that_nobody_has_are_passed_over_only_once_they_are_named_as_lost() {
     assert_eq!(node.kinds(), [FlawKind::Lost]);
     assert_eq!(without_epochs(&node.consume().0), without_epochs(&all)[1..]);
     let entries = node.disk.list(Path::new("/data")).unwrap();
-    assert!(entries.iter().any(|entry| entry.name.ends_with("-stray")), "the damaged segment is kept");
+    assert!(
+        entries.iter().any(|entry| entry.name.ends_with("-stray")),
+        "the damaged segment is kept"
+    );
 }
 
 #[test]
@@ -372,8 +408,11 @@ fn a_batch_inside_a_record_is_not_taken_for_one_of_the_log() {
     let inner = inner.finish().into_bytes();
     let mut outer = klamm_records::BatchBuilder::new(0);
     outer.append(&record(&inner));
-    log.append_as_leader(&[outer.finish(), batch(0, &["next"])], LeaderAppend::client(0, 0))
-        .unwrap();
+    log.append_as_leader(
+        &[outer.finish(), batch(0, &["next"])],
+        LeaderAppend::client(0, 0),
+    )
+    .unwrap();
 
     // The outer batch loses its magic byte, so its length cannot be trusted.
     flip(&node.disk, &files(&node.disk, ".log")[0], 16, 0x40);

@@ -26,7 +26,11 @@ impl AwaitedBrokers {
         self.next_look_ms = now_ms + LOOK_MS;
 
         let awaited = controller.awaited_logs();
-        let broker_ids: BTreeSet<i32> = awaited.iter().flat_map(|logs| &logs.broker_ids).copied().collect();
+        let broker_ids: BTreeSet<i32> = awaited
+            .iter()
+            .flat_map(|logs| &logs.broker_ids)
+            .copied()
+            .collect();
         let is_lasting = broker_ids == self.seen;
         self.seen = broker_ids;
         if !is_lasting || self.seen == self.told {

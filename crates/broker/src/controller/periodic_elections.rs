@@ -123,7 +123,9 @@ impl PeriodicElections {
         }
         if now_ms >= self.damage.next_ms {
             let moved = controller.move_leaders_off_damage();
-            let records = self.damage.step(controller, moved, now_ms, MAINTENANCE_INTERVAL_MS);
+            let records = self
+                .damage
+                .step(controller, moved, now_ms, MAINTENANCE_INTERVAL_MS);
             return Some(records).filter(|records| !records.is_empty());
         }
         None

@@ -25,12 +25,19 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let partitions: Vec<Arc<Partition>> = request
         .accepted_losses
         .iter()
-        .filter_map(|loss| hosted.by_id(loss.topic_id)?.partition(loss.partition_index).cloned())
+        .filter_map(|loss| {
+            hosted
+                .by_id(loss.topic_id)?
+                .partition(loss.partition_index)
+                .cloned()
+        })
         .collect();
 
     context.respond_later(async move {
         let environment = replicas.node().environment().clone();
-        let accepted = environment.blocking(move || accept_all(&replicas, &partitions)).await;
+        let accepted = environment
+            .blocking(move || accept_all(&replicas, &partitions))
+            .await;
         Ok(AlterCopiesResponse {
             error_code: accepted.unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             ..Default::default()

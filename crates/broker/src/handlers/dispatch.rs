@@ -545,8 +545,16 @@ const SERVED: &[Served] = &[
         On::Broker,
         handlers::relay_pointers::handle,
     ),
-    served(ApiKey::FetchRange, On::Broker, handlers::fetch_range::handle),
-    served(ApiKey::AlterCopies, On::Broker, handlers::alter_copies::handle),
+    served(
+        ApiKey::FetchRange,
+        On::Broker,
+        handlers::fetch_range::handle,
+    ),
+    served(
+        ApiKey::AlterCopies,
+        On::Broker,
+        handlers::alter_copies::handle,
+    ),
 ];
 
 /// The requests with which a follower gets the last records of a leader whose workers hang.

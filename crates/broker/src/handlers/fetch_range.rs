@@ -31,7 +31,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.is_exempt.set(true);
     context.respond_later(async move {
         let environment = replicas.node().environment();
-        let offered = environment.blocking(move || log.offer(offsets, bytes_max)).await;
+        let offered = environment
+            .blocking(move || log.offer(offsets, bytes_max))
+            .await;
         Ok(match offered {
             Ok(Ok(offer)) => response_of(offer),
             Ok(Err(ReadError::Storage(error))) => {
@@ -39,7 +41,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 refusal(ErrorCode::KAFKA_STORAGE_ERROR)
             }
             // The log has changed during the read, or the broker stops. The replica asks again.
-            Ok(Err(ReadError::OffsetOutOfRange { .. })) | Err(_) => refusal(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            Ok(Err(ReadError::OffsetOutOfRange { .. })) | Err(_) => {
+                refusal(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
         })
     })
 }

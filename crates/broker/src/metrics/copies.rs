@@ -11,7 +11,11 @@ const FLAWS_MAX: usize = 1000;
 pub(super) fn fact(metrics: &Metrics) -> Value {
     let repairs = metrics.replicas().repairs();
     let mut flaws = Vec::new();
-    for partition in repairs.watched().iter().filter(|partition| !partition.is_retired()) {
+    for partition in repairs
+        .watched()
+        .iter()
+        .filter(|partition| !partition.is_retired())
+    {
         let open = partition.log().flaws().into_iter();
         for flaw in open.filter(|flaw| flaw.kind != FlawKind::Accepted) {
             flaws.push(json!({

@@ -12,11 +12,11 @@
 
 mod backups;
 mod balancer;
-mod copies;
 mod clients;
 mod cluster;
 mod condition;
 mod coordination;
+mod copies;
 mod exposition;
 mod facts;
 mod groups;

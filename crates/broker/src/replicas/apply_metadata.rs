@@ -679,7 +679,9 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
             return Ok(replica);
         }
         // An only copy stays in its place for a person. Any other is fetched again.
-        let is_unloaded = dirs.failed(&partition).is_some_and(|failed| failed.directory.is_online());
+        let is_unloaded = dirs
+            .failed(&partition)
+            .is_some_and(|failed| failed.directory.is_online());
         if is_unloaded && !wanted.is_alone {
             tracing::warn!("the folder of {partition} cannot be loaded: it is set aside as stray");
             dirs.replace_unusable(&partition, known, now_ms)?;
@@ -690,7 +692,9 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
         );
         dirs.replace_unusable(&partition, known, now_ms)?;
     } else {
-        tracing::warn!("the folder of {partition} belongs to another topic of that name: it is set aside as stray");
+        tracing::warn!(
+            "the folder of {partition} belongs to another topic of that name: it is set aside as stray"
+        );
         dirs.set_aside(&partition, known, now_ms)?;
     }
 
@@ -711,7 +715,9 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
 fn is_of_topic(known: Option<Uuid>, topic_id: Uuid, is_alone: bool) -> bool {
     match known {
         Some(Uuid::ZERO) => is_alone,
-        known => known.is_none_or(|known| known == topic_id || PartitionMetadata::is_damaged_id(known, topic_id)),
+        known => known.is_none_or(|known| {
+            known == topic_id || PartitionMetadata::is_damaged_id(known, topic_id)
+        }),
     }
 }
 

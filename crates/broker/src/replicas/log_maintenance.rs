@@ -337,7 +337,9 @@ fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cle
         }
         Err(error) => {
             if let CompactionError::Scan { base_offset, .. } = &error {
-                replicas.log_dirs().doubt(&partition.log(), *base_offset, &error.to_string());
+                replicas
+                    .log_dirs()
+                    .doubt(&partition.log(), *base_offset, &error.to_string());
             }
             tracing::error!(
                 "{topic}-{index} cannot be compacted, and is tried again later: {error}"

@@ -165,7 +165,11 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
             dirs.note_error(cause);
         }
         // The copy has met damage in the original, which is repaired first.
-        if partition.log().first_suspect_offset().is_some() { MoveError::Suspect } else { error }
+        if partition.log().first_suspect_offset().is_some() {
+            MoveError::Suspect
+        } else {
+            error
+        }
     });
 
     // Until a move is over the log is not compacted, so one that failed must not stay.

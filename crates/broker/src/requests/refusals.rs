@@ -4,8 +4,8 @@
 //! holds anything but the error and names from the request.
 
 use klamm_protocol::extensions::{
-    AlterCopiesResponse, FetchRangeResponse, DescribeNodeResponse, DescribeScramKeysResponse, HoldCommitsResponse, RelayPointersResponse,
-    ReportHealthResponse,
+    AlterCopiesResponse, DescribeNodeResponse, DescribeScramKeysResponse, FetchRangeResponse,
+    HoldCommitsResponse, RelayPointersResponse, ReportHealthResponse,
 };
 use klamm_protocol::messages::*;
 use klamm_protocol::{ApiKey, ErrorCode, Reader};

@@ -30,7 +30,9 @@ use crate::metrics::{self, Sampling, Telemetry};
 use crate::node::Node;
 use crate::observer::Observer;
 use crate::replicas::apply_metadata::{self, MetadataPublisher};
-use crate::replicas::{log_maintenance, offline_directories, relay, repair, replica_move, replication};
+use crate::replicas::{
+    log_maintenance, offline_directories, relay, repair, replica_move, replication,
+};
 use crate::security::peer::ListenerRole;
 use crate::security::stored_credentials::StoredCredentials;
 use crate::security::{Security, SecurityError, SecuritySetup, token_expiry, transport};

@@ -18,7 +18,9 @@ fn crashed() -> Cluster {
     for id in 1..=3 {
         let epoch = cluster.epoch(id).unwrap();
         cluster.controller.lose_contact(id, epoch);
-        cluster.register(&registration(id, 1000 + id as u128)).unwrap();
+        cluster
+            .register(&registration(id, 1000 + id as u128))
+            .unwrap();
     }
     assert_eq!(*cluster.partition("t", 0).last_known_elr, [3]);
     cluster
@@ -92,7 +94,9 @@ fn a_broker_that_was_out_of_sync_is_awaited_only_if_the_best_log_lacks_committed
         for id in [2, 3] {
             let epoch = cluster.epoch(id).unwrap();
             cluster.controller.lose_contact(id, epoch);
-            cluster.register(&registration(id, 1000 + id as u128)).unwrap();
+            cluster
+                .register(&registration(id, 1000 + id as u128))
+                .unwrap();
         }
         cluster.now_ms += 600_000;
 

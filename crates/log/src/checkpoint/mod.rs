@@ -16,8 +16,8 @@ use klamm_layout::checkpoint::{CheckpointLine, parse, text};
 pub use clean_shutdown::CleanShutdown;
 pub use meta_properties::MetaProperties;
 pub(crate) use offsets::{
-    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OWN_ENTRY, OffsetTable, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_OFFSET_CHECKPOINT,
+    CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OWN_ENTRY, OffsetTable,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT,
 };
 pub use offsets::{OffsetCheckpoint, read_offsets};
 pub(crate) use partition_metadata::PARTITION_METADATA_FILE;

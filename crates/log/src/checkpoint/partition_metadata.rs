@@ -46,7 +46,10 @@ impl PartitionMetadata {
     pub fn is_damaged_id(found: Uuid, topic_id: Uuid) -> bool {
         let found = found.to_string();
         let expected = topic_id.to_string();
-        let differences = found.bytes().zip(expected.bytes()).filter(|(one, other)| one != other);
+        let differences = found
+            .bytes()
+            .zip(expected.bytes())
+            .filter(|(one, other)| one != other);
         // Ids that are mostly zeros were counted, and not drawn.
         let is_random = topic_id.0.iter().filter(|byte| **byte == 0).count() < 8;
         is_random && differences.count() == 1

@@ -195,7 +195,11 @@ impl LogDirs {
                 topic_id: topic_id.map(|metadata| metadata.topic_id),
                 path: folder.path.clone(),
                 log_start_offset: folder.offsets.log_starts.get(&folder.partition),
-                high_watermark: folder.offsets.high_watermarks.get(&folder.partition).unwrap_or(0),
+                high_watermark: folder
+                    .offsets
+                    .high_watermarks
+                    .get(&folder.partition)
+                    .unwrap_or(0),
             };
             self.contents
                 .write()

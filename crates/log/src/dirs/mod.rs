@@ -464,9 +464,9 @@ impl LogDirs {
     ) -> Result<(), StorageError> {
         let replicas = &mut self.contents.write().replicas;
         let is_known = |replica: &Replica| {
-            replica
-                .topic_id
-                .is_some_and(|id| id != Uuid::ZERO && !PartitionMetadata::is_damaged_id(id, topic_id))
+            replica.topic_id.is_some_and(|id| {
+                id != Uuid::ZERO && !PartitionMetadata::is_damaged_id(id, topic_id)
+            })
         };
         let Some(replica) = replicas
             .get_mut(partition)

@@ -209,7 +209,9 @@ impl LogDirs {
             .advance_high_watermark(current.log.high_watermark());
         future.log.advance_log_start(current.log.log_start_offset());
         future.log.take_flaws_of(&current.log)?;
-        future.log.raise_purged_offset(current.log.purged_offset())?;
+        future
+            .log
+            .raise_purged_offset(current.log.purged_offset())?;
         future.log.flush(i64::MAX)?;
         self.free_name(&future.directory, partition)?;
         let name = folder_name(partition, FolderKind::Current, 0);

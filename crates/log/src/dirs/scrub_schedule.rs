@@ -34,8 +34,13 @@ impl ScrubSchedule {
     }
 
     fn line(&self) -> String {
-        let finished = self.finished_ms.map_or(NONE.to_owned(), |ms| ms.to_string());
-        let next = self.next.as_ref().map_or(NONE.to_owned(), ToString::to_string);
+        let finished = self
+            .finished_ms
+            .map_or(NONE.to_owned(), |ms| ms.to_string());
+        let next = self
+            .next
+            .as_ref()
+            .map_or(NONE.to_owned(), ToString::to_string);
         format!("{} {finished} {next}", self.began_ms)
     }
 }
@@ -45,7 +50,9 @@ impl LogDirs {
     pub fn scrub_schedule(&self) -> Option<ScrubSchedule> {
         let stored = self.online().filter_map(|directory| {
             let path = directory.path().join(SCHEDULE_FILE);
-            summed::read(&*self.disk, &path, ScrubSchedule::parse).ok()??.pop()
+            summed::read(&*self.disk, &path, ScrubSchedule::parse)
+                .ok()??
+                .pop()
         });
         stored.max_by_key(|schedule| schedule.began_ms)
     }
@@ -56,6 +63,9 @@ impl LogDirs {
             return Ok(());
         };
         let path = directory.path().join(SCHEDULE_FILE);
-        self.on(directory, summed::replace(&*self.disk, &path, [schedule.line()]))
+        self.on(
+            directory,
+            summed::replace(&*self.disk, &path, [schedule.line()]),
+        )
     }
 }

@@ -40,8 +40,11 @@ impl LogDirs {
         };
         let dir = error.path.parent();
         let name = dir.and_then(|dir| dir.file_name()?.to_str());
-        let replica = name.and_then(parse_folder_name).and_then(|(partition, _)| self.get(&partition));
-        let Some(Replica { log, .. }) = replica.filter(|replica| Some(&*replica.log.dir()) == dir) else {
+        let replica = name
+            .and_then(parse_folder_name)
+            .and_then(|(partition, _)| self.get(&partition));
+        let Some(Replica { log, .. }) = replica.filter(|replica| Some(&*replica.log.dir()) == dir)
+        else {
             return false;
         };
         if kind == FileKind::Snapshot {
@@ -69,7 +72,10 @@ impl LogDirs {
             .map(|((partition, _), _)| partition)
             .collect();
 
-        for partition in without_folder.iter().filter(|partition| !deleted.contains(partition)) {
+        for partition in without_folder
+            .iter()
+            .filter(|partition| !deleted.contains(partition))
+        {
             let high_watermark = offsets.high_watermarks.get(partition).unwrap_or(0);
             self.remember_copy(partition, high_watermark, "the partition's folder is gone");
         }
@@ -84,8 +90,14 @@ impl LogDirs {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         let (high_watermark, cause) = match (self.get(partition), self.failed(partition)) {
-            (Some(replica), _) => (replica.log.high_watermark(), "the partition's folder had lost its topic's id"),
-            (None, Some(failed)) => (failed.high_watermark, "the partition's folder could not be loaded"),
+            (Some(replica), _) => (
+                replica.log.high_watermark(),
+                "the partition's folder had lost its topic's id",
+            ),
+            (None, Some(failed)) => (
+                failed.high_watermark,
+                "the partition's folder could not be loaded",
+            ),
             (None, None) => return Ok(()),
         };
         self.remember_copy(partition, high_watermark, cause);
@@ -99,15 +111,24 @@ impl LogDirs {
 
     fn remember_copy(&self, partition: &TopicPartition, high_watermark: i64, cause: &'static str) {
         if high_watermark > 0 {
-            let vanished = Vanished { high_watermark, cause };
-            self.contents.write().vanished.insert(partition.clone(), vanished);
+            let vanished = Vanished {
+                high_watermark,
+                cause,
+            };
+            self.contents
+                .write()
+                .vanished
+                .insert(partition.clone(), vanished);
         }
     }
 
     /// Makes a new log suspect, because it lacks the records of the copy before it.
     pub(super) fn note_replacement(&self, replica: &Replica, vanished: &Vanished) {
         // The flaw holds in memory, and is stored when the disk allows.
-        if let Err(error) = replica.log.note_short(vanished.high_watermark, vanished.cause) {
+        if let Err(error) = replica
+            .log
+            .note_short(vanished.high_watermark, vanished.cause)
+        {
             self.note(&replica.directory, &error);
         }
         self.flaw_listener.tell();

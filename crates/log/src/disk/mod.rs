@@ -50,8 +50,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
 
     /// Gives a file a second name. A disk without hard links copies the file.
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        copy_file(&*self.open(from, Access::Read)?, &*self.open(to, Access::Create)?)
-            .inspect_err(|_| drop(self.remove(to)))
+        copy_file(
+            &*self.open(from, Access::Read)?,
+            &*self.open(to, Access::Create)?,
+        )
+        .inspect_err(|_| drop(self.remove(to)))
     }
 
     /// Makes the folder's names durable.

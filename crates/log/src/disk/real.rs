@@ -95,8 +95,16 @@ impl Disk for RealDisk {
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         match fs::hard_link(from, to) {
             // Some network and container file systems have no hard links.
-            Err(error) if matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied) => {
-                super::copy_file(&*self.open(from, Access::Read)?, &*self.open(to, Access::Create)?)
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied
+                ) =>
+            {
+                super::copy_file(
+                    &*self.open(from, Access::Read)?,
+                    &*self.open(to, Access::Create)?,
+                )
             }
             linked => linked,
         }

@@ -13,8 +13,8 @@ pub(crate) use offset::OffsetIndex;
 pub use offset::{OffsetPosition, read_offset_index};
 pub(crate) use time::TimeIndex;
 pub use time::{TimestampOffset, read_time_index};
-pub(crate) use transaction::{TransactionIndex, TransactionSeal};
 pub use transaction::{AbortedTransaction, read_transaction_index};
+pub(crate) use transaction::{TransactionIndex, TransactionSeal};
 
 use std::io;
 

@@ -245,12 +245,20 @@ impl TransactionIndex {
             // A truncation may have taken some since the caller has counted them.
             let end = checksums.len().min(first + count as usize);
             let checksum_below = |end: usize| end.checked_sub(1).map_or(0, |last| checksums[last]);
-            Ok((checksum_below(first.min(end)), checksum_below(end), end.saturating_sub(first)))
+            Ok((
+                checksum_below(first.min(end)),
+                checksum_below(end),
+                end.saturating_sub(first),
+            ))
         })?;
 
         let mut bytes = vec![0; count * ENTRY_BYTES];
-        disk::read_exact_at(&*self.file.handle()?, &mut bytes, (first * ENTRY_BYTES) as u64)
-            .map_err(|e| self.file.error("read", e))?;
+        disk::read_exact_at(
+            &*self.file.handle()?,
+            &mut bytes,
+            (first * ENTRY_BYTES) as u64,
+        )
+        .map_err(|e| self.file.error("read", e))?;
         if crc32c::crc32c_append(crc_before, &bytes) != crc_after {
             return Err(self.changed());
         }
@@ -321,7 +329,11 @@ impl TransactionIndex {
             extend_checksums(&mut checksums, entry);
         }
         let is_sealed = seal.count == 0 || checksums.get(seal.count - 1) == Some(&seal.crc);
-        Ok(if is_sealed { Content::Read(checksums) } else { Content::Distrusted })
+        Ok(if is_sealed {
+            Content::Read(checksums)
+        } else {
+            Content::Distrusted
+        })
     }
 
     fn changed(&self) -> StorageError {
@@ -351,5 +363,8 @@ fn parse_entries(bytes: &[u8], first: usize) -> io::Result<Vec<AbortedTransactio
             io::Error::new(io::ErrorKind::InvalidData, what)
         })
     };
-    (first..).zip(bytes.chunks_exact(ENTRY_BYTES)).map(entry).collect()
+    (first..)
+        .zip(bytes.chunks_exact(ENTRY_BYTES))
+        .map(entry)
+        .collect()
 }

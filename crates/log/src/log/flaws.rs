@@ -94,7 +94,9 @@ impl Flaw {
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.splitn(4, ' ');
         let name = fields.next()?;
-        let (kind, _) = FlawKind::NAMES.into_iter().find(|(_, known)| *known == name)?;
+        let (kind, _) = FlawKind::NAMES
+            .into_iter()
+            .find(|(_, known)| *known == name)?;
         let start = fields.next()?.parse().ok()?;
         let end = fields.next()?.parse().ok()?;
         Some(Self::new(kind, start..end, fields.next()?))
@@ -133,7 +135,11 @@ impl FlawList {
             home.name_changed();
             return home.remove_file(FLAWS_FILE);
         }
-        summed::replace(home.disk(), &home.join(FLAWS_FILE), self.0.iter().map(Flaw::line))
+        summed::replace(
+            home.disk(),
+            &home.join(FLAWS_FILE),
+            self.0.iter().map(Flaw::line),
+        )
     }
 
     /// Adds a flaw, and joins it with those of its kind that it overlaps.
@@ -141,7 +147,9 @@ impl FlawList {
         let new = flaw.clone();
         let is_joined = |known: &mut Flaw| {
             let is_alike = known.kind == new.kind || known.kind.is_hole() && new.kind.is_hole();
-            is_alike && known.offsets.start < new.offsets.end && new.offsets.start < known.offsets.end
+            is_alike
+                && known.offsets.start < new.offsets.end
+                && new.offsets.start < known.offsets.end
         };
         for known in self.0.extract_if(.., is_joined) {
             flaw.offsets.start = flaw.offsets.start.min(known.offsets.start);
@@ -153,18 +161,24 @@ impl FlawList {
             }
         }
 
-        let at = self.0.partition_point(|known| known.offsets.start <= flaw.offsets.start);
+        let at = self
+            .0
+            .partition_point(|known| known.offsets.start <= flaw.offsets.start);
         self.0.insert(at, flaw);
     }
 
     /// Whether the loss of these offsets is known, so that their absence is no news.
     pub(super) fn explains(&self, offset: i64) -> bool {
         self.0.iter().any(|flaw| {
-            matches!(flaw.kind, FlawKind::Lost | FlawKind::Accepted) && flaw.offsets.contains(&offset)
+            matches!(flaw.kind, FlawKind::Lost | FlawKind::Accepted)
+                && flaw.offsets.contains(&offset)
         })
     }
 
-    pub(super) fn of_kind(&self, is_wanted: impl Fn(FlawKind) -> bool) -> impl Iterator<Item = &Flaw> {
+    pub(super) fn of_kind(
+        &self,
+        is_wanted: impl Fn(FlawKind) -> bool,
+    ) -> impl Iterator<Item = &Flaw> {
         self.0.iter().filter(move |flaw| is_wanted(flaw.kind))
     }
 }
@@ -271,7 +285,9 @@ impl Log {
     /// Fails if one of these offsets awaits a repair.
     pub(super) fn check_whole(&self, offsets: Range<i64>) -> Result<(), StorageError> {
         let stops = |flaw: &Flaw| {
-            flaw.kind.stops_reads() && flaw.offsets.start < offsets.end && offsets.start < flaw.offsets.end
+            flaw.kind.stops_reads()
+                && flaw.offsets.start < offsets.end
+                && offsets.start < flaw.offsets.end
         };
         match self.flaws().into_iter().find(stops) {
             Some(flaw) => Err(StorageError::awaiting_repair(&self.dir(), flaw.to_string())),
@@ -314,7 +330,10 @@ impl Log {
         let end_offset = self.log_end_offset();
         let mut lost = None;
         let is_changed = self.flaws.change(|flaws| {
-            let short = flaws.0.extract_if(.., |flaw| flaw.kind == FlawKind::Short).last();
+            let short = flaws
+                .0
+                .extract_if(.., |flaw| flaw.kind == FlawKind::Short)
+                .last();
             lost = short
                 .filter(|short| short.offsets.end > end_offset)
                 .map(|short| Flaw::new(FlawKind::Lost, end_offset..short.offsets.end, short.cause));
@@ -329,7 +348,9 @@ impl Log {
     /// Ends the doubt about a follower's end, because it has all that its leader has. It does not wait for the disk.
     pub fn forget_short(&self) {
         let is_changed = !self.flaws.is_empty()
-            && self.flaws.change(|flaws| flaws.0.retain(|flaw| flaw.kind != FlawKind::Short));
+            && self
+                .flaws
+                .change(|flaws| flaws.0.retain(|flaw| flaw.kind != FlawKind::Short));
         self.flaws.is_unsaved.fetch_or(is_changed, Ordering::AcqRel);
     }
 
@@ -338,11 +359,17 @@ impl Log {
         let mut losses = Vec::new();
         self.change_flaws(&self.lock(), |flaws| {
             let holes = flaws.0.iter_mut().filter(|flaw| flaw.kind.is_hole());
-            for hole in holes.filter(|hole| offsets.start < hole.offsets.end && hole.offsets.start < offsets.end) {
+            for hole in holes
+                .filter(|hole| offsets.start < hole.offsets.end && hole.offsets.start < offsets.end)
+            {
                 let end = hole.offsets.end.min(offsets.end);
                 // Nothing shows that unexplained offsets ever had records.
                 if hole.kind != FlawKind::Unexplained {
-                    losses.push(Flaw::new(FlawKind::Lost, hole.offsets.start..end, &hole.cause));
+                    losses.push(Flaw::new(
+                        FlawKind::Lost,
+                        hole.offsets.start..end,
+                        &hole.cause,
+                    ));
                 }
                 hole.offsets.start = end;
             }
@@ -358,7 +385,11 @@ impl Log {
     /// Notes that a person knows of all losses.
     pub fn accept_losses(&self) -> Result<(), StorageError> {
         self.change_flaws(&self.lock(), |flaws| {
-            for flaw in flaws.0.iter_mut().filter(|flaw| flaw.kind == FlawKind::Lost) {
+            for flaw in flaws
+                .0
+                .iter_mut()
+                .filter(|flaw| flaw.kind == FlawKind::Lost)
+            {
                 flaw.kind = FlawKind::Accepted;
             }
         })
@@ -369,7 +400,9 @@ impl Log {
         if self.flaws.is_empty() && !self.flaws.is_unsaved() {
             return Ok(());
         }
-        self.change_flaws(&self.lock(), |flaws| flaws.0.retain(|flaw| self.is_current(flaw)))
+        self.change_flaws(&self.lock(), |flaws| {
+            flaws.0.retain(|flaw| self.is_current(flaw))
+        })
     }
 
     /// Takes over the losses of the log that this one is a copy of.
@@ -385,8 +418,14 @@ impl Log {
         }
         // A truncation must succeed on a full disk. `save_flaws` tries again.
         let _ = self.change_flaws(state, |flaws| {
-            flaws.0.retain(|flaw| flaw.kind == FlawKind::Short || flaw.offsets.start < offset);
-            for flaw in flaws.0.iter_mut().filter(|flaw| flaw.kind != FlawKind::Short) {
+            flaws
+                .0
+                .retain(|flaw| flaw.kind == FlawKind::Short || flaw.offsets.start < offset);
+            for flaw in flaws
+                .0
+                .iter_mut()
+                .filter(|flaw| flaw.kind != FlawKind::Short)
+            {
                 flaw.offsets.end = flaw.offsets.end.min(offset);
             }
         });
@@ -405,7 +444,9 @@ impl Log {
         }
 
         let written = self.flaws.list().write(&self.home);
-        self.flaws.is_unsaved.store(written.is_err(), Ordering::Release);
+        self.flaws
+            .is_unsaved
+            .store(written.is_err(), Ordering::Release);
         written
     }
 

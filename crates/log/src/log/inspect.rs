@@ -47,14 +47,21 @@ impl Log {
         let aborted = segment.transaction_index().entries().ok();
 
         // Without its transaction index, the aborts of the segment are found again without the missing records.
-        let kind = if aborted.is_some() { FlawKind::Missing } else { FlawKind::Gap };
+        let kind = if aborted.is_some() {
+            FlawKind::Missing
+        } else {
+            FlawKind::Gap
+        };
         let holes = survey.holes(Some(end_offset)).into_iter();
-        let holes: Vec<Flaw> = holes.map(|(offsets, cause)| Flaw::new(kind, offsets, cause)).collect();
+        let holes: Vec<Flaw> = holes
+            .map(|(offsets, cause)| Flaw::new(kind, offsets, cause))
+            .collect();
         let is_done = if survey.is_intact() {
             self.rebuild_indexes_of(&segment, cuts)?
         } else {
             let aborted = aborted.as_deref().unwrap_or_default();
-            let replacements = segment.salvage(&self.home, &survey, aborted, &self.config(), now_ms)?;
+            let replacements =
+                segment.salvage(&self.home, &survey, aborted, &self.config(), now_ms)?;
             self.keep_damaged(&segment, &survey, end_offset);
             self.replace_segment(Some(&segment), replacements, &holes, cuts, now_ms)?
         };
@@ -68,8 +75,16 @@ impl Log {
         }
         self.change_flaws(&state, |flaws| {
             // The doubt may cover further segments, if the log has rolled between two findings.
-            for flaw in flaws.0.iter_mut().filter(|flaw| is_doubt(flaw) && flaw.offsets.start < end_offset) {
-                flaw.offsets.start = if flaw.offsets.end > start { end_offset } else { flaw.offsets.end };
+            for flaw in flaws
+                .0
+                .iter_mut()
+                .filter(|flaw| is_doubt(flaw) && flaw.offsets.start < end_offset)
+            {
+                flaw.offsets.start = if flaw.offsets.end > start {
+                    end_offset
+                } else {
+                    flaw.offsets.end
+                };
             }
             flaws.0.retain(|flaw| !flaw.offsets.is_empty());
         })?;
@@ -77,7 +92,11 @@ impl Log {
     }
 
     /// Returns the segment that holds `offset`, with the next one's base offset. The active segment is rolled first.
-    fn close_segment_at(&self, offset: i64, now_ms: i64) -> Result<Option<(Arc<Segment>, i64)>, StorageError> {
+    fn close_segment_at(
+        &self,
+        offset: i64,
+        now_ms: i64,
+    ) -> Result<Option<(Arc<Segment>, i64)>, StorageError> {
         let mut state = self.lock();
         if state.is_closed || self.is_failed() {
             return Ok(None);
@@ -115,7 +134,8 @@ impl Log {
     /// Keeps the damaged file, from which a person may get more than its checksums allow.
     fn keep_damaged(&self, segment: &Segment, survey: &Survey, end_offset: i64) {
         let damage = survey.runs.iter().find_map(|run| run.damage.as_deref());
-        let Some(reason) = damage.filter(|_| segment.file().size().is_ok_and(|size| size > 0)) else {
+        let Some(reason) = damage.filter(|_| segment.file().size().is_ok_and(|size| size > 0))
+        else {
             return;
         };
 
@@ -174,7 +194,12 @@ impl Log {
         Ok(true)
     }
 
-    fn retire_segment(&self, state: &mut State, old: Option<&Arc<Segment>>, now_ms: i64) -> Result<(), StorageError> {
+    fn retire_segment(
+        &self,
+        state: &mut State,
+        old: Option<&Arc<Segment>>,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         let Some(old) = old else {
             return Ok(());
         };

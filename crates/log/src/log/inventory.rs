@@ -63,7 +63,10 @@ impl Listed {
         let TimestampOffset { timestamp, offset } = self.largest;
         let TransactionSeal { count, crc } = self.transactions;
         let is_closed = u8::from(self.is_closed);
-        format!("{start} {end} {} {timestamp} {offset} {count} {crc} {is_closed}", self.size)
+        format!(
+            "{start} {end} {} {timestamp} {offset} {count} {crc} {is_closed}",
+            self.size
+        )
     }
 }
 
@@ -104,7 +107,8 @@ impl Log {
     /// Lists the closed segments that are durable, unless the file has them all.
     pub fn save_inventory(&self) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
-        let durable = segments[1..].partition_point(|next| next.base_offset() <= self.recovery_point());
+        let durable =
+            segments[1..].partition_point(|next| next.base_offset() <= self.recovery_point());
         // An entry is the evidence of a flaw, so it stays until the flaw is stored.
         if durable == 0 || self.has_unsaved_flaws() || self.first_suspect_offset().is_some() {
             return Ok(());
@@ -142,9 +146,14 @@ impl Log {
     }
 
     /// Returns the offsets between two segments, if the log was opened with them and nothing accounts for them.
-    fn unexplained_between(&self, segment: &Segment, next: &Segment) -> Result<Option<Flaw>, StorageError> {
+    fn unexplained_between(
+        &self,
+        segment: &Segment,
+        next: &Segment,
+    ) -> Result<Option<Flaw>, StorageError> {
         let end = next.base_offset();
-        let is_compacted = self.config.load().compact || self.compacted_to() > segment.base_offset().max(self.log_start_offset());
+        let is_compacted = self.config.load().compact
+            || self.compacted_to() > segment.base_offset().max(self.log_start_offset());
         // A segment that this process has written or verified knows its end. Others take the next base offset for it.
         if is_compacted || segment.end().next_offset < end || end <= self.log_start_offset() {
             return Ok(None);
@@ -169,7 +178,9 @@ impl Log {
         let Ok(seal) = active.transaction_index().seal() else {
             return Ok(());
         };
-        let is_listed = |entry: &Listed| entry.offsets.start == active.base_offset() && entry.transactions == seal;
+        let is_listed = |entry: &Listed| {
+            entry.offsets.start == active.base_offset() && entry.transactions == seal
+        };
         if seal.count == 0 || state.inventory.iter().any(is_listed) {
             return Ok(());
         }
@@ -185,7 +196,11 @@ impl Log {
 
     /// Takes the segments that have some of these offsets off the list. Call it before they are changed or removed.
     /// Returns whether there were any.
-    pub(super) fn unlist(&self, state: &mut State, offsets: Range<i64>) -> Result<bool, StorageError> {
+    pub(super) fn unlist(
+        &self,
+        state: &mut State,
+        offsets: Range<i64>,
+    ) -> Result<bool, StorageError> {
         let stays = |entry: &Listed| {
             let end = entry.offsets.end.max(entry.offsets.start + 1);
             end <= offsets.start || offsets.end <= entry.offsets.start
@@ -201,7 +216,11 @@ impl Log {
     }
 
     /// Removes the old file first, which a full disk allows too. The new one is then left out.
-    fn replace_inventory(&self, state: &mut State, listed: Vec<Listed>) -> Result<(), StorageError> {
+    fn replace_inventory(
+        &self,
+        state: &mut State,
+        listed: Vec<Listed>,
+    ) -> Result<(), StorageError> {
         remove(&self.home)?;
         state.inventory.clear();
         if listed.is_empty() {

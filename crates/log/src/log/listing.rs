@@ -80,7 +80,9 @@ impl Listing {
         }
         let lacks_index = |offset: &&i64| !indexes.contains(&(**offset, FileKind::OffsetIndex));
         listing.without_index = listing.logs.keys().filter(lacks_index).copied().collect();
-        let with_aborts = indexes.iter().filter(|(_, kind)| *kind == FileKind::TransactionIndex);
+        let with_aborts = indexes
+            .iter()
+            .filter(|(_, kind)| *kind == FileKind::TransactionIndex);
         listing.with_aborts = with_aborts.map(|(offset, _)| *offset).collect();
         Ok(listing)
     }

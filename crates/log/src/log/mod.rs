@@ -205,7 +205,8 @@ impl Log {
     /// Returns the offset from which the next recovery must verify the log. It stays below a gap, so that the
     /// producer state is built again if a crash interrupts the repair.
     pub fn verified_to(&self) -> i64 {
-        self.recovery_point().min(self.first_gap().unwrap_or(i64::MAX))
+        self.recovery_point()
+            .min(self.first_gap().unwrap_or(i64::MAX))
     }
 
     /// Raises the high watermark, at most to the log end; returns the old and the new one if it moved.

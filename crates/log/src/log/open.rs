@@ -159,7 +159,10 @@ impl Log {
             log.note_unsaved_flaws();
         }
         // A full disk must not keep the node from starting. The flaws are stored later.
-        match log.save_flaws().and_then(|()| log.raise_purged_offset(purged_offset)) {
+        match log
+            .save_flaws()
+            .and_then(|()| log.raise_purged_offset(purged_offset))
+        {
             Err(error) if !error.is_full() => Err(error),
             _ => Ok((log, report)),
         }
@@ -186,11 +189,7 @@ impl Log {
         Self::assemble(home, opening, opened)
     }
 
-    pub(super) fn assemble(
-        home: Arc<Home>,
-        opening: LogOpening,
-        opened: Opened,
-    ) -> Self {
+    pub(super) fn assemble(home: Arc<Home>, opening: LogOpening, opened: Opened) -> Self {
         let Opened {
             segments,
             producers,

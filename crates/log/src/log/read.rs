@@ -222,7 +222,8 @@ impl Log {
         }
 
         // A search passes over a batch whose offset is too low, so the check begins where the search did.
-        let start = match hint.filter(|hint| hint.segment == segment.id() && hint.offset == offset) {
+        let start = match hint.filter(|hint| hint.segment == segment.id() && hint.offset == offset)
+        {
             Some(_) => bytes.start,
             None => segment.indexed_position(offset, size)?.min(bytes.start),
         };
@@ -233,7 +234,8 @@ impl Log {
     /// Has a range from [`bytes_to_read`](Self::bytes_to_read) checked again, as when it is not in the page cache.
     pub fn forget_checks(&self, offset: i64, part: &FileSlice) {
         let segments = self.segments.load();
-        segments[floor(&segments, offset)].forget_checks(part.position..part.position + part.length as u64);
+        segments[floor(&segments, offset)]
+            .forget_checks(part.position..part.position + part.length as u64);
     }
 
     /// The aborted transactions that a reader of `slice`, which was read from `offset` on, must know.

@@ -177,7 +177,11 @@ impl<'a> Recovery<'a> {
 
     /// Finds the log end: after a clean stop by the last segment's index, else by verifying what may not be
     /// flushed.
-    fn recover_tail(&mut self, segments: &mut Segments, listing: &Listing) -> Result<ProducerStates, StorageError> {
+    fn recover_tail(
+        &mut self,
+        segments: &mut Segments,
+        listing: &Listing,
+    ) -> Result<ProducerStates, StorageError> {
         let Some(last) = segments.last() else {
             return Ok(ProducerStates::starting_at(self.opening.log_start_offset));
         };
@@ -239,7 +243,8 @@ impl<'a> Recovery<'a> {
         let is_indexed = |entry: &AbortedTransaction| {
             let found = indexed.binary_search_by_key(&entry.last_offset, |known| known.last_offset);
             found.is_ok_and(|number| {
-                indexed[number].producer_id == entry.producer_id && indexed[number].first_offset == entry.first_offset
+                indexed[number].producer_id == entry.producer_id
+                    && indexed[number].first_offset == entry.first_offset
             })
         };
         if aborted.iter().all(is_indexed) {
@@ -263,7 +268,8 @@ impl<'a> Recovery<'a> {
             self.opening.recovery_point
         };
         let (start, mut states) = self.starting_point(segments, first, trusted_to)?;
-        self.evidence.note_verification_from(segments[first].base_offset());
+        self.evidence
+            .note_verification_from(segments[first].base_offset());
 
         // Later snapshots may be torn, or describe records that were lost. They are removed, and
         // written again at each segment's start. The one that a clean stop left at the recovery
@@ -345,7 +351,9 @@ impl<'a> Recovery<'a> {
 
         self.report.gap = self.report.gap.or(Some(first));
         let cause = "they were not on the disk after an unclean stop";
-        self.evidence.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
+        self.evidence
+            .flaws
+            .add(Flaw::new(FlawKind::Gap, offsets, cause));
     }
 
     /// Removes `lost` segments behind `offset`, where the log ends now, and notes it.
@@ -415,8 +423,16 @@ impl<'a> Recovery<'a> {
     }
 
     /// Describes what is wrong with a segment, if a torn write does not explain it and a rescue may help.
-    fn damage_in(&self, segment: &Segment, verified: &Verified, next_base: Option<i64>) -> Option<String> {
-        if !self.evidence.may_rescue(segment.base_offset(), self.opening) {
+    fn damage_in(
+        &self,
+        segment: &Segment,
+        verified: &Verified,
+        next_base: Option<i64>,
+    ) -> Option<String> {
+        if !self
+            .evidence
+            .may_rescue(segment.base_offset(), self.opening)
+        {
             return None;
         }
 
@@ -426,10 +442,15 @@ impl<'a> Recovery<'a> {
                 Some(next_base) => last.next_offset() > next_base,
                 None => self.evidence.is_misplaced(*expected, last, self.opening),
             };
-            last.header.is_some() && last.base_offset > *expected && (is_contradicted || verified.reason.is_some())
+            last.header.is_some()
+                && last.base_offset > *expected
+                && (is_contradicted || verified.reason.is_some())
         });
         if let Some((_, last)) = misplaced {
-            return Some(format!("the offset {} may be out of order", last.base_offset));
+            return Some(format!(
+                "the offset {} may be out of order",
+                last.base_offset
+            ));
         }
 
         let is_below_end = verified.next_offset() < self.evidence.durable_end;
@@ -557,7 +578,12 @@ impl ProducerLoader<'_> {
         states: &mut ProducerStates,
     ) -> Result<Vec<AbortedTransaction>, StorageError> {
         let mut aborted = Vec::new();
-        self.replay_segment(segment, segment.base_offset()..i64::MAX, states, &mut aborted)?;
+        self.replay_segment(
+            segment,
+            segment.base_offset()..i64::MAX,
+            states,
+            &mut aborted,
+        )?;
         Ok(aborted)
     }
 

@@ -25,7 +25,9 @@ impl Log {
         let mut producers = load_at(&loader, state, &concerned[0])?;
 
         for segment in concerned {
-            let is_open = producers.first_open_offset().is_some_and(|first| first < offsets.end);
+            let is_open = producers
+                .first_open_offset()
+                .is_some_and(|first| first < offsets.end);
             if segment.base_offset() >= offsets.end && !is_open {
                 break;
             }
@@ -35,7 +37,12 @@ impl Log {
     }
 
     /// Rebuilds all that follows from the producers' batches, from the segment with `offset` to the log end.
-    pub(super) fn rebuild_producers(&self, state: &mut State, offset: i64, now_ms: i64) -> Result<(), StorageError> {
+    pub(super) fn rebuild_producers(
+        &self,
+        state: &mut State,
+        offset: i64,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
         let loader = self.loader(&segments, now_ms);
         let concerned = &segments[floor(&segments, offset)..];
@@ -73,10 +80,16 @@ impl Log {
 
         // An abort whose marker is missing is known only from the old index.
         let end_offset = segment.end().next_offset;
-        let beyond = known.iter().flatten().filter(|entry| entry.last_offset >= end_offset);
+        let beyond = known
+            .iter()
+            .flatten()
+            .filter(|entry| entry.last_offset >= end_offset);
         let segments = self.segments.load();
-        let next_base = segments.get(floor(&segments, segment.base_offset()) + 1).map(|next| next.base_offset());
-        aborted.extend(beyond.filter(|entry| next_base.is_some_and(|base| entry.last_offset < base)));
+        let next_base = segments
+            .get(floor(&segments, segment.base_offset()) + 1)
+            .map(|next| next.base_offset());
+        aborted
+            .extend(beyond.filter(|entry| next_base.is_some_and(|base| entry.last_offset < base)));
         if known.as_ref() == Some(&aborted) {
             return Ok(());
         }
@@ -96,7 +109,11 @@ impl Log {
 }
 
 /// Returns the producers at a segment's base offset.
-fn load_at(loader: &ProducerLoader<'_>, state: &mut State, segment: &Segment) -> Result<ProducerStates, StorageError> {
+fn load_at(
+    loader: &ProducerLoader<'_>,
+    state: &mut State,
+    segment: &Segment,
+) -> Result<ProducerStates, StorageError> {
     // Loading lowers the offset of the latest snapshot, which only makes the next one be written for certain.
     loader.load(&mut state.snapshots, segment.base_offset(), &mut Vec::new())
 }

@@ -126,7 +126,11 @@ impl Log {
     /// Returns the offset up to which the log is compacted, if `segment` is still part of it.
     fn compacted_before(&self, segment: &crate::segment::Segment) -> i64 {
         let compacted_to = self.compacted_to();
-        if self.has_segment(segment) { compacted_to } else { 0 }
+        if self.has_segment(segment) {
+            compacted_to
+        } else {
+            0
+        }
     }
 
     /// Returns the end of the offsets from `offset` on that the log is known to lack.
@@ -185,7 +189,11 @@ impl Log {
 
         self.change_flaws(&state, |flaws| {
             let is_it = |kind: FlawKind, start| kind.is_hole() && start == filled.start;
-            for flaw in flaws.0.iter_mut().filter(|flaw| is_it(flaw.kind, flaw.offsets.start)) {
+            for flaw in flaws
+                .0
+                .iter_mut()
+                .filter(|flaw| is_it(flaw.kind, flaw.offsets.start))
+            {
                 flaw.offsets.start = filled.end;
             }
             flaws.0.retain(|flaw| !flaw.offsets.is_empty());
@@ -223,17 +231,28 @@ impl Log {
     }
 
     /// Returns the offer's batches that fit the hole, and the offset up to which they close it.
-    fn usable_batches<'o>(&self, hole: &Hole, offer: &'o Offer) -> Result<(Vec<(BatchEntry, &'o [u8])>, i64), Filled> {
+    fn usable_batches<'o>(
+        &self,
+        hole: &Hole,
+        offer: &'o Offer,
+    ) -> Result<(Vec<(BatchEntry, &'o [u8])>, i64), Filled> {
         // The leader epochs within a gap are a guess, so without a witness behind it only committed records count.
         let is_proven = hole.kind != FlawKind::Gap || offer.witness_offset == hole.offsets.end;
-        let limit = if is_proven { offer.end_offset } else { offer.end_offset.min(offer.high_watermark) };
+        let limit = if is_proven {
+            offer.end_offset
+        } else {
+            offer.end_offset.min(offer.high_watermark)
+        };
         let limit = limit.min(hole.offsets.end);
         let may_skip = self.config.load().compact || offer.compacted_to > hole.offsets.start;
 
         let mut batches = Vec::new();
         let mut end_offset = hole.offsets.start;
         for batch in any_batches(&offer.batches) {
-            let batch = batch.ok().filter(|batch| batch.check_crc().is_ok()).ok_or(Filled::Outdated)?;
+            let batch = batch
+                .ok()
+                .filter(|batch| batch.check_crc().is_ok())
+                .ok_or(Filled::Outdated)?;
             let entry = BatchEntry::parse(0, batch.bytes()).map_err(|_| Filled::Outdated)?;
             if entry.base_offset < hole.base_offset {
                 return Err(Filled::Diverged);
@@ -261,7 +280,12 @@ impl Log {
     }
 
     /// Makes the batches a segment of the log. Returns false if the log has changed.
-    fn insert(&self, hole: &Hole, batches: &[(BatchEntry, &[u8])], now_ms: i64) -> Result<bool, StorageError> {
+    fn insert(
+        &self,
+        hole: &Hole,
+        batches: &[(BatchEntry, &[u8])],
+        now_ms: i64,
+    ) -> Result<bool, StorageError> {
         let mut replacements = Replacements::default();
         let segment = replacements.add(&self.home, hole.base_offset)?;
         let mut writer = SegmentWriter::new(&segment, self.config(), now_ms)?;
@@ -272,8 +296,16 @@ impl Log {
 
         // A segment at the hole's start is an empty one that keeps the log's start, or is from an interrupted repair.
         let segments = self.segments.load_full();
-        let old = segments.iter().find(|old| old.base_offset() == hole.base_offset);
-        self.replace_segment(old.map(Arc::clone).as_ref(), replacements, &[], hole.cuts, now_ms)
+        let old = segments
+            .iter()
+            .find(|old| old.base_offset() == hole.base_offset);
+        self.replace_segment(
+            old.map(Arc::clone).as_ref(),
+            replacements,
+            &[],
+            hole.cuts,
+            now_ms,
+        )
     }
 
     /// Takes the leader epochs within `offsets` from the batches, since a recovery may have rebuilt them without.

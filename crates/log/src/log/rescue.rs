@@ -57,12 +57,15 @@ impl Evidence {
                 Ok(flaws) => evidence.stored_flaws = Some(flaws),
                 Err(error) if error.is_shortage() => return Err(error),
                 Err(error) => {
-                    report.repairs.push(format!("{error}: the segments are checked again"));
+                    report
+                        .repairs
+                        .push(format!("{error}: the segments are checked again"));
                     evidence.stored_flaws = None;
                 }
             }
             // Segments that are not listed are checked for missing offsets when they are listed again.
-            evidence.inventory = inventory::read(home, opening.is_own && evidence.stored_flaws.is_some())?;
+            evidence.inventory =
+                inventory::read(home, opening.is_own && evidence.stored_flaws.is_some())?;
             purged_offset = purged::read(home)?;
         }
 
@@ -78,11 +81,18 @@ impl Evidence {
     }
 
     /// Returns the folder's segments, and notes those of the inventory that it lacks.
-    pub(super) fn compare(&mut self, home: &Arc<Home>, listing: &Listing, opening: &LogOpening) -> Segments {
+    pub(super) fn compare(
+        &mut self,
+        home: &Arc<Home>,
+        listing: &Listing,
+        opening: &LogOpening,
+    ) -> Segments {
         let mut segments = listing.segments(home);
         let closed_count = segments.len().saturating_sub(1);
         for segment in &mut segments[..closed_count] {
-            if let Some(entry) = inventory::find(&self.inventory, segment.base_offset()).filter(|entry| entry.is_closed) {
+            if let Some(entry) = inventory::find(&self.inventory, segment.base_offset())
+                .filter(|entry| entry.is_closed)
+            {
                 *segment = Arc::new(compare_closed(home, segment, entry, &mut self.flaws));
             }
         }
@@ -118,7 +128,9 @@ impl Evidence {
 
         // An inspection that a crash has interrupted may have left the segment without its aborted transactions.
         let mut stored = self.stored_flaws.iter().flat_map(|flaws| &flaws.0);
-        if stored.any(|flaw| flaw.kind == FlawKind::Doubted && flaw.offsets.contains(&segment.base_offset())) {
+        if stored.any(|flaw| {
+            flaw.kind == FlawKind::Doubted && flaw.offsets.contains(&segment.base_offset())
+        }) {
             segment.transaction_index().distrust();
         }
     }
@@ -134,7 +146,9 @@ impl Evidence {
                     let _ = empty.file().handle_or_create();
                     segments.insert(0, Arc::new(empty));
                 }
-                above if segments[above - 1].base_offset() < start => segments[above - 1].end_at(start),
+                above if segments[above - 1].base_offset() < start => {
+                    segments[above - 1].end_at(start)
+                }
                 _ => {}
             }
         }
@@ -155,13 +169,22 @@ impl Evidence {
     }
 
     /// Whether a log's last batch lies above `expected` because of one wrong bit. No successor can show that.
-    pub(super) fn is_misplaced(&self, expected: i64, last: &BatchEntry, opening: &LogOpening) -> bool {
+    pub(super) fn is_misplaced(
+        &self,
+        expected: i64,
+        last: &BatchEntry,
+        opening: &LogOpening,
+    ) -> bool {
         let is_confirmed = [self.durable_end, opening.high_watermark].contains(&last.next_offset());
         let end_without_jump = expected + (last.next_offset() - last.base_offset);
         // Compaction leaves jumps of any size, so there the checkpoint must agree.
         let is_likely = !opening.config.compact || end_without_jump == self.durable_end;
         let is_one_bit = (expected ^ last.base_offset).count_ones() == 1;
-        last.header.is_some() && last.base_offset > expected && is_one_bit && is_likely && !is_confirmed
+        last.header.is_some()
+            && last.base_offset > expected
+            && is_one_bit
+            && is_likely
+            && !is_confirmed
     }
 
     /// Rescues the segment at which a recovery has failed.
@@ -176,22 +199,30 @@ impl Evidence {
         report: &mut RecoveryReport,
     ) -> Result<(), StorageError> {
         let file = error.unreadable_file();
-        let Some((base_offset, kind)) = file.filter(|(base_offset, _)| self.may_rescue(*base_offset, opening)) else {
+        let Some((base_offset, kind)) =
+            file.filter(|(base_offset, _)| self.may_rescue(*base_offset, opening))
+        else {
             return Err(error);
         };
         let segments = Listing::read(home, report)?.segments(home);
-        let Some(number) = segments.iter().position(|segment| segment.base_offset() == base_offset) else {
+        let Some(number) = segments
+            .iter()
+            .position(|segment| segment.base_offset() == base_offset)
+        else {
             return Err(error);
         };
         self.rescued.insert(base_offset);
-        report.repairs.push(format!("{error}: its intact batches are kept"));
+        report
+            .repairs
+            .push(format!("{error}: its intact batches are kept"));
 
         let segment = &segments[number];
         let end_offset = segments.get(number + 1).map(|next| next.base_offset());
         let survey = self.survey(home, segment, end_offset, opening)?;
 
         // The entry would call the rewritten segment damaged, and the holes are stored before their evidence goes.
-        self.inventory.retain(|entry| entry.offsets.start != base_offset);
+        self.inventory
+            .retain(|entry| entry.offsets.start != base_offset);
         inventory::remove(home)?;
         for (offsets, cause) in survey.holes(end_offset) {
             self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
@@ -228,23 +259,40 @@ impl Evidence {
         let around = Surroundings {
             end_offset,
             epoch_at: &|_| None,
-            is_misplaced: &|expected, last| end_offset.is_none() && self.is_misplaced(expected, last, opening),
+            is_misplaced: &|expected, last| {
+                end_offset.is_none() && self.is_misplaced(expected, last, opening)
+            },
         };
         let mut survey = segment.survey(home, &around)?;
 
         // Damage at the end of the log may be a torn write. A producer sends those batches again, and they must not
         // follow the later ones.
         if end_offset.is_none() {
-            let torn = survey.runs.iter().position(|run| run.offsets.end >= self.durable_end);
-            survey.runs.truncate(torn.map_or(usize::MAX, |number| number + 1));
+            let torn = survey
+                .runs
+                .iter()
+                .position(|run| run.offsets.end >= self.durable_end);
+            survey
+                .runs
+                .truncate(torn.map_or(usize::MAX, |number| number + 1));
         }
         Ok(survey)
     }
 
     /// Gives the recovered log its flaws and its inventory. Returns whether the flaws differ from their file.
-    pub(super) fn conclude(&mut self, home: &Home, opening: &LogOpening, opened: &mut Opened) -> Result<bool, StorageError> {
+    pub(super) fn conclude(
+        &mut self,
+        home: &Home,
+        opening: &LogOpening,
+        opened: &mut Opened,
+    ) -> Result<bool, StorageError> {
         let end_offset = opened.producers.end_offset();
-        let has_segment_at = |offset| opened.segments.iter().any(|segment| segment.base_offset() == offset);
+        let has_segment_at = |offset| {
+            opened
+                .segments
+                .iter()
+                .any(|segment| segment.base_offset() == offset)
+        };
         self.flaws.0.retain(|flaw| match flaw.kind {
             FlawKind::Doubted => flaw.offsets.start < end_offset,
             kind => !kind.is_hole() || has_segment_at(flaw.offsets.end),
@@ -252,8 +300,13 @@ impl Evidence {
 
         if end_offset < opening.high_watermark && !opening.is_contiguous {
             let cause = self.cause_of_end.take();
-            let cause = cause.unwrap_or_else(|| "the log ended below its high watermark".to_owned());
-            self.flaws.add(Flaw::new(FlawKind::Short, end_offset..opening.high_watermark, cause));
+            let cause =
+                cause.unwrap_or_else(|| "the log ended below its high watermark".to_owned());
+            self.flaws.add(Flaw::new(
+                FlawKind::Short,
+                end_offset..opening.high_watermark,
+                cause,
+            ));
         }
 
         // An inventory that the recovery has outdated is written again, once the flaws are stored and repaired.
@@ -281,17 +334,34 @@ impl Evidence {
 
 /// Has the next recovery verify the log from `offset` on.
 fn verify_from(opening: &mut LogOpening, offset: i64) {
-    opening.recovery_point = if opening.was_clean { offset } else { opening.recovery_point.min(offset) };
+    opening.recovery_point = if opening.was_clean {
+        offset
+    } else {
+        opening.recovery_point.min(offset)
+    };
     opening.was_clean = false;
 }
 
 /// Returns a closed segment as its entry describes it, and doubts it if its file is shorter.
-fn compare_closed(home: &Arc<Home>, found: &Segment, entry: &Listed, flaws: &mut FlawList) -> Segment {
+fn compare_closed(
+    home: &Arc<Home>,
+    found: &Segment,
+    entry: &Listed,
+    flaws: &mut FlawList,
+) -> Segment {
     let next_base = found.end().next_offset;
     if found.size() < entry.size {
         let name = found.file().name();
-        let cause = format!("{name} has only {} of its {} bytes", found.size(), entry.size);
-        flaws.add(Flaw::new(FlawKind::Doubted, entry.offsets.start..next_base, cause));
+        let cause = format!(
+            "{name} has only {} of its {} bytes",
+            found.size(),
+            entry.size
+        );
+        flaws.add(Flaw::new(
+            FlawKind::Doubted,
+            entry.offsets.start..next_base,
+            cause,
+        ));
     }
 
     let end = SegmentEnd {
@@ -332,7 +402,10 @@ fn rewrite(
         report.repairs.push(error.to_string());
     }
 
-    if let Err(error) = replacements.commit(home).and_then(|()| segment.remove_files()) {
+    if let Err(error) = replacements
+        .commit(home)
+        .and_then(|()| segment.remove_files())
+    {
         replacements.abandon();
         return Err(error);
     }

@@ -91,7 +91,8 @@ impl Log {
             let is_excess = expires && config.retention_bytes >= 0 && excess >= size;
             let is_old = expires
                 && config.retention_ms >= 0
-                && (self.stands_for_flaw(segment) || self.age_ms(segment, now_ms)? > config.retention_ms);
+                && (self.stands_for_flaw(segment)
+                    || self.age_ms(segment, now_ms)? > config.retention_ms);
             if !(is_below_start || is_excess || is_old) {
                 if expires && config.retention_ms >= 0 && next_base.is_some() {
                     self.warn_of_future(segment, now_ms)?;
@@ -105,7 +106,8 @@ impl Log {
         // Missing records may be younger than the segment before them. They expire with the one behind them.
         let new_start = segments.get(count).map(|kept| kept.base_offset());
         let would_pass_flaw = self.flaws().iter().any(|flaw| {
-            (flaw.kind.is_hole() || flaw.kind == FlawKind::Lost) && Some(flaw.offsets.end) == new_start
+            (flaw.kind.is_hole() || flaw.kind == FlawKind::Lost)
+                && Some(flaw.offsets.end) == new_start
         });
         Ok(count.saturating_sub(usize::from(would_pass_flaw)))
     }
@@ -230,7 +232,8 @@ impl Log {
         }
 
         let dir = self.dir();
-        self.home.on("remove", &dir, |disk| disk::remove_tree(disk, &dir))
+        self.home
+            .on("remove", &dir, |disk| disk::remove_tree(disk, &dir))
     }
 
     /// Refuses appends from now on; reads go on.

@@ -31,7 +31,11 @@ impl Log {
         let segment = &segments[number];
         let size = segment.size();
         // A segment that has replaced the one of the last step is read from its start.
-        let start = if segment.id() == at.segment_id { at.position } else { 0 };
+        let start = if segment.id() == at.segment_id {
+            at.position
+        } else {
+            0
+        };
 
         let checked = self.scrub_segment(segment, start..size, bytes_max);
         let end = checked.as_ref().map_or(size, |end| *end);

@@ -115,7 +115,11 @@ impl Log {
 
         self.truncate_flaws(&state, offset);
         if offset < committed_end {
-            let short = Flaw::new(FlawKind::Short, offset..committed_end, "a truncation has met missing offsets");
+            let short = Flaw::new(
+                FlawKind::Short,
+                offset..committed_end,
+                "a truncation has met missing offsets",
+            );
             // `save_flaws` tries again.
             let _ = self.change_flaws(&state, |flaws| flaws.add(short));
         }
@@ -132,7 +136,10 @@ impl Log {
         flaws.retain(|flaw| flaw.offsets.start < offset && offset < flaw.offsets.end);
 
         if let Some(doubt) = flaws.iter().find(|flaw| flaw.kind == FlawKind::Doubted) {
-            return Err(StorageError::awaiting_repair(&self.dir(), doubt.to_string()));
+            return Err(StorageError::awaiting_repair(
+                &self.dir(),
+                doubt.to_string(),
+            ));
         }
         let hole = flaws.iter().find(|flaw| flaw.kind.is_hole());
         Ok(hole.map_or(offset, |hole| hole.offsets.start))
@@ -140,7 +147,12 @@ impl Log {
 
     /// Reads all that a cut at `offset` needs, so that damage is met before anything has changed. Returns the
     /// producers there.
-    fn read_for_cut(&self, state: &mut State, offset: i64, now_ms: i64) -> Result<ProducerStates, StorageError> {
+    fn read_for_cut(
+        &self,
+        state: &mut State,
+        offset: i64,
+        now_ms: i64,
+    ) -> Result<ProducerStates, StorageError> {
         let segments = self.segments.load_full();
         let segment = &segments[floor(&segments, offset)];
         if offset > segment.base_offset() && segment.size() > 0 {
@@ -162,7 +174,11 @@ impl Log {
     ///
     /// # Errors
     /// The truncation has to wait then.
-    pub fn keep_committed_from(&self, offset: i64, reason: &str) -> Result<Option<PathBuf>, StorageError> {
+    pub fn keep_committed_from(
+        &self,
+        offset: i64,
+        reason: &str,
+    ) -> Result<Option<PathBuf>, StorageError> {
         let state = self.lock();
         let offsets = offset.max(self.local_log_start_offset())..self.high_watermark();
         if offsets.is_empty() || state.is_closed {

@@ -52,7 +52,9 @@ impl Checked {
     fn note(&self, mut bytes: Range<u64>) {
         let mut ranges = self.ranges.lock();
         let noted = bytes.clone();
-        for touching in ranges.extract_if(.., |range| range.start <= noted.end && noted.start <= range.end) {
+        for touching in ranges.extract_if(.., |range| {
+            range.start <= noted.end && noted.start <= range.end
+        }) {
             bytes = bytes.start.min(touching.start)..bytes.end.max(touching.end);
         }
 

@@ -13,8 +13,8 @@ mod survey;
 mod truncate;
 mod writer;
 
-use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 pub(crate) use append::{Appender, NewBatch};
 pub(crate) use recover::{RecoveryStart, Verified};

@@ -232,8 +232,15 @@ impl Segment {
 
     /// Truncates the file behind the verified batches, and gives the indexes their final form.
     pub(crate) fn finish_recovery(&self, verified: Verified) -> Result<(), StorageError> {
-        let Verified { kept, has_indexes, .. } = verified;
-        let Kept { size, next_offset, largest, .. } = kept;
+        let Verified {
+            kept, has_indexes, ..
+        } = verified;
+        let Kept {
+            size,
+            next_offset,
+            largest,
+            ..
+        } = kept;
         if self.log.size()? > size {
             self.cut_log(size)?;
         }

@@ -23,7 +23,11 @@ pub(crate) struct Replacements(Vec<Arc<Segment>>);
 
 impl Replacements {
     /// Adds an empty segment, in place of the files that an interrupted attempt has left.
-    pub(crate) fn add(&mut self, home: &Arc<Home>, base_offset: i64) -> Result<Arc<Segment>, StorageError> {
+    pub(crate) fn add(
+        &mut self,
+        home: &Arc<Home>,
+        base_offset: i64,
+    ) -> Result<Arc<Segment>, StorageError> {
         let segment = Arc::new(Segment::empty_at_stage(home, base_offset, Stage::Cleaned));
         segment.remove_files()?;
         self.0.push(Arc::clone(&segment));
@@ -74,7 +78,11 @@ impl Segment {
         now_ms: i64,
     ) -> Result<Replacements, StorageError> {
         // A copy that cannot fit would fill the disk for other partitions at each attempt.
-        let needed: u64 = survey.runs.iter().map(|run| run.bytes.end - run.bytes.start).sum();
+        let needed: u64 = survey
+            .runs
+            .iter()
+            .map(|run| run.bytes.end - run.bytes.start)
+            .sum();
         let space = home.disk().space(&home.path());
         if space.is_ok_and(|space| space.usable_bytes < needed) {
             return Err(self.log.error("copy", io::ErrorKind::StorageFull.into()));
@@ -82,7 +90,10 @@ impl Segment {
 
         let mut replacements = Replacements::default();
         for (number, run) in survey.runs.iter().enumerate() {
-            let next_base = survey.runs.get(number + 1).map_or(i64::MAX, |next| next.offsets.start);
+            let next_base = survey
+                .runs
+                .get(number + 1)
+                .map_or(i64::MAX, |next| next.offsets.start);
             if next_base == run.offsets.start {
                 continue;
             }
@@ -99,7 +110,12 @@ impl Segment {
         Ok(replacements)
     }
 
-    fn copy_run(&self, run: &Run, survey: &Survey, writer: &mut SegmentWriter<'_>) -> Result<(), StorageError> {
+    fn copy_run(
+        &self,
+        run: &Run,
+        survey: &Survey,
+        writer: &mut SegmentWriter<'_>,
+    ) -> Result<(), StorageError> {
         if run.bytes.is_empty() {
             return Ok(());
         }
@@ -108,7 +124,9 @@ impl Segment {
         let file = Forgiving::new(&*handle);
         let mut batches = Batches::new(&file, run.bytes.start, run.bytes.end);
         while let Some((batch, bytes)) = batches.next_batch().map_err(|e| self.scan_error(e))? {
-            let wrong = survey.epochs.binary_search_by_key(&batch.position, |(position, _)| *position);
+            let wrong = survey
+                .epochs
+                .binary_search_by_key(&batch.position, |(position, _)| *position);
             let Ok(number) = wrong else {
                 writer.push(bytes, batch.last_offset, batch.max_timestamp)?;
                 continue;

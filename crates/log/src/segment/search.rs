@@ -135,7 +135,9 @@ impl Segment {
         let size = self.size();
         let entry = self.time_index.lookup(timestamp)?;
         let confirmed = entry.map(|entry| self.confirmed(entry, size)).transpose()?;
-        let hint = confirmed.flatten().map_or(self.base_offset, |entry| entry.offset);
+        let hint = confirmed
+            .flatten()
+            .map_or(self.base_offset, |entry| entry.offset);
         let Some(first) = self.locate(hint.max(start_offset), size)? else {
             return Ok(None);
         };
@@ -172,7 +174,13 @@ impl Segment {
     pub(super) fn largest_timestamp_in(&self, size: u64) -> Result<TimestampOffset, StorageError> {
         let (mut largest, start) = match self.confirmed(self.time_index.last()?, size)? {
             Some(last) => (last, self.indexed_position(last.offset, size)?),
-            None => (TimestampOffset { timestamp: -1, offset: self.base_offset }, 0),
+            None => (
+                TimestampOffset {
+                    timestamp: -1,
+                    offset: self.base_offset,
+                },
+                0,
+            ),
         };
         if start < size {
             let file = self.handle()?;
@@ -208,8 +216,15 @@ impl Segment {
         let size = self.size();
         let indexed = self.offset_index.last()?;
         if indexed.position > 0 && indexed.position >= size {
-            let what = format!("the last entry points to byte {} of {size}", indexed.position);
-            return Err(StorageError::damaged("use", &self.offset_index.file().path(), what));
+            let what = format!(
+                "the last entry points to byte {} of {size}",
+                indexed.position
+            );
+            return Err(StorageError::damaged(
+                "use",
+                &self.offset_index.file().path(),
+                what,
+            ));
         }
 
         let mut next_offset = self.base_offset;
@@ -232,7 +247,8 @@ impl Segment {
             .map_err(|e| self.log.error("read", e))?;
 
         let checked = AnyBatch::parse(&bytes).and_then(|batch| batch.check_crc());
-        checked.map_err(|error| StorageError::damaged("read", &self.log.path(), error.to_string()))?;
+        checked
+            .map_err(|error| StorageError::damaged("read", &self.log.path(), error.to_string()))?;
         Ok(bytes)
     }
 

@@ -88,12 +88,20 @@ impl Segment {
         }
         if size < self.size() {
             let name = self.log.name();
-            walk.meet_damage(format!("{name} has only {size} of its {} bytes", self.size()));
+            walk.meet_damage(format!(
+                "{name} has only {size} of its {} bytes",
+                self.size()
+            ));
         }
         Ok(walk.finish())
     }
 
-    fn walk(&self, file: &Forgiving<'_>, size: u64, walk: &mut Walk<'_>) -> Result<(), StorageError> {
+    fn walk(
+        &self,
+        file: &Forgiving<'_>,
+        size: u64,
+        walk: &mut Walk<'_>,
+    ) -> Result<(), StorageError> {
         let anchors = self.indexed_positions();
         let mut batches = Batches::new(file, 0, size);
         loop {
@@ -103,7 +111,11 @@ impl Segment {
                 Err(ScanError::Malformed { position, what }) => {
                     let name = self.log.name();
                     let unreadable = file.has_forgiven.load(Ordering::Relaxed);
-                    let what = if unreadable { "the disk cannot read it" } else { &what };
+                    let what = if unreadable {
+                        "the disk cannot read it"
+                    } else {
+                        &what
+                    };
                     walk.meet_damage(format!("{name} is damaged at byte {position}: {what}"));
 
                     let next = self.next_batch_after(file, position..size, &anchors);
@@ -119,13 +131,22 @@ impl Segment {
     fn indexed_positions(&self) -> Vec<u64> {
         let file = self.offset_index.file().handle().ok();
         let entries = file.and_then(|file| read_offset_index(&*file, self.base_offset).ok());
-        let mut positions: Vec<u64> = entries.iter().flatten().map(|entry| entry.position).collect();
+        let mut positions: Vec<u64> = entries
+            .iter()
+            .flatten()
+            .map(|entry| entry.position)
+            .collect();
         positions.sort_unstable();
         positions
     }
 
     /// Returns where the first batch begins after the damaged one at the start of `bytes`, or their end.
-    fn next_batch_after(&self, file: &dyn File, bytes: Range<u64>, anchors: &[u64]) -> io::Result<u64> {
+    fn next_batch_after(
+        &self,
+        file: &dyn File,
+        bytes: Range<u64>,
+        anchors: &[u64],
+    ) -> io::Result<u64> {
         // Most damage is in a batch's records, and leaves its length right.
         let mut headers = Headers::new(file, bytes.start, bytes.end);
         if let Ok(Some(damaged)) = headers.next_batch()
@@ -232,7 +253,10 @@ impl<'a> Walk<'a> {
 
     fn meet(&mut self, batch: BatchEntry) {
         let expected = self.run.offsets.end;
-        let is_beyond = self.around.end_offset.is_some_and(|end| batch.next_offset() > end);
+        let is_beyond = self
+            .around
+            .end_offset
+            .is_some_and(|end| batch.next_offset() > end);
         if batch.base_offset < expected || is_beyond {
             return self.meet_damage(out_of_order(&batch));
         }
@@ -291,7 +315,8 @@ impl<'a> Walk<'a> {
         self.run.bytes.end = batch.end();
 
         let right_epoch = self.corrected_epoch(batch, next);
-        self.epochs.extend(right_epoch.map(|epoch| (batch.position, epoch)));
+        self.epochs
+            .extend(right_epoch.map(|epoch| (batch.position, epoch)));
         self.last_epoch = right_epoch.or(batch.leader_epoch());
     }
 

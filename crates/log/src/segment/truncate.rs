@@ -79,8 +79,7 @@ impl Segment {
         let to = home.on("open", &path, |disk| disk.open(&path, Access::Create))?;
         let mut buffer = vec![0; kept_bytes.min(SHORTENING_COPY_BYTES) as usize];
         for position in (0..kept_bytes).step_by(SHORTENING_COPY_BYTES as usize) {
-            let piece =
-                &mut buffer[..(kept_bytes - position).min(SHORTENING_COPY_BYTES) as usize];
+            let piece = &mut buffer[..(kept_bytes - position).min(SHORTENING_COPY_BYTES) as usize];
             disk::read_exact_at(&*from, piece, position).map_err(|e| self.log.error("read", e))?;
             home.on("write", &path, |_| {
                 disk::write_all_at(&*to, &mut [IoSlice::new(piece)], position)
@@ -95,7 +94,9 @@ impl Segment {
         if offset <= self.base_offset {
             return Ok(Some(0));
         }
-        Ok(self.locate(offset, self.size())?.map(|batch| batch.position))
+        Ok(self
+            .locate(offset, self.size())?
+            .map(|batch| batch.position))
     }
 
     /// Cuts the files before the batch that holds `offset`; returns the end and the largest timestamp of what

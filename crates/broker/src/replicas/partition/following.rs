@@ -178,7 +178,11 @@ impl Partition {
     }
 
     /// Notes that this empty log is a copy of one that has lost tombstones below `offset`. Waits for the disk.
-    pub(crate) fn adopt_purged_offset(&self, asked: Position, offset: i64) -> Result<(), FollowError> {
+    pub(crate) fn adopt_purged_offset(
+        &self,
+        asked: Position,
+        offset: i64,
+    ) -> Result<(), FollowError> {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         Ok(self.log().raise_purged_offset(offset)?)
@@ -187,11 +191,16 @@ impl Partition {
     /// Keeps the committed records from `offset` on in the trash, before a truncation removes them.
     fn keep_committed_from(&self, log: &Log, offset: i64, reason: &str) -> Result<(), FollowError> {
         let name = self.name();
-        let kept = log.keep_committed_from(offset, reason).inspect_err(|error| {
-            tracing::error!("{name}: the truncation is tried again: {error}");
-        })?;
+        let kept = log
+            .keep_committed_from(offset, reason)
+            .inspect_err(|error| {
+                tracing::error!("{name}: the truncation is tried again: {error}");
+            })?;
         if let Some(folder) = kept {
-            tracing::warn!("{name}: the committed records from offset {offset} on are kept in {}", folder.display());
+            tracing::warn!(
+                "{name}: the committed records from offset {offset} on are kept in {}",
+                folder.display()
+            );
         }
         Ok(())
     }
@@ -245,7 +254,11 @@ impl Partition {
         let index = self.index;
         let log = self.log();
         let high_watermark = log.high_watermark();
-        self.keep_committed_from(&log, leader_start, "the replica was copied again from its leader")?;
+        self.keep_committed_from(
+            &log,
+            leader_start,
+            "the replica was copied again from its leader",
+        )?;
         tracing::warn!(
             "{topic}-{index} is copied again, because its leader may have removed tombstones that it has not fetched"
         );
@@ -294,7 +307,11 @@ impl Partition {
                 })?;
         }
         if offset < high_watermark {
-            self.keep_committed_from(&log, offset, "a truncation has cut them below the high watermark")?;
+            self.keep_committed_from(
+                &log,
+                offset,
+                "a truncation has cut them below the high watermark",
+            )?;
             tracing::warn!(
                 "{topic}-{index}: truncated to {offset}, below its high watermark {high_watermark}"
             );

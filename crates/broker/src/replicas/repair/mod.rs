@@ -21,9 +21,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use self::reports::log_reports;
-pub(crate) use self::sources::have_leader_check;
 use self::scrub::Scrubs;
 use self::sources::Outcome;
+pub(crate) use self::sources::have_leader_check;
 use super::Replicas;
 use super::partition::{GapPolicy, Partition};
 use super::replication::key_of;
@@ -61,7 +61,9 @@ pub(crate) struct RepairCounts {
 impl Repairs {
     /// Includes a partition in the heartbeats and the repairs, for as long as it needs them.
     pub(super) fn watch(&self, partition: &Arc<Partition>) {
-        self.watched.lock().insert(key_of(partition), partition.clone());
+        self.watched
+            .lock()
+            .insert(key_of(partition), partition.clone());
         self.woken.notify_one();
     }
 
@@ -105,7 +107,10 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
 
 /// Gives up the offsets that a partition's repair still waits for, and notes that a person knows of its losses. Waits
 /// for the disk.
-pub(crate) fn accept_losses(replicas: &Replicas, partition: &Partition) -> Result<(), StorageError> {
+pub(crate) fn accept_losses(
+    replicas: &Replicas,
+    partition: &Partition,
+) -> Result<(), StorageError> {
     let log = partition.log();
     for loss in log.give_up_offsets(0..i64::MAX)? {
         tell_of_loss(replicas, partition, &loss);
@@ -117,8 +122,17 @@ pub(crate) fn accept_losses(replicas: &Replicas, partition: &Partition) -> Resul
 /// Names offsets that no replica has.
 pub(super) fn tell_of_loss(replicas: &Replicas, partition: &Partition, loss: &Flaw) {
     let count = (loss.offsets.end - loss.offsets.start) as u64;
-    replicas.repairs.counts.lost_offsets.fetch_add(count, Relaxed);
-    tell(replicas, partition, true, &format!("{loss}. No replica has them; see docs/disasters.md"));
+    replicas
+        .repairs
+        .counts
+        .lost_offsets
+        .fetch_add(count, Relaxed);
+    tell(
+        replicas,
+        partition,
+        true,
+        &format!("{loss}. No replica has them; see docs/disasters.md"),
+    );
 }
 
 fn tell(replicas: &Replicas, partition: &Partition, is_warning: bool, text: &str) {
@@ -133,8 +147,13 @@ async fn run(replicas: Arc<Replicas>) {
     loop {
         if repairs.has_news.swap(false, Relaxed) {
             let hosted = replicas.hosted().clone();
-            let flawed = hosted.partitions().filter(|partition| !partition.log().flaws().is_empty());
-            repairs.watched.lock().extend(flawed.map(|partition| (key_of(partition), partition.clone())));
+            let flawed = hosted
+                .partitions()
+                .filter(|partition| !partition.log().flaws().is_empty());
+            repairs
+                .watched
+                .lock()
+                .extend(flawed.map(|partition| (key_of(partition), partition.clone())));
             replicas.node().heartbeat_soon();
         }
 
@@ -159,13 +178,20 @@ async fn run(replicas: Arc<Replicas>) {
         repairs.unwatch_settled();
 
         // The controller keeps leaders away from a copy until it hears that the copy is whole.
-        if suspects.iter().any(|partition| !partition.log().is_suspect()) {
+        if suspects
+            .iter()
+            .any(|partition| !partition.log().is_suspect())
+        {
             replicas.node().heartbeat_soon();
         }
         if suspects.is_empty() {
             repairs.woken.notified().await;
         } else {
-            let _ = tokio::time::timeout(Duration::from_millis(REPAIR_RETRY_MS), repairs.woken.notified()).await;
+            let _ = tokio::time::timeout(
+                Duration::from_millis(REPAIR_RETRY_MS),
+                repairs.woken.notified(),
+            )
+            .await;
         }
     }
 }
@@ -185,7 +211,11 @@ struct Repair<'a> {
 impl Repair<'_> {
     /// Repairs as much as the disk and the other replicas allow now.
     async fn go_on(&mut self) -> Result<(), Stopping> {
-        while let Some(inspected) = self.on_log(|log, now_ms| log.inspect(now_ms)).await?.flatten() {
+        while let Some(inspected) = self
+            .on_log(|log, now_ms| log.inspect(now_ms))
+            .await?
+            .flatten()
+        {
             self.tell_of_inspection(&inspected);
         }
         self.tell_of_findings();
@@ -208,15 +238,24 @@ impl Repair<'_> {
         match sources::fetch(self, hole).await? {
             Outcome::Repaired { offsets, source } => {
                 let count = (offsets.end - offsets.start) as u64;
-                self.replicas.repairs.counts.repaired_offsets.fetch_add(count, Relaxed);
+                self.replicas
+                    .repairs
+                    .counts
+                    .repaired_offsets
+                    .fetch_add(count, Relaxed);
                 let last = offsets.end - 1;
-                let text = format!("offsets {} to {last} are repaired from broker {source}", offsets.start);
+                let text = format!(
+                    "offsets {} to {last} are repaired from broker {source}",
+                    offsets.start
+                );
                 tell(self.replicas, self.partition, false, &text);
                 self.partition.note_repair();
                 Ok(true)
             }
             Outcome::Lost(offsets) => {
-                let losses = self.on_log(move |log, _| log.give_up_offsets(offsets)).await?;
+                let losses = self
+                    .on_log(move |log, _| log.give_up_offsets(offsets))
+                    .await?;
                 for loss in losses.iter().flatten() {
                     tell_of_loss(self.replicas, self.partition, loss);
                 }
@@ -224,7 +263,11 @@ impl Repair<'_> {
                 Ok(losses.is_some())
             }
             Outcome::Refetch => {
-                self.tell_once(true, "its repair cannot join the leader's records with its own, so it fetches again".to_owned());
+                self.tell_once(
+                    true,
+                    "its repair cannot join the leader's records with its own, so it fetches again"
+                        .to_owned(),
+                );
                 self.partition.set_gap_policy(GapPolicy::Refetch);
                 self.replicas.node().heartbeat_soon();
                 Ok(false)
@@ -241,21 +284,36 @@ impl Repair<'_> {
     fn tell_of_inspection(&self, inspected: &Inspected) {
         self.partition.note_repair();
         if inspected.holes.is_empty() {
-            self.replicas.repairs.counts.reindexed_segments.fetch_add(1, Relaxed);
-            let text = format!("a segment has all its records, and its indexes are rebuilt ({})", inspected.doubt.cause);
+            self.replicas
+                .repairs
+                .counts
+                .reindexed_segments
+                .fetch_add(1, Relaxed);
+            let text = format!(
+                "a segment has all its records, and its indexes are rebuilt ({})",
+                inspected.doubt.cause
+            );
             tell(self.replicas, self.partition, true, &text);
         }
     }
 
     fn tell_of_findings(&mut self) {
         for flaw in self.partition.log().flaws() {
-            let is_finding = matches!(flaw.kind, FlawKind::Missing | FlawKind::Gap | FlawKind::Short);
+            let is_finding = matches!(
+                flaw.kind,
+                FlawKind::Missing | FlawKind::Gap | FlawKind::Short
+            );
             // A repair moves the start of a flaw, so only its end and its cause tell it from another.
             let key = format!("{} {}", flaw.offsets.end, flaw.cause);
             if is_finding && !self.told.contains(&key) {
                 self.told.push(key);
                 self.replicas.repairs.counts.findings.fetch_add(1, Relaxed);
-                tell(self.replicas, self.partition, true, &format!("this copy is suspect: {flaw}"));
+                tell(
+                    self.replicas,
+                    self.partition,
+                    true,
+                    &format!("this copy is suspect: {flaw}"),
+                );
             }
         }
     }

@@ -12,16 +12,22 @@ pub(crate) fn log_reports(replicas: &Replicas) -> Vec<KlammLog> {
     let node = replicas.node();
     let image = node.image();
     let is_reported = |partition: &Partition| {
-        image.topics.partition(key_of(partition)).is_some_and(|state| {
-            // The controller elects a complete replica without a comparison.
-            let is_complete = state.isr.contains(&node.node_id()) || state.elr.contains(&node.node_id());
-            let may_be_compared = !state.has_leader() && !is_complete;
-            state.replicas.len() > 1 && (may_be_compared || partition.log().is_suspect())
-        })
+        image
+            .topics
+            .partition(key_of(partition))
+            .is_some_and(|state| {
+                // The controller elects a complete replica without a comparison.
+                let is_complete =
+                    state.isr.contains(&node.node_id()) || state.elr.contains(&node.node_id());
+                let may_be_compared = !state.has_leader() && !is_complete;
+                state.replicas.len() > 1 && (may_be_compared || partition.log().is_suspect())
+            })
     };
 
     let watched = replicas.repairs.watched();
-    let reported = watched.iter().filter(|partition| !partition.is_retired() && is_reported(partition));
+    let reported = watched
+        .iter()
+        .filter(|partition| !partition.is_retired() && is_reported(partition));
     reported.map(|partition| report(partition)).collect()
 }
 
@@ -44,7 +50,10 @@ fn report(partition: &Partition) -> KlammLog {
     };
     // A follower that is about to cut its log has to leave the ISR first.
     let is_followed = partition.leadership().leader_id >= 0;
-    if let Some(gap) = log.first_missing_offset().filter(|_| is_followed && partition.gap_policy() == GapPolicy::Refetch) {
+    if let Some(gap) = log
+        .first_missing_offset()
+        .filter(|_| is_followed && partition.gap_policy() == GapPolicy::Refetch)
+    {
         report.committed_offset = report.end_offset.max(committed_offset);
         report.end_offset = gap;
     }

@@ -105,7 +105,11 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
             schedule.began_ms = now_ms;
             schedule.next = None;
         }
-        if round(&replicas, &mut schedule, requested_rate).await.is_none() && replicas.node().is_stopping() {
+        if round(&replicas, &mut schedule, requested_rate)
+            .await
+            .is_none()
+            && replicas.node().is_stopping()
+        {
             return;
         }
     }
@@ -119,13 +123,22 @@ fn look_ms(replicas: &Replicas) -> u64 {
 }
 
 /// Returns `None` if another round was asked for, or the broker stops.
-async fn round(replicas: &Replicas, schedule: &mut ScrubSchedule, requested_rate: Option<u64>) -> Option<()> {
+async fn round(
+    replicas: &Replicas,
+    schedule: &mut ScrubSchedule,
+    requested_rate: Option<u64>,
+) -> Option<()> {
     let scrubs = &replicas.repairs.scrubs;
     let mut partitions: Vec<Arc<Partition>> = replicas.hosted().partitions().cloned().collect();
     partitions.retain(|partition| partition.log().size() > 0);
     partitions.sort_by_cached_key(|partition| partition.name());
     let passed = partitions.partition_point(|partition| Some(partition.name()) < schedule.next);
-    let bytes_of = |partitions: &[Arc<Partition>]| partitions.iter().map(|partition| partition.log().size()).sum();
+    let bytes_of = |partitions: &[Arc<Partition>]| {
+        partitions
+            .iter()
+            .map(|partition| partition.log().size())
+            .sum()
+    };
 
     {
         // A caller that has asked for a round never sees a moment without one.
@@ -174,7 +187,11 @@ fn finish(replicas: &Replicas, schedule: &ScrubSchedule) {
     node.tell(Event::new(EventKind::Repair, node.node_id(), &text));
 }
 
-async fn scrub_log(replicas: &Replicas, partition: &Partition, requested_rate: Option<u64>) -> Option<()> {
+async fn scrub_log(
+    replicas: &Replicas,
+    partition: &Partition,
+    requested_rate: Option<u64>,
+) -> Option<()> {
     let scrubs = &replicas.repairs.scrubs;
     let environment = replicas.node().environment();
     let mut next = Some(ScrubPosition::default());
@@ -182,7 +199,10 @@ async fn scrub_log(replicas: &Replicas, partition: &Partition, requested_rate: O
     while let Some(at) = next.filter(|_| !partition.is_retired()) {
         let began = Instant::now();
         let log = Arc::clone(&partition.log());
-        let step = environment.blocking(move || log.scrub(at, SCRUB_STEP_BYTES)).await.ok()?;
+        let step = environment
+            .blocking(move || log.scrub(at, SCRUB_STEP_BYTES))
+            .await
+            .ok()?;
         if let Some(error) = &step.error {
             replicas.log_dirs().note_error(error);
         }
@@ -190,8 +210,14 @@ async fn scrub_log(replicas: &Replicas, partition: &Partition, requested_rate: O
         next = step.next;
 
         let configured_rate = replicas.node().config().klamm_scrub_bytes_per_second as u64;
-        if let Some(micros) = (step.bytes * 1_000_000).checked_div(requested_rate.unwrap_or(configured_rate)) {
-            let _ = timeout_at(began + Duration::from_micros(micros), scrubs.requested.notified()).await;
+        if let Some(micros) =
+            (step.bytes * 1_000_000).checked_div(requested_rate.unwrap_or(configured_rate))
+        {
+            let _ = timeout_at(
+                began + Duration::from_micros(micros),
+                scrubs.requested.notified(),
+            )
+            .await;
         }
         if scrubs.status.lock().requested_rate.is_some() {
             return None;
@@ -205,6 +231,8 @@ async fn store(replicas: &Replicas, schedule: &ScrubSchedule) -> bool {
     let dirs = replicas.log_dirs().clone();
     let schedule = schedule.clone();
     let environment = replicas.node().environment();
-    let stored = environment.blocking(move || dirs.store_scrub_schedule(&schedule)).await;
+    let stored = environment
+        .blocking(move || dirs.store_scrub_schedule(&schedule))
+        .await;
     matches!(stored, Ok(Ok(())))
 }

@@ -16,7 +16,10 @@ use crate::replicas::replication::key_of;
 
 /// What has become of the start of a hole.
 pub(super) enum Outcome {
-    Repaired { offsets: Range<i64>, source: i32 },
+    Repaired {
+        offsets: Range<i64>,
+        source: i32,
+    },
     /// No replica has these offsets.
     Lost(Range<i64>),
     /// The leader has them, but only a truncation and a new fetch can join them with this log.
@@ -37,12 +40,22 @@ pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcom
     let mut awaited = Vec::new();
     let mut is_refetch_due = false;
     for source in sources {
-        let Some(offer) = ask(repair.replicas, partition, source, hole.offsets.clone(), REPAIR_FETCH_BYTES).await else {
+        let Some(offer) = ask(
+            repair.replicas,
+            partition,
+            source,
+            hole.offsets.clone(),
+            REPAIR_FETCH_BYTES,
+        )
+        .await
+        else {
             awaited.push(source);
             continue;
         };
         let wanted = hole.clone();
-        let filled = repair.on_log(move |log, now_ms| log.fill(&wanted, &offer, now_ms)).await?;
+        let filled = repair
+            .on_log(move |log, now_ms| log.fill(&wanted, &offer, now_ms))
+            .await?;
 
         let is_leader = source == leadership.leader_id;
         match filled {
@@ -80,11 +93,14 @@ pub(crate) fn have_leader_check(replicas: &Arc<Replicas>, partition: &Arc<Partit
     let asking = replicas.clone();
     let partition = partition.clone();
     let bytes_max = replicas.node().config().replica_fetch_max_bytes;
-    replicas.node().environment().spawn(Place::Control, move || async move {
-        // The leader checks what it offers, and repairs what is wrong. The answer itself is not needed.
-        let leader_id = partition.leadership().leader_id;
-        ask(&asking, &partition, leader_id, offset..i64::MAX, bytes_max).await;
-    });
+    replicas
+        .node()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            // The leader checks what it offers, and repairs what is wrong. The answer itself is not needed.
+            let leader_id = partition.leadership().leader_id;
+            ask(&asking, &partition, leader_id, offset..i64::MAX, bytes_max).await;
+        });
 }
 
 /// Returns the partition's other replicas, the leader first. `None` if the metadata lacks the partition.
@@ -108,7 +124,10 @@ async fn ask(
     let node = replicas.node();
     let image = node.image().clone();
     // A fenced broker would only cost each attempt a time-out.
-    let broker = image.cluster.broker(broker_id).filter(|broker| !broker.fenced)?;
+    let broker = image
+        .cluster
+        .broker(broker_id)
+        .filter(|broker| !broker.fenced)?;
     let endpoint = broker.endpoint(node.inter_broker_listener())?;
 
     let request = FetchRangeRequest {
@@ -120,16 +139,26 @@ async fn ask(
         max_bytes: bytes_max,
     };
     let timeout = Duration::from_millis(REPAIR_FETCH_MS_MAX);
-    let answer = replicas.peers().call(&endpoint.host, endpoint.port, &request, timeout).await;
+    let answer = replicas
+        .peers()
+        .call(&endpoint.host, endpoint.port, &request, timeout)
+        .await;
 
     match answer {
         Ok(response) if !response.error_code.is_error() => Some(offer_of(response)),
         Ok(response) => {
-            tracing::debug!("{}: broker {broker_id} offers nothing: {}", partition.name(), response.error_code);
+            tracing::debug!(
+                "{}: broker {broker_id} offers nothing: {}",
+                partition.name(),
+                response.error_code
+            );
             None
         }
         Err(error) => {
-            tracing::debug!("{}: broker {broker_id} offers nothing: {error}", partition.name());
+            tracing::debug!(
+                "{}: broker {broker_id} offers nothing: {error}",
+                partition.name()
+            );
             None
         }
     }

@@ -17,9 +17,9 @@ use super::fetcher::{back_off_ms, socket_timeout};
 use super::fetchers::key_of;
 use crate::limits::RELAY_APPEND_STEP_BYTES;
 use crate::peers::{PeerConnection, PeerError};
-use crate::replicas::{Replicas, repair};
 use crate::replicas::partition::{FetchedRecords, FollowError, GapPolicy, Partition};
 use crate::replicas::traffic::Route;
+use crate::replicas::{Replicas, repair};
 
 /// The time that stands for the log's end.
 const LATEST: i64 = -1;
@@ -273,7 +273,11 @@ fn take_one(
 ///
 /// # Errors
 /// While it has to wait for a repair, or until the controller has taken it out of the ISR.
-fn duty_at_gap(replicas: &Replicas, partition: &Partition, data: &PartitionData<'_>) -> Result<Duty, ErrorCode> {
+fn duty_at_gap(
+    replicas: &Replicas,
+    partition: &Partition,
+    data: &PartitionData<'_>,
+) -> Result<Duty, ErrorCode> {
     let serves_repairs = data.klamm_purged_offset >= 0;
     let is_waiting = match partition.gap_policy() {
         GapPolicy::Refetch => counts_as_complete(replicas, partition),

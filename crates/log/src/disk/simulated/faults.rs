@@ -119,7 +119,12 @@ impl Faults {
         Ok(())
     }
 
-    pub(super) fn check_readable(&self, file: NodeId, position: u64, length: u64) -> io::Result<()> {
+    pub(super) fn check_readable(
+        &self,
+        file: NodeId,
+        position: u64,
+        length: u64,
+    ) -> io::Result<()> {
         let bad = |(bad_file, range): &(NodeId, Range<u64>)| {
             *bad_file == file && range.start < position + length && position < range.end
         };

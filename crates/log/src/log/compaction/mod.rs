@@ -114,8 +114,9 @@ impl Log {
     /// a read may have failed only for a while.
     pub fn awaits_repair(&self, now_ms: i64) -> bool {
         self.first_suspect_offset().is_some()
-            || self.present_damage()
-            .is_some_and(|damage| now_ms.abs_diff(damage.found_ms) < UNCLEANABLE_RETRY_MS)
+            || self
+                .present_damage()
+                .is_some_and(|damage| now_ms.abs_diff(damage.found_ms) < UNCLEANABLE_RETRY_MS)
     }
 
     fn present_damage(&self) -> Option<Damage> {

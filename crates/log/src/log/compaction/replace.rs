@@ -29,7 +29,10 @@ impl Log {
         self.check_unchanged(&self.lock(), group, retention.cuts)?;
         self.leave_journal(&exclusion)?;
         let last_base_offset = group[group.len() - 1].base_offset();
-        self.unlist(&mut self.lock(), cleaned.base_offset()..last_base_offset + 1)?;
+        self.unlist(
+            &mut self.lock(),
+            cleaned.base_offset()..last_base_offset + 1,
+        )?;
         cleaned
             .change_stage(Stage::Swap)
             .and_then(|()| self.home.sync_names())

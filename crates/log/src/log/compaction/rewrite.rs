@@ -108,7 +108,12 @@ fn write(
 ) -> Result<(), StorageError> {
     match filtered {
         Filtered::Nothing => Ok(()),
-        Filtered::Original => writer.push(batch.bytes(), batch.last_offset(), batch.max_timestamp()),
-        Filtered::Rewritten { bytes, max_timestamp } => writer.push(bytes, batch.last_offset(), *max_timestamp),
+        Filtered::Original => {
+            writer.push(batch.bytes(), batch.last_offset(), batch.max_timestamp())
+        }
+        Filtered::Rewritten {
+            bytes,
+            max_timestamp,
+        } => writer.push(bytes, batch.last_offset(), *max_timestamp),
     }
 }
