@@ -18,6 +18,7 @@ mod node;
 mod observer;
 mod open_connections;
 mod peers;
+mod refused_batches;
 mod replicas;
 mod requests;
 mod response;

@@ -428,6 +428,8 @@ pub(crate) const HAND_OVER_SPREAD_MS: u64 = 100;
 pub(crate) const PRODUCER_ID_TAKERS_MAX: usize = 1000;
 /// Clients, and replicas that hold compaction back, in a node's condition.
 pub(crate) const CONDITION_ENTRIES_MAX: usize = 20;
+/// The flaws, and the waiting elections, that the fact `copies` names. Further flaws are only counted.
+pub(crate) const COPIES_ENTRIES_MAX: usize = 1000;
 
 /// A backup can delay the commits of transactions for this long, and then not for so many times the delay.
 pub(crate) const COMMIT_HOLD_MS_MAX: u64 = 500;
@@ -473,3 +475,8 @@ pub(crate) const REPAIR_FETCH_MS_MAX: u64 = 10_000;
 pub(crate) const SCRUB_STEP_BYTES: u64 = 4 << 20;
 /// How often a broker looks whether a scrub is due, and stores the place of one that runs.
 pub(crate) const SCRUB_LOOK_MS: u64 = 60_000;
+
+/// How long a connection remembers that it has refused a producer's first batch: the default of `delivery.timeout.ms`.
+pub(crate) const REFUSED_FIRST_BATCH_MS: u64 = 120_000;
+/// How many such refusals it remembers.
+pub(crate) const REFUSED_FIRST_BATCHES_MAX: usize = 256;

@@ -1,7 +1,7 @@
 //! Which names a topic may have.
 
 /// Longest topic name: with a partition number behind it, it has to fit a file name.
-const NAME_LEN_MAX: usize = 249;
+pub const NAME_LEN_MAX: usize = 249;
 
 /// Returns the reason why a name is no valid topic name. `None` if it is valid.
 pub fn reason_invalid(name: &str) -> Option<String> {

@@ -13,6 +13,7 @@ const ORDER: &[&str] = &[
     "internal_topics",
     "connection_count",
     "open_connections",
+    "refused_batches",
     "events",
     "condition",
     "balancer_status",

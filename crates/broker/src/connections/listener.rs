@@ -120,6 +120,7 @@ fn hand_over(
         muted_until: Default::default(),
         software: Default::default(),
         heartbeats_of: Default::default(),
+        refused_first_batches: Default::default(),
         meter: Default::default(),
     };
 

@@ -69,6 +69,7 @@ fn unwrap_client(broker: &Peer, envelope: &EnvelopeRequest<'_>) -> Result<Peer, 
         muted_until: Default::default(),
         software: Default::default(),
         heartbeats_of: Default::default(),
+        refused_first_batches: Default::default(),
         meter: Default::default(),
     })
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::TopicConfig;
+use klamm_metadata::topic_name::NAME_LEN_MAX;
 use klamm_protocol::extensions::old_spellings::mirror_write;
 use klamm_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
@@ -38,6 +39,7 @@ use crate::internal_topics;
 use crate::limits::{
     FULL_DISK_ANSWER_MS, LIGHT_INFLATED_BYTES_MAX, SCHEMA_LOOKUPS_MAX, SCHEMA_RECORD_BYTES_MAX,
 };
+use crate::refused_batches::Sequence;
 use crate::replicas::partition::{
     Acks, AppendError, Appended, DueFlushes, HostedTopic, HostedTopics, Partition, TransactionRules,
 };
@@ -400,6 +402,7 @@ impl<'p> Produce<'p> {
                 partition_at,
             };
             let outcome = checked.and_then(|(partition, batch)| {
+                self.check_not_overtaking(data, partition, batch.header())?;
                 Ok((partition, self.append_batch(partition, batch, place)?))
             });
             partition_responses.push(match outcome {
@@ -421,6 +424,7 @@ impl<'p> Produce<'p> {
                     answer
                 }
                 Err(refusal) => {
+                    self.note_refused_first_batch(data, partition_data);
                     self.count_refused(data, partition_data);
                     self.refuse(data, partition_data.index, refusal)
                 }
@@ -454,6 +458,43 @@ impl<'p> Produce<'p> {
         Ok(topic
             .filter(|_| !self.context.broker.is_cut_off())
             .map(|topic| &**topic))
+    }
+
+    /// Refuses a later batch of a producer whose first one was refused, and has not reached the log since.
+    fn check_not_overtaking(
+        &self,
+        topic: &TopicProduceData<'_>,
+        partition: &Partition,
+        header: &BatchHeader,
+    ) -> Result<(), Refusal> {
+        let refused = &self.context.peer.refused_first_batches;
+        let sequence = || sequence_of(topic, partition.index(), header);
+        let overtakes = header.base_sequence > 0
+            && refused.contains(sequence, self.context.now_ms)
+            && !partition.log().knows_producer(header.producer_id);
+
+        if overtakes {
+            return Err(Refusal::from(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER).by(partition));
+        }
+        Ok(())
+    }
+
+    fn note_refused_first_batch(
+        &self,
+        topic: &TopicProduceData<'_>,
+        data: &PartitionProduceData<'_>,
+    ) {
+        let bytes = data.records.as_ref().and_then(|records| records.as_bytes());
+        let Some(Ok(header)) = bytes.map(BatchHeader::parse) else {
+            return;
+        };
+
+        // No partition has a longer name, so such a refusal is not worth its memory.
+        if header.has_producer_id() && header.base_sequence == 0 && topic.name.len() <= NAME_LEN_MAX
+        {
+            let refused = &self.context.peer.refused_first_batches;
+            refused.note(sequence_of(topic, data.index, &header), self.context.now_ms);
+        }
     }
 
     fn count_refused(&self, topic: &TopicProduceData<'_>, data: &PartitionProduceData<'_>) {
@@ -697,6 +738,20 @@ impl<'p> Produce<'p> {
             current_leader: refusal.leader.filter(|_| knows_leader).unwrap_or_default(),
             ..PartitionProduceResponse::default()
         }
+    }
+}
+
+fn sequence_of(
+    topic: &TopicProduceData<'_>,
+    partition_index: i32,
+    header: &BatchHeader,
+) -> Sequence {
+    Sequence {
+        producer_id: header.producer_id,
+        producer_epoch: header.producer_epoch,
+        topic_name: topic.name.to_string(),
+        topic_id: topic.topic_id,
+        partition_index,
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::controller::dead_brokers::Incarnation;
 use crate::open_connections::Meter;
+use crate::refused_batches::RefusedFirstBatches;
 use crate::security::authentication::Session;
 
 /// The other end of a connection.
@@ -34,6 +35,8 @@ pub(crate) struct Peer {
     pub(crate) software: OnceLock<Software>,
     /// The broker whose heartbeats come from there.
     pub(crate) heartbeats_of: Mutex<Option<Incarnation>>,
+    /// The producers whose later batches must wait for their first one.
+    pub(crate) refused_first_batches: RefusedFirstBatches,
     /// The connection's traffic.
     pub(crate) meter: Arc<Meter>,
 }

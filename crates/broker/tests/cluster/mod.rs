@@ -7,6 +7,7 @@ mod envelopes;
 mod franz_go;
 mod hanging_fetchers;
 mod membership;
+mod producers;
 mod replicated;
 mod replication;
 mod settings;

@@ -357,6 +357,11 @@ impl Log {
             .remove_expired(expired_before_ms);
     }
 
+    /// Whether the log has the state of this producer.
+    pub fn knows_producer(&self, producer_id: i64) -> bool {
+        self.state.lock().producers.get(producer_id).is_some()
+    }
+
     /// Whether the producer has a transaction open here in this epoch.
     pub fn has_ongoing_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {
         self.state
