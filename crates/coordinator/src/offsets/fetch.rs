@@ -10,22 +10,27 @@ use klamm_protocol::{ErrorCode, Uuid};
 
 use super::store::CommittedOffset;
 use super::transactions::Offsets;
+use crate::cluster::ClusterView;
 
 impl Offsets {
     /// The offsets that `request` asks for: those it names, or all there are if it names none. With
     /// `require_stable`, a partition that an open transaction will decide about is answered with
     /// UNSTABLE_OFFSET_COMMIT.
+    ///
+    /// A topic that was deleted and created again has a new id, and the offsets in the former one do not apply to it.
+    /// They are still here if no coordinator was running at the deletion.
     pub(crate) fn fetch(
         &self,
         request: &OffsetFetchRequestGroup<'_>,
         require_stable: bool,
+        cluster: &ClusterView,
     ) -> OffsetFetchResponseGroup<'static> {
         let topics = match &request.topics {
             Some(named) => named
                 .iter()
-                .map(|topic| self.fetch_topic(request, topic, require_stable))
+                .map(|topic| self.fetch_topic(request, topic, require_stable, cluster))
                 .collect(),
-            None => self.fetch_all(&request.group_id, require_stable),
+            None => self.fetch_all(&request.group_id, require_stable, cluster),
         };
         OffsetFetchResponseGroup {
             group_id: request.group_id.to_string().into(),
@@ -39,7 +44,13 @@ impl Offsets {
         request: &OffsetFetchRequestGroup<'_>,
         topic: &OffsetFetchRequestTopics<'_>,
         require_stable: bool,
+        cluster: &ClusterView,
     ) -> OffsetFetchResponseTopics<'static> {
+        let topic_id = if topic.topic_id.is_zero() {
+            present_id(cluster, &topic.name)
+        } else {
+            topic.topic_id
+        };
         let committed = self
             .group(&request.group_id)
             .and_then(|topics| topics.get(topic.name.as_ref()));
@@ -48,9 +59,7 @@ impl Offsets {
                 return unstable(index);
             }
             let offset = committed.and_then(|partitions| partitions.get(&index));
-            // A topic that was deleted and created again has a new id. The old topic's offsets do
-            // not apply to it.
-            match offset.filter(|offset| may_be_same(offset.topic_id, topic.topic_id)) {
+            match offset.filter(|offset| may_be_same(offset.topic_id, topic_id)) {
                 Some(offset) => found(index, offset),
                 None => nothing(index),
             }
@@ -67,6 +76,7 @@ impl Offsets {
         &self,
         group_id: &str,
         require_stable: bool,
+        cluster: &ClusterView,
     ) -> Vec<OffsetFetchResponseTopics<'static>> {
         let topics = self.group(group_id).into_iter().flatten();
         let fetch_one = |topic: &str, index: i32, offset: &CommittedOffset| {
@@ -82,12 +92,19 @@ impl Offsets {
                 name: topic.to_string().into(),
                 partitions: partitions
                     .iter()
+                    .filter(|(_, offset)| may_be_same(offset.topic_id, present_id(cluster, topic)))
                     .map(|(index, offset)| fetch_one(topic, *index, offset))
                     .collect(),
                 ..OffsetFetchResponseTopics::default()
             })
+            .filter(|topic| !topic.partitions.is_empty())
             .collect()
     }
+}
+
+/// Returns the id of the topic that has this name now, or zero.
+fn present_id(cluster: &ClusterView, name: &str) -> Uuid {
+    cluster.topic(name).map_or(Uuid::ZERO, |topic| topic.id)
 }
 
 fn may_be_same(committed: Uuid, asked: Uuid) -> bool {

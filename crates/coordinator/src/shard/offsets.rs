@@ -113,9 +113,9 @@ impl Shard {
         }
 
         let response = if self.groups.contains_key(group.group_id.as_ref()) {
-            self.offsets.fetch(group, require_stable)
+            self.offsets.fetch(group, require_stable, &self.cluster)
         } else {
-            Offsets::default().fetch(group, require_stable)
+            Offsets::default().fetch(group, require_stable, &self.cluster)
         };
         let response = Response::OffsetFetch(response);
 

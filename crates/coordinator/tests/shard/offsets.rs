@@ -12,7 +12,7 @@ use klamm_protocol::messages::offset_fetch_request::{
 };
 use klamm_protocol::messages::{
     LegacyOffsetCommitKey, LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitRequest,
-    OffsetCommitValue,
+    OffsetCommitValue, TopicRecord,
 };
 
 const NO_PRODUCER: i64 = -1;
@@ -56,6 +56,51 @@ fn fetch(driver: &mut Driver, require_stable: bool) -> (i64, String) {
     };
     let at = &group.topics[0].partitions[0];
     (at.committed_offset, at.error_code.to_string())
+}
+
+#[test]
+fn an_offset_in_a_former_topic_of_the_name_is_not_returned() {
+    for (present_id, expected) in [(1, Some(5)), (2, None)] {
+        let mut driver = Driver::new(GroupSettings::default());
+        let topic = TopicRecord {
+            name: "t".into(),
+            topic_id: Uuid::from_u128(present_id),
+        };
+        driver.change_cluster(&[topic.into()]);
+
+        let key = GroupKey::from(OffsetCommitKey {
+            group: "g".into(),
+            topic: "t".into(),
+            partition: 0,
+        });
+        let value = GroupValue::from(OffsetCommitValue {
+            offset: 5,
+            topic_id: Uuid::from_u128(1),
+            ..OffsetCommitValue::default()
+        });
+        driver.shard.replay(0, NO_PRODUCER, &key, Some(&value));
+        assert_eq!(fetch(&mut driver, false).0, expected.unwrap_or(-1));
+
+        let all = OffsetFetchRequestGroup {
+            group_id: "g".into(),
+            topics: None,
+            ..OffsetFetchRequestGroup::default()
+        };
+        let context = driver.context(9, "");
+        let answer = driver
+            .shard
+            .offset_fetch(&context, &all, false)
+            .answers
+            .remove(0);
+        let Response::OffsetFetch(group) = answer.response else {
+            panic!("an answer to a fetch")
+        };
+        let listed = group
+            .topics
+            .first()
+            .map(|topic| topic.partitions[0].committed_offset);
+        assert_eq!(listed, expected);
+    }
 }
 
 /// What is in the log, each with its producer.
