@@ -31,16 +31,19 @@ const LEVELS: [(&str, LevelFilter); 8] = [
 const MODULES: [(&str, &str); 7] = [
     (
         "org.apache.kafka.connect.transforms",
-        "klamm_connect::transforms",
+        "klamm_connect_api::transforms",
     ),
     (
         "org.apache.kafka.connect.file",
-        "klamm_connect::file_stream",
+        "klamm_connect_api::file_stream",
     ),
-    ("org.apache.kafka.connect.json", "klamm_connect::converters"),
+    (
+        "org.apache.kafka.connect.json",
+        "klamm_connect_api::converters",
+    ),
     (
         "org.apache.kafka.connect.converters",
-        "klamm_connect::converters",
+        "klamm_connect_api::converters",
     ),
     ("org.apache.kafka.connect.storage", "klamm_connect::store"),
     ("org.apache.kafka.connect", "klamm_connect"),
