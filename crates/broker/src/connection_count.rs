@@ -98,13 +98,14 @@ impl ConnectionCount {
             .per_ip
             .lock()
             .unwrap_or_else(|poisoned| poisoned.into_inner());
-        let count = per_ip.entry(ip).or_default();
-        if *count >= max_per_ip {
+        // A refused address gets no entry, since only the end of a connection removes one.
+        let count = per_ip.get(&ip).copied().unwrap_or(0);
+        if count >= max_per_ip {
             self.count_refused();
-            return Err(Refused(*count));
+            return Err(Refused(count));
         }
 
-        *count += 1;
+        per_ip.insert(ip, count + 1);
         self.open.fetch_add(1, Ordering::Relaxed);
         Ok(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
