@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::check::Checks;
+use crate::damage::{self, Damage, Decay, Scene};
 use crate::machine::Machine;
 use crate::network::{Cut, Net, Party, Weather};
 use crate::panics;
@@ -44,6 +45,7 @@ pub(crate) struct Cluster {
     is_fair: bool,
     /// Whether disks break, so that a node may find that it cannot go on.
     may_fail: bool,
+    decay: Decay,
 }
 
 struct Node {
@@ -59,6 +61,8 @@ struct Node {
     /// Whether its disk has had I/O errors. Lack of room or of descriptors does not count.
     has_broken_disk: bool,
     resume_at: Option<Instant>,
+    /// What happens to its files before its next start.
+    due_damage: Vec<Damage>,
 }
 
 enum State {
@@ -97,6 +101,7 @@ impl Cluster {
             look_at,
             is_fair: true,
             may_fail: true,
+            decay: Decay::default(),
         }
     }
 
@@ -114,6 +119,26 @@ impl Cluster {
     pub(crate) fn break_disk(&mut self, node: usize, fault: Fault) {
         self.nodes[node].has_broken_disk = true;
         self.machine(node).disk.inject(fault);
+    }
+
+    /// Damages a node's files, at once or just before its next start.
+    pub(crate) fn damage(&mut self, node: usize, damage: Damage, waits_for_start: bool) {
+        if waits_for_start {
+            return self.nodes[node].due_damage.push(damage);
+        }
+
+        let others = self.machines().filter(|machine| machine.node != node);
+        let scene = Scene {
+            others: others.map(damage::files_of).collect(),
+            is_running: !matches!(self.nodes[node].state, State::Down { .. }),
+            victim: &mut self.nodes[node].machine,
+        };
+        let Some(done) = self.decay.apply(damage, scene) else {
+            return;
+        };
+
+        self.trace.note(format_args!("node {node}: {done}"));
+        self.checks.note_damage(node, damage.hits_metadata());
     }
 
     /// The machines.
@@ -230,6 +255,10 @@ impl Cluster {
     }
 
     fn start(&mut self, index: usize) {
+        for damage in std::mem::take(&mut self.nodes[index].due_damage) {
+            self.damage(index, damage, false);
+        }
+
         let node = &mut self.nodes[index];
         node.life += 1;
         node.state = State::Starting;
@@ -442,6 +471,8 @@ impl Cluster {
         self.set_fair(true);
         self.start_all().await?;
         for node in 0..self.nodes.len() {
+            // A stop that a damage was to follow may have met the node while it was starting.
+            self.nodes[node].due_damage.clear();
             if self
                 .observer(node)
                 .is_some_and(|observer| observer.has_offline_directory())
@@ -469,7 +500,7 @@ impl Cluster {
         self.trace
             .note(format_args!("the disk of node {index} is well"));
         let machine = &self.nodes[index].machine;
-        machine.disk.heal();
+        machine.disk.withdraw_faults();
         machine.health.set(None);
         machine.overload.set(None);
         machine.disk.set_capacity(CAPACITY_BYTES);
@@ -504,6 +535,7 @@ impl Node {
             is_healed: false,
             has_broken_disk: false,
             resume_at: None,
+            due_damage: Vec::new(),
         }
     }
 

@@ -29,6 +29,8 @@ pub enum Focus {
     Swarm,
     /// The same with few misfortunes that last up to hours, beside slow clients.
     Long,
+    /// A swarm in which files are also damaged, removed or replaced by old copies.
+    Damage,
 }
 
 impl Focus {
@@ -46,7 +48,7 @@ impl Focus {
 
     /// Whether the seed draws the settings and the kinds of misfortune. The other foci rely on fixed time-outs.
     pub(crate) fn is_swarm(self) -> bool {
-        matches!(self, Self::Swarm | Self::Long)
+        matches!(self, Self::Swarm | Self::Long | Self::Damage)
     }
 
     /// Returns by how much misfortunes and clients are slowed down.
@@ -58,7 +60,7 @@ impl Focus {
     pub(crate) fn durable_percent(self) -> u64 {
         match self {
             Self::Mixed | Self::Failover | Self::Deposed | Self::Stranded | Self::Sick => 60,
-            Self::Swarm | Self::Long | Self::Storm | Self::Calm => 60,
+            Self::Swarm | Self::Long | Self::Storm | Self::Calm | Self::Damage => 60,
             Self::Dwindling => 30,
             Self::Power => 100,
             Self::Unflushed => 0,
@@ -80,7 +82,7 @@ impl Focus {
     fn all_kinds(self) -> &'static [Kind] {
         use Kind::*;
         match self {
-            Self::Swarm | Self::Long => &[
+            Self::Swarm | Self::Long | Self::Damage => &[
                 Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Weather, SlowDisk,
                 Pause, DiskFails, Block, Block, Sick, Sick, Sick, Reject, Overload, Overload,
                 Storm, LookUps, LookUps,

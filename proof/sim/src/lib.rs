@@ -13,6 +13,7 @@ mod call;
 mod check;
 mod clock;
 mod cluster;
+mod damage;
 mod disk;
 mod explore;
 mod focus;

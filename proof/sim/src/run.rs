@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::check::{Checks, LOOK_EVERY, differences, lost_by_compaction};
 use crate::cluster::Cluster;
+use crate::damage;
 use crate::focus::Focus;
 use crate::machine::{Machine, machine};
 use crate::network::{Cut, NameServer, Net, Party};
@@ -34,6 +35,9 @@ use crate::workload::{self, Workload};
 
 /// How long clients may take to end once nothing goes wrong any more.
 const END_OF_CLIENTS: Duration = Duration::from_secs(90);
+
+/// How long the repairs may take once a scrub has found all damage.
+const REPAIR_PATIENCE: Duration = Duration::from_secs(40);
 
 /// How long a misfortune waits for its event, and how often it looks for it.
 const TRIGGER_PATIENCE: Duration = Duration::from_millis(1500);
@@ -98,7 +102,8 @@ impl Run {
         let trace = Trace::new(has_details);
         let dice = Dice::new(seed, "misfortunes");
         let is_durable = dice.percent(focus.durable_percent());
-        let min_isr = if focus.is_swarm() {
+        // Damage may take one copy of a committed record, so it needs two.
+        let min_isr = if focus.is_swarm() && focus != Focus::Damage {
             settings::min_isr(seed, is_durable)
         } else {
             MIN_ISR
@@ -148,6 +153,9 @@ impl Run {
                     .into_iter()
                     .flatten(),
             );
+            if focus == Focus::Damage {
+                machine.settings.extend(damage::settings(seed));
+            }
             machine.bounds = settings::bounds(seed, focus.is_swarm(), machine.is_crowded);
             machine.name_server = schedule.has_look_ups().then(NameServer::default);
             machine.descriptors_max = schedule.has_storm().then_some(STORM_DESCRIPTORS_MAX);
@@ -268,7 +276,31 @@ impl Run {
         self.workload.stop();
         self.end_of(clients).await?;
         self.workload.catch_up().await?;
+        if self.focus == Focus::Damage {
+            self.wait_for_repairs().await?;
+        }
         self.audit().await
+    }
+
+    /// Waits until a whole scrub has followed the last damage, and no copy is suspect.
+    async fn wait_for_repairs(&mut self) -> Result<(), String> {
+        let scrubbed_at = Instant::now() + Duration::from_millis(2 * damage::SCRUB_INTERVAL_MS_MAX);
+        let mut is_over = self.cluster.until(scrubbed_at).await?;
+
+        while let Some(flaw) = self.open_flaw().filter(|_| !is_over) {
+            if Instant::now() > scrubbed_at + REPAIR_PATIENCE {
+                return Err(format!("long after the last damage: {flaw}"));
+            }
+            is_over = self
+                .cluster
+                .until(Instant::now() + Duration::from_secs(1))
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn open_flaw(&self) -> Option<String> {
+        self.cluster.machines().find_map(damage::open_flaw)
     }
 
     fn format(&self) -> Result<(), String> {
@@ -428,6 +460,12 @@ impl Run {
             Misfortune::Blocked(pairs) => self.net.set_blocked(pairs),
             Misfortune::Rejected(pairs) => self.net.reject(pairs),
             Misfortune::Sick { node, sickness } => self.fall_sick(node, sickness),
+            Misfortune::Damage {
+                node,
+                damage,
+                waits_for_start,
+            } => self.cluster.damage(node, damage, waits_for_start),
+            Misfortune::SecondDiskEmptied { node } => self.workload.empty_second_disk(node),
             Misfortune::Heal => self.cluster.heal(),
         }
     }

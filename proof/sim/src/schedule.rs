@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use klamm_log::disk::simulated::{Crash, Operation};
 
+use crate::damage::{self, Damage};
 use crate::focus::{Focus, Kind};
 use crate::network::{Cut, LookUps, Party, Weather};
 use crate::overload::Cost;
@@ -71,6 +72,14 @@ pub(crate) enum Misfortune {
     Rejected(Vec<(Party, Party)>),
     /// A node falls sick.
     Sick { node: usize, sickness: Sickness },
+    /// Files change behind a node's back: at once, or just before its next start.
+    Damage {
+        node: usize,
+        damage: Damage,
+        waits_for_start: bool,
+    },
+    /// An operator begins to move a node's replicas from its second log directory to its first.
+    SecondDiskEmptied { node: usize },
     /// Disks and network are well again.
     Heal,
 }
@@ -87,7 +96,7 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    fn at(at_ms: u64, what: Misfortune) -> Self {
+    pub(crate) fn at(at_ms: u64, what: Misfortune) -> Self {
         Self {
             at_ms,
             what,
@@ -154,8 +163,11 @@ impl Schedule {
         let may_lose_records =
             nodes == 1 && matches!(scenario.suite, Suite::Records | Suite::Tiered);
         let promises_all = is_durable || nodes == 1;
+        // In a run with damage, only the damaged node may lose what it has not flushed.
+        let has_damage = focus == Focus::Damage;
         let power_losses =
-            (!promises_all && (focus == Focus::Unflushed || dice.percent(50))).then_some(1);
+            (!promises_all && !has_damage && (focus == Focus::Unflushed || dice.percent(50)))
+                .then_some(1);
         let has_disk_faults = power_losses.is_none();
         let kinds = focus.kinds(dice);
         let variations = scenario.variations.iter();
@@ -203,6 +215,9 @@ impl Schedule {
                 draw.dice = other;
             }
             if at_ms >= end_ms {
+                if has_damage {
+                    steps.extend(damage::steps(scenario.seed, scenario.shape, end_ms));
+                }
                 // What flaps comes between others.
                 steps.sort_by_key(|step: &Step| step.at_ms);
                 return Self { steps, end_ms };
@@ -672,6 +687,21 @@ impl fmt::Display for Misfortune {
             Self::Blocked(pairs) => write!(f, "nothing gets through: {pairs:?}"),
             Self::Rejected(pairs) => write!(f, "connections are rejected: {pairs:?}"),
             Self::Sick { node, sickness } => write!(f, "node {node} falls sick: {sickness:?}"),
+            Self::Damage {
+                node,
+                damage,
+                waits_for_start,
+            } => {
+                let when = if *waits_for_start {
+                    "before its next start"
+                } else {
+                    "at once"
+                };
+                write!(f, "node {node} is damaged {when}: {damage}")
+            }
+            Self::SecondDiskEmptied { node } => {
+                write!(f, "the second disk of node {node} is being emptied")
+            }
             Self::Heal => write!(f, "disks and network are well"),
         }
     }

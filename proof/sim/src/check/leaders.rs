@@ -38,6 +38,8 @@ pub(super) struct Leaders {
     told: BTreeMap<(Uuid, i32, i32), Vec<Told>>,
     /// Topics with unclean elections.
     unclean: BTreeSet<Uuid>,
+    /// Voters whose stored vote may be gone. They still must not vote twice in an epoch.
+    damaged: BTreeSet<String>,
 }
 
 struct Told {
@@ -73,6 +75,10 @@ impl Leaders {
         }
     }
 
+    pub(super) fn note_damaged(&mut self, voter: String) {
+        self.damaged.insert(voter);
+    }
+
     /// Checks that the last vote that a node has granted is on its disk.
     pub(super) fn check_vote_stored(
         &self,
@@ -83,6 +89,10 @@ impl Leaders {
         else {
             return Ok(());
         };
+        if self.damaged.contains(voter) {
+            return Ok(());
+        }
+
         let text = match read_file(
             disk,
             &Path::new(LOG_DIRS[0]).join("__cluster_metadata-0/quorum-state"),

@@ -174,6 +174,14 @@ impl Checks {
             .for_each(Partition::power_lost);
     }
 
+    /// A node's files were damaged. Offsets of which nobody was told may be missing, as after a power loss.
+    pub(crate) fn note_damage(&self, node: usize, hits_metadata: bool) {
+        self.power_lost();
+        if hits_metadata {
+            self.0.lock().leaders.note_damaged(name(Party::Node(node)));
+        }
+    }
+
     /// A reader begins, at an offset if it knows one.
     pub(crate) fn reading(&self, partition: &TopicPartition, next: Option<i64>) -> Reading {
         let mut state = self.0.lock();

@@ -7,7 +7,7 @@ use klamm_client::{Admin as Client, AdminError, ElectionType};
 
 use super::Workload;
 use super::admin::Admin;
-use crate::shape::{Shape, controller_listener, directory_id, node_id};
+use crate::shape::{LOG_DIRS, Shape, controller_listener, directory_id, node_id};
 
 /// Operates until the workload stops.
 pub(super) async fn run(workload: Workload) {
@@ -29,6 +29,31 @@ pub(super) async fn run(workload: Workload) {
             3 => elect(&workload, admin.client()).await,
             _ => change_voters(&workload, admin.client()).await,
         }
+    }
+}
+
+impl Workload {
+    /// Asks a broker to move its replicas to its first log directory, and does not wait for it.
+    pub(crate) fn empty_second_disk(&self, node: usize) {
+        let Some(admin) = Admin::open(self) else {
+            return;
+        };
+        let targets = crate::names::partitions()
+            .into_iter()
+            .map(|partition| (partition, LOG_DIRS[0].to_owned()));
+        let targets: BTreeMap<_, _> = targets.collect();
+
+        let trace = self.trace.clone();
+        tokio::task::spawn_local(async move {
+            let begun = admin
+                .client()
+                .alter_replica_log_dirs(node_id(node), &targets)
+                .await;
+            trace.note(format_args!(
+                "node {node} moves its replicas: {}",
+                begun.is_ok()
+            ));
+        });
     }
 }
 

@@ -74,6 +74,8 @@ pub(super) struct Faults {
     random: Random,
     faults: Vec<Fault>,
     unreadable: Vec<(NodeId, Range<u64>)>,
+    /// Bytes that the device has changed. A program sees that only when it reads them from there.
+    changed: Vec<(NodeId, Range<u64>)>,
 }
 
 impl Faults {
@@ -82,6 +84,7 @@ impl Faults {
             random: Random(seed),
             faults: Vec::new(),
             unreadable: Vec::new(),
+            changed: Vec::new(),
         }
     }
 
@@ -97,9 +100,29 @@ impl Faults {
         self.unreadable.push((file, range));
     }
 
-    pub(super) fn heal(&mut self) {
+    pub(super) fn add_changed(&mut self, file: NodeId, range: Range<u64>) {
+        self.changed.push((file, range));
+    }
+
+    pub(super) fn withdraw(&mut self) {
         self.faults.clear();
+    }
+
+    pub(super) fn replace_bad_sectors(&mut self) {
         self.unreadable.clear();
+    }
+
+    /// A device replaces a bad sector that is written whole, or given back.
+    pub(super) fn note_written(&mut self, file: NodeId, written: Range<u64>) {
+        self.unreadable.retain(|(bad_file, bad)| {
+            *bad_file != file || bad.start < written.start || written.end < bad.end
+        });
+    }
+
+    /// Whether some of these bytes are damaged, and so cannot come from the page cache.
+    pub(super) fn is_on_device(&self, file: NodeId, position: u64, length: u64) -> bool {
+        overlaps(&self.changed, file, position, length)
+            || overlaps(&self.unreadable, file, position, length)
     }
 
     pub(super) fn check(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
@@ -125,14 +148,17 @@ impl Faults {
         position: u64,
         length: u64,
     ) -> io::Result<()> {
-        let bad = |(bad_file, range): &(NodeId, Range<u64>)| {
-            *bad_file == file && range.start < position + length && position < range.end
-        };
-        if self.unreadable.iter().any(bad) {
+        if overlaps(&self.unreadable, file, position, length) {
             return Err(io::Error::other("unreadable sector"));
         }
         Ok(())
     }
+}
+
+fn overlaps(ranges: &[(NodeId, Range<u64>)], file: NodeId, position: u64, length: u64) -> bool {
+    ranges.iter().any(|(known, range)| {
+        *known == file && range.start < position + length && position < range.end
+    })
 }
 
 /// SplitMix64: small, seeded, good enough to pick faults.

@@ -8,17 +8,18 @@
 //! - only so many files may be open, beyond which operations that need a descriptor fail with "too many open
 //!   files";
 //! - the volume has a size, beyond which writes come out short and then fail with "no space left";
-//! - operations fail on request ([`Fault`]), and bytes can be made unreadable or changed in place.
+//! - operations fail on request ([`Fault`]), and files can be changed, removed or made unreadable behind the
+//!   program's back.
 //!
 //! Time is only counted ([`SimulatedDisk::take_elapsed_us`]), never spent: the simulation adds it to its
 //! clock. The same seed and the same calls give the same bytes. Nothing blocks, so one thread can run a whole
 //! broker on it.
 
+mod damage;
 mod faults;
 mod nodes;
 
 use std::io::{self, IoSlice};
-use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -145,9 +146,16 @@ impl SimulatedDisk {
         self.0.lock().faults.inject(fault);
     }
 
-    /// Withdraws all faults.
+    /// Withdraws all faults, and makes all bytes readable.
     pub fn heal(&self) {
-        self.0.lock().faults.heal();
+        let mut machine = self.0.lock();
+        machine.faults.withdraw();
+        machine.faults.replace_bad_sectors();
+    }
+
+    /// Withdraws the faults of operations. Bad sectors stay.
+    pub fn withdraw_faults(&self) {
+        self.0.lock().faults.withdraw();
     }
 
     /// Sets the volume's size, which may be below what is used already.
@@ -172,22 +180,6 @@ impl SimulatedDisk {
             disk: self.clone(),
             incarnation: machine.incarnation,
         })
-    }
-
-    /// Changes a file's bytes behind the program's back.
-    pub fn corrupt(&self, path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut machine = self.0.lock();
-        let id = machine.nodes.file(path)?;
-        machine.nodes.overwrite_durably(id, position, bytes);
-        Ok(())
-    }
-
-    /// Makes a range of a file unreadable, as a bad sector that shows only when it is read. A new file of that name is sound.
-    pub fn make_unreadable(&self, path: &Path, range: Range<u64>) {
-        let mut machine = self.0.lock();
-        if let Ok(file) = machine.nodes.file(path) {
-            machine.faults.add_unreadable(file, range);
-        }
     }
 
     /// The counted time since the last call, in microseconds.
@@ -465,6 +457,9 @@ impl File for SimulatedFile {
                 bytes.truncate(kept * machine.options.block_bytes);
             }
             machine.nodes.write(self.id, position, &bytes);
+            machine
+                .faults
+                .note_written(self.id, position..position + bytes.len() as u64);
             Ok(bytes.len())
         })
     }
@@ -479,6 +474,7 @@ impl File for SimulatedFile {
         self.run(Operation::Truncate, |machine, verdict| {
             if verdict == Verdict::Whole || machine.faults.random().coin() {
                 machine.nodes.set_size(self.id, size);
+                machine.faults.note_written(self.id, size..u64::MAX);
             }
             Ok(())
         })
@@ -491,6 +487,13 @@ impl File for SimulatedFile {
             }
             Ok(())
         })
+    }
+
+    fn is_cached(&self, position: u64, length: usize) -> bool {
+        let machine = self.disk.0.lock();
+        !machine
+            .faults
+            .is_on_device(self.id, position, length as u64)
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

@@ -212,6 +212,14 @@ impl Nodes {
         }
     }
 
+    /// Removes a file, or a folder with all that it holds.
+    pub(super) fn remove_durably(&mut self, path: &Path) -> io::Result<()> {
+        let (parent, name) = self.locate(path)?;
+        self.change(parent, Change::Remove(name))?;
+        self.dir_mut(parent)?.sync();
+        Ok(())
+    }
+
     pub(super) fn used_bytes(&self) -> u64 {
         self.used_below(ROOT)
     }
