@@ -45,10 +45,13 @@ pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>
                 tracing::debug!("{} is loaded after its repair: {error}", hosted.name());
                 start_again(&environment, hosted);
             }
-            Err(error) => tracing::error!(
-                "{} cannot be loaded, and requests for its coordinator stay refused: {error}",
-                hosted.name()
-            ),
+            Err(error) => {
+                tracing::error!(
+                    "{} cannot be loaded, and requests for its coordinator stay refused: {error}",
+                    hosted.name()
+                );
+                partition.note_load_failure(hosted.leader_epoch(), error.to_string());
+            }
         }
     }));
 }

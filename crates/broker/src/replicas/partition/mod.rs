@@ -78,6 +78,8 @@ pub(crate) struct Partition {
     leader: Mutex<Option<Leader>>,
     /// What this replica does about a hole in its log.
     gap_policy: Mutex<GapPolicy>,
+    /// The leader epoch in which its coordinator could not be loaded, and why.
+    load_failure: Mutex<Option<(i32, String)>>,
     /// Tiered storage lacks some of the offsets below this one.
     missing_in_tier_below: AtomicI64,
     /// The leader epoch in which an exact mirror last truncated the log.
@@ -169,6 +171,7 @@ impl Partition {
             leadership: ArcSwap::from_pointee(Leadership::NONE),
             leader: Mutex::default(),
             gap_policy: Mutex::new(gap_policy),
+            load_failure: Mutex::default(),
             missing_in_tier_below: AtomicI64::new(0),
             truncated_in_epoch: AtomicI32::new(i32::MIN),
             copied_bytes: AtomicU64::new(0),

@@ -45,6 +45,17 @@ impl Partition {
         self.wake_all();
     }
 
+    /// Notes that the coordinator of this partition, which began to lead in `leader_epoch`, cannot replay a record.
+    pub(crate) fn note_load_failure(&self, leader_epoch: i32, cause: String) {
+        *self.load_failure.lock() = Some((leader_epoch, cause));
+    }
+
+    /// Returns why the coordinator of this partition serves nobody, for as long as this broker leads it.
+    pub(crate) fn load_failure(&self) -> Option<String> {
+        let (leader_epoch, cause) = self.load_failure.lock().clone()?;
+        self.leadership().lasts_since(leader_epoch).then_some(cause)
+    }
+
     /// Notes that tiered storage lacks some of the offsets below `end_offset`, and so cannot replace them.
     pub(crate) fn note_missing_in_tier(&self, end_offset: i64) {
         self.missing_in_tier_below.store(end_offset, Relaxed);

@@ -288,6 +288,7 @@ fn a_follower_goes_on_where_records_are_missing() {
         with_gap.log_end_offset(),
     );
     partition.replace_log(Arc::new(with_gap));
+    partition.set_gap_policy(GapPolicy::Wait);
     let position = partition.position().unwrap();
     assert!(partition.has_gap() && position.fetch_offset == gap && gap < end);
     partition.cut_at_gap(position).unwrap();
@@ -306,6 +307,7 @@ fn a_follower_goes_on_where_records_are_missing() {
 fn what_has_led_is_not_cut_at_its_gap() {
     let partition = partition("t");
     partition.replace_log(Arc::new(log_with_gap()));
+    partition.set_gap_policy(GapPolicy::Wait);
     let end = partition.log().log_end_offset();
     partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
     partition.follow(2, &led(6), &cluster(&[1, 2]).cluster);
