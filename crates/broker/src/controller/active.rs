@@ -74,7 +74,10 @@ impl Driver {
             let records = controller.fence_overdue(overdue).records;
             return self.append_because(Cause::Overdue { broker_id: overdue }, records, None);
         }
-        if let Some(event) = self.awaited_brokers.look(now_ms, controller) {
+        if let Some(event) = self
+            .awaited_brokers
+            .look(now_ms, controller, &self.parts.status)
+        {
             self.parts.events.tell(self.timestamp_ms(), event);
         }
         if let Some(records) = self.parts.elections.hold(now_ms, controller) {

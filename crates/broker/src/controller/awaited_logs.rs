@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use klamm_controller::Controller;
 
+use super::status::Status;
 use crate::events::{Event, EventKind};
 
 /// The time between two looks. A restart of all brokers ends its waits sooner, and so causes no event.
@@ -18,14 +19,22 @@ pub(super) struct AwaitedBrokers {
 }
 
 impl AwaitedBrokers {
-    /// Returns an event if the same brokers are awaited at two looks, and it has not named them yet.
-    pub(super) fn look(&mut self, now_ms: i64, controller: &Controller) -> Option<Event> {
+    /// Shows the waiting elections in `status`. Returns an event if the same brokers are awaited at two looks, and it
+    /// has not named them yet.
+    pub(super) fn look(
+        &mut self,
+        now_ms: i64,
+        controller: &Controller,
+        status: &Status,
+    ) -> Option<Event> {
         if now_ms < self.next_look_ms {
             return None;
         }
         self.next_look_ms = now_ms + LOOK_MS;
 
         let awaited = controller.awaited_logs();
+        status.set_awaited_logs(&awaited);
+
         let broker_ids: BTreeSet<i32> = awaited
             .iter()
             .flat_map(|logs| &logs.broker_ids)
@@ -40,15 +49,16 @@ impl AwaitedBrokers {
 
         let first = awaited.first()?.partition;
         let topic = &controller.image().topics.by_id(first.topic_id)?.name;
+        let index = first.partition;
         let more = match awaited.len() - 1 {
             0 => String::new(),
             count => format!(" and {count} more"),
         };
         let brokers: Vec<String> = self.seen.iter().map(ToString::to_string).collect();
         let text = format!(
-            "no leader for {topic}-{}{more}: no replica is known to be complete, and the log of broker {} may be the \
-             best one. Start that broker, or run `klamm partition elect-leader --unclean` to go on without it",
-            first.partition,
+            "no leader for {topic}-{index}{more}: no replica is known to be complete, and the log of broker {} may be \
+             the best one. Start that broker, or go on without it: `klamm partition elect-leader \
+             {topic}:{index} --unclean`",
             brokers.join(" or ")
         );
         Some(Event::new(EventKind::Election, "", &text).warning_if(true))

@@ -2,8 +2,10 @@
 
 use std::sync::atomic::{AtomicI16, Ordering};
 
+use klamm_controller::AwaitedLogs;
 use klamm_quorum::role::Role;
 use klamm_quorum::{Leadership, Quorum};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::explanations::ElectionCounts;
@@ -62,6 +64,7 @@ pub(crate) struct Status {
     replica: watch::Sender<ReplicaStatus>,
     kraft_version: AtomicI16,
     elections: ElectionCounts,
+    awaited_logs: Mutex<Vec<AwaitedLogs>>,
 }
 
 impl Status {
@@ -78,6 +81,15 @@ impl Status {
 
     pub(crate) fn elections(&self) -> &ElectionCounts {
         &self.elections
+    }
+
+    /// Returns the elections that waited at this node's latest look as the active controller.
+    pub(crate) fn awaited_logs(&self) -> Vec<AwaitedLogs> {
+        self.awaited_logs.lock().clone()
+    }
+
+    pub(super) fn set_awaited_logs(&self, awaited: &[AwaitedLogs]) {
+        *self.awaited_logs.lock() = awaited.to_vec();
     }
 
     /// The finalized `kraft.version`.

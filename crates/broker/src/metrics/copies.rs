@@ -1,39 +1,152 @@
-//! The suspect copies of a broker, their repairs and its scrubs, as a fact for `klamm` and the console.
+//! The suspect copies of a broker, their repairs and its scrubs: as metrics, and as a fact for `klamm` and the console.
+//!
+//! Both are read from the logs themselves, so they hold also while the repairs are busy with another partition.
 
-use klamm_log::FlawKind;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use klamm_log::{Flaw, FlawKind};
 use serde_json::{Value, json};
 
 use super::Metrics;
+use super::exposition::Page;
+use crate::limits::COPIES_ENTRIES_MAX;
+use crate::replicas::partition::Partition;
+use crate::replicas::repair::scrub::ScrubStatus;
 
-/// The fact names no more flaws than this, and counts the rest.
-const FLAWS_MAX: usize = 1000;
+/// A replica with flaws that no person has accepted.
+struct FlawedCopy {
+    partition: Arc<Partition>,
+    flaws: Vec<Flaw>,
+}
+
+pub(super) fn write(page: &mut Page, metrics: &Metrics) {
+    let copies = flawed_copies(metrics);
+    let is_loss = |flaw: &Flaw| flaw.kind == FlawKind::Lost;
+    let suspects = copies.iter().filter(|copy| !copy.flaws.iter().all(is_loss));
+    let losses = copies
+        .iter()
+        .flat_map(|copy| &copy.flaws)
+        .filter(|flaw| is_loss(flaw));
+
+    page.gauge(
+        "klamm_suspect_replicas",
+        "Replicas on this broker that lack or doubt records, and are not repaired yet.",
+        suspects.count(),
+    );
+    page.gauge(
+        "klamm_lost_ranges",
+        "Ranges of offsets that replicas on this broker have given up, and that nobody has accepted.",
+        losses.count(),
+    );
+    page.gauge(
+        "klamm_waiting_elections",
+        "Partitions whose election waits for the log of a broker.",
+        waiting_elections(metrics).len(),
+    );
+
+    write_repairs(page, metrics);
+    write_scrub(page, metrics);
+}
+
+fn write_repairs(page: &mut Page, metrics: &Metrics) {
+    let counts = &metrics.replicas().repairs().counts;
+    page.counter(
+        "klamm_repair_findings_total",
+        "Ranges of offsets that were found missing or damaged.",
+        counts.findings.load(Relaxed),
+    );
+    page.counter(
+        "klamm_repair_reindexed_segments_total",
+        "Segments whose indexes were rebuilt after a failed read.",
+        counts.reindexed_segments.load(Relaxed),
+    );
+    page.counter(
+        "klamm_repair_fetched_offsets_total",
+        "Offsets that repairs have fetched from other replicas.",
+        counts.repaired_offsets.load(Relaxed),
+    );
+    page.counter(
+        "klamm_repair_lost_offsets_total",
+        "Offsets that were given up.",
+        counts.lost_offsets.load(Relaxed),
+    );
+}
+
+fn write_scrub(page: &mut Page, metrics: &Metrics) {
+    let status = metrics.replicas().repairs().scrubs.status();
+    page.gauge(
+        "klamm_scrub_age_seconds",
+        "Time since the last whole scrub, or since the broker first ran.",
+        scrub_age_ms(metrics, &status) / 1000,
+    );
+    page.gauge(
+        "klamm_scrub_interval_seconds",
+        "The setting klamm.scrub.interval.ms.",
+        metrics.node().config().klamm_scrub_interval_ms / 1000,
+    );
+    page.counter(
+        "klamm_scrub_read_bytes_total",
+        "Bytes that scrubs have checked.",
+        status.scrubbed_bytes,
+    );
+
+    // Logs grow during a round, so it may read more than they had at its start.
+    let running = status.round.filter(|round| round.is_running);
+    page.gauge(
+        "klamm_scrub_bytes_left",
+        "Bytes that the running scrub has yet to check.",
+        running.map_or(0, |round| {
+            round.total_bytes.saturating_sub(round.done_bytes)
+        }),
+    );
+}
 
 pub(super) fn fact(metrics: &Metrics) -> Value {
-    let repairs = metrics.replicas().repairs();
-    let mut flaws = Vec::new();
-    for partition in repairs
-        .watched()
-        .iter()
-        .filter(|partition| !partition.is_retired())
-    {
-        let open = partition.log().flaws().into_iter();
-        for flaw in open.filter(|flaw| flaw.kind != FlawKind::Accepted) {
-            flaws.push(json!({
-                "topic": &**partition.topic(),
-                "partition": partition.index(),
-                "kind": flaw.kind.name(),
-                "start_offset": flaw.offsets.start,
-                "end_offset": flaw.offsets.end,
-                "cause": flaw.cause,
-                "awaited": repairs.awaited_by(partition),
-            }));
-        }
-    }
-    let flaw_count = flaws.len();
-    flaws.truncate(FLAWS_MAX);
+    let copies = flawed_copies(metrics);
+    let flaw_count: usize = copies.iter().map(|copy| copy.flaws.len()).sum();
+    let flaws = copies.iter().flat_map(|copy| {
+        let flaws = copy.flaws.iter();
+        flaws.map(move |flaw| flaw_row(metrics, &copy.partition, flaw))
+    });
 
-    let status = repairs.scrubs.status();
-    let round = status.round.map(|round| {
+    let mut elections = waiting_elections(metrics);
+    elections.truncate(COPIES_ENTRIES_MAX);
+    let counts = &metrics.replicas().repairs().counts;
+    json!({
+        "at_ms": metrics.node().environment().clock.now_ms(),
+        "flaws": Value::from_iter(flaws.take(COPIES_ENTRIES_MAX)),
+        "flaw_count": flaw_count,
+        "repaired_offsets": counts.repaired_offsets.load(Relaxed),
+        "elections": elections,
+        "scrub": scrub(metrics),
+    })
+}
+
+fn flaw_row(metrics: &Metrics, partition: &Partition, flaw: &Flaw) -> Value {
+    let is_hole = flaw.kind.is_hole();
+    let awaited = if is_hole {
+        metrics.replicas().repairs().awaited_by(partition)
+    } else {
+        Vec::new()
+    };
+
+    json!({
+        "broker": metrics.node().node_id(),
+        "topic": &**partition.topic(),
+        "partition": partition.index(),
+        "kind": flaw.kind.name(),
+        "start_offset": flaw.offsets.start,
+        "end_offset": flaw.offsets.end,
+        "cause": flaw.cause,
+        "awaited": awaited,
+        "awaits_tier": is_hole && partition.may_be_in_tier(flaw.offsets.end),
+    })
+}
+
+fn scrub(metrics: &Metrics) -> Value {
+    let status = metrics.replicas().repairs().scrubs.status();
+    let round = status.round.as_ref().map(|round| {
         json!({
             "began_ms": round.began_ms,
             "is_running": round.is_running,
@@ -42,15 +155,56 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
             "doubted_segments": round.doubted_segments,
         })
     });
+
     json!({
-        "at_ms": metrics.node().environment().clock.now_ms(),
-        "flaws": flaws,
-        "flaw_count": flaw_count,
-        "scrub": {
-            "interval_ms": metrics.node().config().klamm_scrub_interval_ms,
-            "finished_ms": status.finished_ms,
-            "is_requested": status.requested_rate.is_some(),
-            "round": round,
-        },
+        "interval_ms": metrics.node().config().klamm_scrub_interval_ms,
+        "finished_ms": status.finished_ms,
+        "age_ms": scrub_age_ms(metrics, &status),
+        "is_requested": status.requested_rate.is_some(),
+        "round": round,
     })
+}
+
+/// Returns the time for which the logs have gone unchecked. It is 0 on a node that is only a controller.
+fn scrub_age_ms(metrics: &Metrics, status: &ScrubStatus) -> i64 {
+    let node = metrics.node();
+    let since_ms = status.finished_ms.or(status.first_ms);
+    since_ms
+        .filter(|_| node.roles().broker)
+        .map_or(0, |since_ms| node.environment().clock.now_ms() - since_ms)
+        .max(0)
+}
+
+fn flawed_copies(metrics: &Metrics) -> Vec<FlawedCopy> {
+    let hosted = metrics.replicas().hosted();
+    let copies = hosted.partitions().filter_map(|partition| {
+        let mut flaws = partition.log().flaws();
+        flaws.retain(|flaw| flaw.kind != FlawKind::Accepted);
+        (!flaws.is_empty() && !partition.is_retired()).then(|| FlawedCopy {
+            partition: partition.clone(),
+            flaws,
+        })
+    });
+    copies.collect()
+}
+
+/// Returns a row for each election that waits. Only the active controller has any.
+fn waiting_elections(metrics: &Metrics) -> Vec<Value> {
+    let controller = metrics.replicas().controller_client().handle();
+    if controller.leader_id() != metrics.node().node_id() {
+        return Vec::new();
+    }
+
+    // The list is some seconds old, so a partition may have a leader by now.
+    let image = metrics.node().image();
+    let awaited = controller.status().awaited_logs();
+    let rows = awaited.into_iter().filter_map(|logs| {
+        let topic = image.topics.by_id(logs.partition.topic_id)?;
+        let index = logs.partition.partition;
+        let is_waiting = !topic.partition(index)?.has_leader();
+        is_waiting.then(
+            || json!({ "topic": &*topic.name, "partition": index, "awaited": logs.broker_ids }),
+        )
+    });
+    rows.collect()
 }

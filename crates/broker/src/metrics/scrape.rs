@@ -57,6 +57,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
 
     let leaders_omitted = super::topics::write(page, metrics.replicas());
     super::condition::write(page, metrics);
+    super::copies::write(page, metrics);
     super::balancer::write(page, metrics);
     super::backups::write(page, metrics);
     groups.write(page);

@@ -7,6 +7,7 @@ use std::iter::once;
 use std::sync::Arc;
 
 use klamm_metadata::configs::ConfigResourceType;
+use klamm_protocol::extensions::AlterCopiesRequest;
 use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader, frame, header, messages};
 use klamm_security::Principal;
 use klamm_security::acl::{Operation, PatternType, Permission, ResourceType};
@@ -290,6 +291,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
                 once(request.group_id)
             })
         }
+        ApiKey::AlterCopies => altered_copies(context, &context.decode(body)?),
         _ => Subjects::default(),
     })
 }
@@ -319,6 +321,18 @@ fn deleted_topics(
         .map(ToString::to_string)
         .chain(by_id)
         .collect()
+}
+
+fn altered_copies(context: &RequestContext<'_>, request: &AlterCopiesRequest) -> Subjects {
+    let image = context.broker.image();
+    let losses = request.accepted_losses.iter().map(|loss| {
+        let known = image.topics.by_id(loss.topic_id);
+        let topic = known.map_or_else(|| loss.topic_id.to_string(), |topic| topic.name.to_string());
+        format!("accept the losses of {topic}-{}", loss.partition_index)
+    });
+
+    let scrub = request.starts_scrub.then(|| "scrub".to_owned());
+    scrub.into_iter().chain(losses).collect()
 }
 
 /// The name is cut first, since a request can repeat it for many partitions at four bytes each.

@@ -1,9 +1,9 @@
 //! Klamm's own requests, in the old spelling for a node that does not offer them.
 
 use klamm_protocol::extensions::{
-    AlterScramKeysRequest, AlterScramKeysResponse, DescribeNodeRequest, DescribeNodeResponse,
-    DescribeScramKeysRequest, DescribeScramKeysResponse, HoldCommitsRequest, MirrorCommitRequest,
-    MirrorCommitResponse, old_spellings,
+    AlterCopiesRequest, AlterScramKeysRequest, AlterScramKeysResponse, DescribeNodeRequest,
+    DescribeNodeResponse, DescribeScramKeysRequest, DescribeScramKeysResponse, HoldCommitsRequest,
+    MirrorCommitRequest, MirrorCommitResponse, old_spellings,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
@@ -83,4 +83,16 @@ pub async fn hold_commits(
         .call(&HoldCommitsRequest { duration_ms })
         .await?
         .error_code)
+}
+
+/// Starts a broker's scrub, or accepts the losses of its copies. A node that does not offer the request answers
+/// `UNSUPPORTED_VERSION`.
+pub async fn alter_copies(
+    broker: &BrokerConnection,
+    request: &AlterCopiesRequest,
+) -> Result<ErrorCode, RequestError> {
+    if !offers(broker, ApiKey::AlterCopies) {
+        return Ok(ErrorCode::UNSUPPORTED_VERSION);
+    }
+    Ok(broker.call(request).await?.error_code)
 }

@@ -10,7 +10,8 @@ mod produce;
 
 pub use self::committed::Committed;
 pub use self::extensions::{
-    alter_scram_keys, describe_node, describe_scram_keys, hold_commits, mirror_commit, offers,
+    alter_copies, alter_scram_keys, describe_node, describe_scram_keys, hold_commits,
+    mirror_commit, offers,
 };
 pub use self::fetch::{
     AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one,

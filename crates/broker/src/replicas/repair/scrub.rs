@@ -27,6 +27,8 @@ pub(crate) struct Scrubs {
 pub(crate) struct ScrubStatus {
     /// When the last whole round ended.
     pub(crate) finished_ms: Option<i64>,
+    /// Until a round has ended, the logs count as unchecked since this time.
+    pub(crate) first_ms: Option<i64>,
     /// The round that is under way, or else the latest one since the broker started.
     pub(crate) round: Option<ScrubRound>,
     /// The bytes that all rounds have read since the broker started.
@@ -83,6 +85,7 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
         began_ms: now_ms,
         ..ScrubSchedule::default()
     });
+    scrubs.status.lock().first_ms = Some(schedule.began_ms);
 
     loop {
         if scrubs.status.lock().requested_rate.is_none() {
