@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join};
 use klamm_client::{
     Admin, AdminError, ClusterDescription, ConfigResource, ErrorCode, Partition, Quorum,
     QuorumReplica, Reassignment, Topic, TopicPartition,
@@ -15,6 +15,7 @@ use klamm_client::{
 use tokio::time::timeout;
 
 use crate::Operation;
+use crate::copies::{self, Copies, Survey};
 use crate::nodes::{self, Answer, Answers, Condition, Disk};
 
 /// Without an active controller, a broker keeps a request about the quorum waiting. An election
@@ -106,16 +107,21 @@ pub struct Findings {
     /// Serving brokers that refused or failed to report the state of their disks, each with the
     /// reason.
     pub unchecked_brokers: Vec<(i32, String)>,
+    /// Suspect replicas, lost offsets, waiting elections and scrubs. Only [`check`] asks for them.
+    pub copies: Survey,
 }
 
 /// Returns what is wrong with a cluster in which at least `brokers` have to serve. Unlike a
-/// [`Picture`], it also asks each broker about its disks. The metadata does not show a full disk if
-/// no leader can move, as when all disks are full.
+/// [`Picture`], it also asks each broker about its disks and its copies. The metadata shows neither a
+/// damaged replica, nor a full disk if no leader can move.
 #[inline(never)]
 pub fn check(admin: &Admin, brokers: usize) -> Operation<'_, Findings> {
     Box::pin(async move {
         let mut findings = Picture::take(admin).await?.findings_expecting(brokers);
-        findings.note_disks(&nodes::conditions(admin).await?);
+        let (conditions, copies) =
+            try_join(nodes::conditions(admin), copies::of_brokers(admin)).await?;
+        findings.note_disks(&conditions);
+        findings.note_copies(&copies);
         Ok(findings)
     })
 }
@@ -313,6 +319,19 @@ impl Findings {
         }
     }
 
+    fn note_copies(&mut self, answers: &Answers<Copies>) {
+        self.copies = copies::survey(answers);
+
+        for (broker, answer) in answers {
+            let is_named = self.fenced.contains(broker)
+                || self.unchecked_brokers.iter().any(|(id, _)| id == broker);
+            if !is_named && matches!(answer, Answer::Denied | Answer::Failed(_)) {
+                self.unchecked_brokers
+                    .extend(answer.why_unknown().map(|reason| (*broker, reason)));
+            }
+        }
+    }
+
     /// Returns each problem in a few words. The list is empty if all is well.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
@@ -359,6 +378,16 @@ impl Findings {
             self.stopped_disks.len(),
             "disk is full or silent",
             "disks are full or silent",
+        );
+        count(
+            self.copies.suspect_replica_count(),
+            "replica is suspect",
+            "replicas are suspect",
+        );
+        count(
+            self.copies.partitions_with_losses().len(),
+            "partition has lost offsets",
+            "partitions have lost offsets",
         );
         problems
     }
@@ -459,6 +488,7 @@ mod tests {
     use klamm_client::{Broker, ClusterNode, Uuid};
 
     use super::*;
+    use crate::copies::tests::flaw;
 
     fn broker(id: i32, is_fenced: bool) -> ClusterNode {
         let broker = Broker {
@@ -631,6 +661,28 @@ mod tests {
             Vec::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)),
             [3, 4]
         );
+    }
+
+    #[test]
+    fn suspects_and_losses_are_problems_and_a_broker_without_the_fact_is_none() {
+        let flaws = vec![flaw(1, "a", "missing", &[2]), flaw(1, "b", "lost", &[])];
+        let copies = Copies {
+            flaw_count: flaws.len(),
+            flaws,
+            ..Copies::default()
+        };
+        let answers = [Answer::Known(copies), Answer::NotAvailable, Answer::Denied];
+        let mut findings = Findings {
+            has_quorum_leader: true,
+            ..Findings::default()
+        };
+        findings.note_copies(&(1..).zip(answers).collect());
+
+        assert_eq!(
+            findings.problems(),
+            ["1 replica is suspect", "1 partition has lost offsets"]
+        );
+        assert!(matches!(findings.unchecked_brokers[..], [(3, _)]));
     }
 
     #[test]

@@ -15,6 +15,7 @@ pub mod activity;
 pub mod applications;
 pub mod backups;
 pub mod balance;
+pub mod copies;
 pub mod cost;
 pub mod decommissioning;
 pub mod definitions;

@@ -70,9 +70,9 @@ pub struct Event {
     pub at_ms: i64,
     /// The node that logged it.
     pub node: i32,
-    /// One of `broker`, `controller`, `election`, `isr`, `rebalance`, `reload`, `condition` and `balancer`.
+    /// One of `broker`, `controller`, `election`, `isr`, `rebalance`, `reload`, `condition`, `balancer` and `repair`.
     pub kind: String,
-    /// Its subject: a broker's id, a group's id, a listener's name, or nothing.
+    /// Its subject: a broker's id, a group's id, a listener's name, a partition, or nothing.
     pub subject: String,
     /// Whether it was logged as a warning.
     pub is_warning: bool,
@@ -300,7 +300,7 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(
     Ok(join_all(answers).await.into_iter().collect())
 }
 
-async fn ask<T: DeserializeOwned>(
+pub(crate) async fn ask<T: DeserializeOwned>(
     admin: &Admin,
     broker: Option<i32>,
     id: i32,

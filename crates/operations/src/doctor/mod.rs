@@ -5,6 +5,7 @@
 //! A missing right, or a fact that the brokers do not report, is listed in [`Report::unchecked`].
 
 mod capture;
+mod copies;
 mod disks;
 mod groups;
 mod growth;
@@ -73,7 +74,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 20] = [
+const LATER_CHECKS: [&str; 24] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -94,6 +95,10 @@ const LATER_CHECKS: [&str; 20] = [
     "capture-gap",
     "look-ups-fail",
     "tier-fails",
+    "replicas-suspect",
+    "offsets-lost",
+    "election-waits",
+    "scrub-overdue",
 ];
 
 /// Returns the name of every check.
@@ -208,8 +213,9 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             .findings
             .extend(skew::of_partitions(&patient.directories));
 
-        let subjects: [(&str, Operation<'_, Report>); 8] = [
+        let subjects: [(&str, Operation<'_, Report>); 9] = [
             ("the nodes", Box::pin(disks::examine(&patient))),
+            ("the replicas", Box::pin(copies::examine(&patient))),
             ("the groups", Box::pin(groups::examine(&patient))),
             (
                 "the transactions",

@@ -414,6 +414,52 @@ fn only_a_large_partition_is_uneven() {
 }
 
 #[test]
+fn a_suspect_leader_and_a_loss_are_critical_and_only_a_waiting_repair_is_given_up() {
+    use crate::copies::tests::{flaw, survey_of};
+
+    let picture = cluster(&[], &[("t", &[1, 2, 3], &[1, 2, 3])]);
+    let judged = |flaws: &[_]| {
+        let findings = copies::judge(&survey_of(flaws), &picture).into_iter();
+        let last_step = |finding: &Finding| finding.mend.last().unwrap().clone();
+        Vec::from_iter(
+            findings.map(|finding| (finding.check, finding.severity, last_step(&finding))),
+        )
+    };
+    let accept = || "klamm partition accept-loss --execute t:0".to_owned();
+    let wait = "until klamm cluster health; do sleep 5; done".to_owned();
+
+    assert_eq!(judged(&[]), []);
+    assert_eq!(
+        judged(&[flaw(2, "t", "missing", &[])]),
+        [("replicas-suspect", Severity::Warning, wait)]
+    );
+    assert_eq!(
+        judged(&[flaw(1, "t", "missing", &[3])]),
+        [("replicas-suspect", Severity::Critical, accept())]
+    );
+    assert_eq!(
+        judged(&[flaw(1, "t", "lost", &[])]),
+        [("offsets-lost", Severity::Critical, accept())]
+    );
+}
+
+#[test]
+fn an_overdue_scrub_is_named_with_its_age() {
+    let mut survey = crate::copies::tests::survey_of(&[]);
+    for (broker, scrub) in &mut survey.scrubs {
+        scrub.interval_ms = 7 * DAY_MS;
+        scrub.age_ms = i64::from(*broker) * 6 * DAY_MS;
+    }
+
+    let findings = copies::judge(&survey, &cluster(&[], &[]));
+    assert_eq!(findings.len(), 1);
+    assert_eq!(
+        findings[0].what,
+        "Broker 3 has not finished a scrub for 18d"
+    );
+}
+
+#[test]
 fn the_guide_has_a_paragraph_for_each_alert_and_a_row_for_each_check() {
     let read = |path| {
         std::fs::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()

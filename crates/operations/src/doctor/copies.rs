@@ -1,0 +1,153 @@
+//! Suspect replicas, lost offsets, elections that wait for a log, and scrubs that are overdue.
+
+use super::Severity::{Critical, Warning};
+use super::{Finding, Patient, Report, end_of_options, have, names};
+use crate::Error;
+use crate::copies::{self, Flaw, Survey};
+use crate::health::Picture;
+use crate::time::shown_duration;
+
+pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
+    let answers = copies::of_brokers(patient.admin).await?;
+    let mut report = Report {
+        findings: judge(&copies::survey(&answers), &patient.picture),
+        unchecked: Vec::new(),
+    };
+    report.note_untold("damaged replicas", &answers, &patient.picture);
+    Ok(report)
+}
+
+pub(super) fn judge(survey: &Survey, picture: &Picture) -> Vec<Finding> {
+    let findings = [
+        judge_suspects(survey, picture),
+        judge_losses(survey),
+        judge_elections(survey),
+        judge_scrubs(survey),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+fn judge_suspects(survey: &Survey, picture: &Picture) -> Option<Finding> {
+    // A repair that waits needs a person, so it is the better example.
+    let waiting = survey.suspects.iter().find(|flaw| flaw.is_waiting());
+    let example = waiting.or(survey.suspects.first())?;
+
+    let mut partitions: Vec<_> = survey.suspects.iter().map(Flaw::name).collect();
+    partitions.dedup();
+    let is_leader_suspect = picture
+        .partitions()
+        .filter(|(name, _)| partitions.binary_search(name).is_ok())
+        .any(|(name, partition)| {
+            let is_leaders =
+                |flaw: &Flaw| Some(flaw.broker) == partition.leader && flaw.name() == name;
+            survey.suspects.iter().any(is_leaders)
+        });
+    let (severity, consequence) = if is_leader_suspect {
+        (
+            Critical,
+            "A suspect replica leads, and its consumers wait for the repair.",
+        )
+    } else {
+        (
+            Warning,
+            "These records have fewer copies until they are repaired.",
+        )
+    };
+
+    let what = format!(
+        "{} a suspect replica: {}",
+        have(partitions.len(), "partition"),
+        names(&partitions)
+    );
+    let finding = Finding::new(severity, "replicas-suspect", what)
+        .because(format!("{consequence} For example {example}."))
+        .run("klamm cluster events --kind repair");
+    Some(if waiting.is_some() {
+        finding
+            .step("start the brokers that the repair waits for; only if they are gone for good, at the price of records:")
+            .run(accept_command(example))
+    } else {
+        finding
+            .step("the brokers repair them by themselves; check the disks that the events name")
+            .run("until klamm cluster health; do sleep 5; done")
+    })
+}
+
+fn judge_losses(survey: &Survey) -> Option<Finding> {
+    let first = survey.losses.first()?;
+    let partitions = survey.partitions_with_losses();
+    let what = format!(
+        "{} lost offsets: {}",
+        have(partitions.len(), "partition"),
+        names(&partitions)
+    );
+    let command = match partitions.len() {
+        1 => accept_command(first),
+        _ => "klamm partition accept-loss --execute --all".to_owned(),
+    };
+
+    let finding = Finding::new(Critical, "offsets-lost", what)
+        .because(format!(
+            "No replica had them, so consumers do not get them. For example {first}."
+        ))
+        .step("note the offsets, and restore their records from a backup if you need them:")
+        .run("klamm partition accept-loss --all")
+        .step("then end this finding:")
+        .run(command);
+    Some(finding)
+}
+
+fn judge_elections(survey: &Survey) -> Option<Finding> {
+    let elections = &survey.waiting_elections;
+    let first = elections.first()?;
+    let mut awaited: Vec<i32> = elections
+        .iter()
+        .flat_map(|election| election.awaited.clone())
+        .collect();
+    awaited.sort_unstable();
+    awaited.dedup();
+
+    let what = format!(
+        "{} an election that waits for broker {}",
+        have(elections.len(), "partition"),
+        names(&awaited)
+    );
+    let finding = Finding::new(Critical, "election-waits", what)
+        .because(format!(
+            "No replica is known to have all committed records, and the best log may be there. For example {first}."
+        ))
+        .step("start those brokers; only if their disks are lost, take the best of the other logs:")
+        .run(format!(
+            "klamm partition elect-leader --unclean {}{}:{}",
+            end_of_options(&first.topic),
+            first.topic,
+            first.partition
+        ));
+    Some(finding)
+}
+
+fn judge_scrubs(survey: &Survey) -> Option<Finding> {
+    let overdue = survey.scrubs.iter().filter(|(_, scrub)| scrub.is_overdue());
+    let age_ms = overdue.clone().map(|(_, scrub)| scrub.age_ms).max()?;
+    let brokers: Vec<i32> = overdue.map(|(broker, _)| *broker).collect();
+
+    let what = format!(
+        "Broker {} has not finished a scrub for {}",
+        names(&brokers),
+        shown_duration(age_ms)
+    );
+    let finding = Finding::new(Warning, "scrub-overdue", what)
+        .because("Damage to old records stays unnoticed, until another replica may be damaged too.")
+        .run("klamm cluster scrub --status")
+        .step("if the scrub runs, it is too slow for the size of the logs:")
+        .run("klamm config set --cluster klamm.scrub.bytes.per.second=BYTES");
+    Some(finding)
+}
+
+fn accept_command(flaw: &Flaw) -> String {
+    let dashes = end_of_options(&flaw.topic);
+    format!(
+        "klamm partition accept-loss --execute {dashes}{}:{}",
+        flaw.topic, flaw.partition
+    )
+}
