@@ -20,7 +20,7 @@ Examples:
   klamm cluster events --since 15m --warnings
   klamm cluster events --kind rebalance --subject billing";
 
-const KINDS: [&str; 8] = [
+const KINDS: [&str; 9] = [
     "broker",
     "controller",
     "election",
@@ -29,9 +29,10 @@ const KINDS: [&str; 8] = [
     "reload",
     "condition",
     "balancer",
+    "repair",
 ];
 
-/// Show fencings, elections, changes of ISRs, rebalances, reloads and sick nodes, each with its reason
+/// Show fencings, elections, changes of ISRs, rebalances, reloads, sick nodes and repairs, each with its reason
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Events {
@@ -43,7 +44,7 @@ pub(crate) struct Events {
     #[arg(long, value_delimiter = ',', value_parser = KINDS)]
     kind: Vec<String>,
 
-    /// Only the events about this broker id, group or listener
+    /// Only the events about this broker id, group, listener or partition
     #[arg(long, value_name = "NAME")]
     subject: Option<String>,
 

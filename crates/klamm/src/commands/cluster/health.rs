@@ -1,9 +1,12 @@
 //! `klamm cluster health`.
 
+use std::io::{self, IsTerminal};
+
 use clap::Args;
-use klamm_client::TopicPartition;
-use klamm_operations::health::{self, Findings};
-use klamm_operations::nodes::Disk;
+use klamm_client::{Admin, TopicPartition};
+use klamm_operations::copies::{self, Survey, WaitingElection};
+use klamm_operations::health::{self, Findings, Picture};
+use klamm_operations::nodes::{Answer, Disk};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
@@ -12,7 +15,7 @@ use crate::terminal::output::Output;
 
 const EXAMPLES: &str = "\
 The exit code is 0 for a healthy cluster and 1 for one that is not, or that
-does not answer.
+does not answer. A terminal and --json also show the age of the last scrub.
 
 Examples:
   klamm cluster health
@@ -38,7 +41,14 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let findings = health::check(&admin, self.brokers.unwrap_or(0)).await?;
+        let mut findings = health::check(&admin, self.brokers.unwrap_or(0)).await?;
+        let may_wait = findings.has_quorum_leader && !findings.offline.is_empty();
+        if may_wait && findings.copies.waiting_elections.is_empty() {
+            // The verdict stands without this detail, and a controller's port may be closed to clients.
+            let elections = self.elections_of_controller(&admin).await;
+            findings.copies.waiting_elections = elections.unwrap_or_default();
+        }
+
         let problems = findings.problems();
         note_unchecked_disks(&findings);
 
@@ -50,6 +60,9 @@ impl Health {
         } else {
             print(&mut output, &findings)?;
         }
+        if !self.json {
+            show_scrub(&mut output, &findings.copies)?;
+        }
         output.flush()?;
 
         if problems.is_empty() {
@@ -58,6 +71,54 @@ impl Health {
             Err(Failure::new(problems.join(", ")))
         }
     }
+
+    /// Asks the active controller at its own listener. `None` if it is a broker, and so was asked already, or if it
+    /// does not answer.
+    async fn elections_of_controller(&self, admin: &Admin) -> Option<Vec<WaitingElection>> {
+        let picture = Picture::take(admin).await.ok()?;
+        let mut nodes = picture.nodes().into_iter();
+        let controller = nodes.find(|node| node.id == picture.quorum.leader && !node.is_broker)?;
+
+        let admin = self
+            .connection
+            .controllers_admin(controller.address.as_ref()?)
+            .ok()?;
+        match copies::elections_of_controller(&admin, controller.id).await {
+            Ok(Answer::Known(elections)) => Some(elections),
+            _ => None,
+        }
+    }
+}
+
+/// Scripts compare the output with `healthy`, so only a terminal gets a further line.
+fn show_scrub(output: &mut Output, survey: &Survey) -> Result<(), Failure> {
+    for (broker, scrub) in survey.scrubs.iter().filter(|(_, scrub)| scrub.is_overdue()) {
+        note(&format!(
+            "the scrub of broker {broker} is overdue; the last one: {}",
+            scrub.shown_age()
+        ));
+    }
+
+    match survey.oldest_scrub().filter(|_| io::stdout().is_terminal()) {
+        Some((broker, scrub)) => output.line(format!(
+            "last scrub: {} (broker {broker})",
+            scrub.shown_age()
+        )),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn print_flaws(output: &mut Output, survey: &Survey) -> Result<(), Failure> {
+    for flaw in &survey.suspects {
+        output.line(format!("suspect: {flaw}"))?;
+    }
+    for flaw in &survey.losses {
+        output.line(format!("loss: {flaw}"))?;
+    }
+    if survey.unlisted_flaws > 0 {
+        output.line(format!("further flaws: {}", survey.unlisted_flaws))?;
+    }
+    Ok(())
 }
 
 fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
@@ -86,7 +147,11 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
             output.line(format!("{name}: {}", items.join(" ")))?;
         }
     }
-    Ok(())
+
+    for election in &findings.copies.waiting_elections {
+        output.line(format!("election: {election}"))?;
+    }
+    print_flaws(output, &findings.copies)
 }
 
 pub(super) fn note_unchecked_disks(findings: &Findings) {
@@ -117,6 +182,7 @@ fn as_json(findings: &Findings, is_healthy: bool) -> Value {
         "under_min_isr": list(&findings.under_min_isr),
         "under_replicated": list(&findings.under_replicated),
         "disks": Value::from_iter(disks),
+        "copies": findings.copies,
         "unchecked_brokers": Value::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)),
     })
 }

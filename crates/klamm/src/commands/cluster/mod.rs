@@ -8,6 +8,7 @@ mod dev;
 mod events;
 mod health;
 mod restart;
+mod scrub;
 mod software;
 
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub(crate) enum ClusterCommand {
     Balance(balance::Balance),
     Balancer(balancer::Balancer),
     Restart(restart::Restart),
+    Scrub(scrub::Scrub),
     Events(events::Events),
     Cost(cost::Cost),
     Dev(dev::Dev),
@@ -40,6 +42,7 @@ impl ClusterCommand {
             Self::Balance(command) => block_on(command.run()),
             Self::Balancer(command) => block_on(noting_delay(command.run())),
             Self::Restart(command) => block_on(command.run()),
+            Self::Scrub(command) => block_on(command.run()),
             Self::Events(command) => block_on(noting_delay(command.run())),
             Self::Cost(command) => block_on(command.run()),
             Self::Dev(command) => command.run(verbose),

@@ -1,5 +1,6 @@
 //! `klamm partition`: where partitions are, and who leads them.
 
+mod accept_loss;
 mod elect_leader;
 mod list_offline;
 mod move_dir;
@@ -10,7 +11,7 @@ use clap::Subcommand;
 
 use crate::terminal::failure::Failure;
 
-/// Move partitions, elect their leaders, and list offline ones
+/// Move partitions, elect their leaders, and accept their losses
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -21,6 +22,7 @@ pub(crate) enum PartitionCommand {
     MoveDir(move_dir::MoveDir),
     ElectLeader(elect_leader::ElectLeader),
     ListOffline(list_offline::ListOffline),
+    AcceptLoss(accept_loss::AcceptLoss),
 }
 
 impl PartitionCommand {
@@ -30,6 +32,7 @@ impl PartitionCommand {
             Self::MoveDir(command) => command.run().await,
             Self::ElectLeader(command) => command.run().await,
             Self::ListOffline(command) => command.run().await,
+            Self::AcceptLoss(command) => command.run().await,
         }
     }
 }

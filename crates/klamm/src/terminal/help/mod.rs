@@ -21,6 +21,8 @@ enum Effect {
     Reads,
     /// It acts at once, and ends.
     Acts,
+    /// It acts at once, unless it gets this option.
+    ActsUnless(&'static str),
     /// It acts at once, unless it gets `--dry-run`.
     ActsUnlessDryRun,
     /// It is a server, which runs until it is stopped.
@@ -44,6 +46,9 @@ impl Effect {
         match self {
             Self::Reads => "This command changes nothing.".to_owned(),
             Self::Acts => "This command acts at once.".to_owned(),
+            Self::ActsUnless(option) => {
+                format!("This command acts at once. With {option}, it changes nothing.")
+            }
             Self::ActsUnlessDryRun => {
                 "This command acts at once. With --dry-run, it changes nothing.".to_owned()
             }
@@ -85,7 +90,7 @@ pub(crate) fn asks_for_change(mut matches: &ArgMatches) -> bool {
     }
 
     match effect_of(&words.join(" ")) {
-        Some(Effect::Acts | Effect::ActsUnlessDryRun) => true,
+        Some(Effect::Acts | Effect::ActsUnless(_) | Effect::ActsUnlessDryRun) => true,
         Some(Effect::Plans | Effect::PlansExcept(_)) => {
             matches!(matches.try_get_one("execute"), Ok(Some(&true)))
         }

@@ -2,8 +2,8 @@
 
 use super::Effect;
 use super::Effect::{
-    Acts, ActsUnlessDryRun, ChecksBackup, Plans, PlansExcept, Reads, ReadsUnless, Serves,
-    ServesUnless,
+    Acts, ActsUnless, ActsUnlessDryRun, ChecksBackup, Plans, PlansExcept, Reads, ReadsUnless,
+    Serves, ServesUnless,
 };
 
 /// The top-level commands, in the order of the help. A command's first line must fit beside its name in 80 columns.
@@ -135,6 +135,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("cluster balance", Plans),
     ("cluster balancer", Reads),
     ("cluster restart", Plans),
+    ("cluster scrub", ActsUnless("--status")),
     ("cluster events", Reads),
     ("cluster cost", Reads),
     ("cluster dev", Serves),
@@ -145,6 +146,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("partition move-dir", Plans),
     ("partition elect-leader", Acts),
     ("partition list-offline", Reads),
+    ("partition accept-loss", Plans),
     ("quorum describe", Reads),
     ("quorum add-voter", ActsUnlessDryRun),
     ("quorum remove-voter", ActsUnlessDryRun),

@@ -132,6 +132,7 @@ fn every_command_says_whether_it_plans_or_acts() {
             "{path}"
         );
         if let Effect::PlansExcept(options)
+        | Effect::ActsUnless(options)
         | Effect::ReadsUnless(options)
         | Effect::ServesUnless(options) = effect
         {

@@ -1,0 +1,170 @@
+//! `klamm partition accept-loss`.
+
+use clap::Args;
+use klamm_client::{Admin, TopicPartition};
+use klamm_operations::copies::losses::{self, Plan};
+use klamm_operations::copies::{self, Survey};
+use klamm_operations::nodes::Answer;
+
+use crate::commands::topic::partitions_of;
+use crate::connection::Connection;
+use crate::terminal::arguments::TopicPartitions;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::question::Consent;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+A cluster is not healthy until its lost offsets are accepted. If a repair waits
+for a broker, this command gives those offsets up: consumers then pass over
+them, and the replica does not fetch them when that broker returns.
+
+Examples:
+  klamm partition accept-loss --all
+  klamm partition accept-loss orders:2 --execute";
+
+const GIVING_UP: &str =
+    "A repair that waits is ended for good, although the records may still exist.";
+
+/// Accept that offsets are lost, or end a repair that waits for a broker
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct AcceptLoss {
+    /// Topics, ^PATTERN, or some partitions of a topic as orders:0,2-4
+    #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present = "all")]
+    partitions: Vec<TopicPartitions>,
+
+    /// All partitions with lost offsets or a repair that waits
+    #[arg(short, long, conflicts_with = "partitions")]
+    all: bool,
+
+    /// Carry the plan out
+    #[arg(short = 'x', long)]
+    execute: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl AcceptLoss {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let named = if self.all {
+            None
+        } else {
+            Some(partitions_of(&admin, &self.partitions).await?)
+        };
+        let is_wanted = |partition: &TopicPartition| {
+            named
+                .as_ref()
+                .is_none_or(|named| named.contains_key(partition))
+        };
+
+        let survey = take_survey(&admin).await?;
+        let plan = losses::plan(&survey, &is_wanted);
+        let mut output = Output::stdout();
+        self.print(&mut output, &plan, &survey)?;
+        output.flush()?;
+        if !self.execute {
+            return Ok(());
+        }
+
+        if !plan.accepted.is_empty() {
+            self.accept(&admin, &plan, &is_wanted).await?;
+            output.line("accepted")?;
+            output.flush()?;
+        }
+        if plan
+            .under_repair
+            .iter()
+            .any(|flaw| flaw.is_lost() || flaw.is_waiting())
+        {
+            return Err(Failure::new(
+                "some losses are not accepted; run the command again after the repairs",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn accept(
+        &self,
+        admin: &Admin,
+        plan: &Plan,
+        is_wanted: &dyn Fn(&TopicPartition) -> bool,
+    ) -> Result<(), Failure> {
+        self.consent
+            .confirm(|| "These offsets stay lost.".to_owned())?;
+        // A person may take long to answer, and the awaited broker may have returned meanwhile.
+        if self.consent.asks()
+            && losses::plan(&take_survey(admin).await?, is_wanted).accepted != plan.accepted
+        {
+            return Err(Failure::new(
+                "the repairs have gone on meanwhile, so nothing was accepted; run the command again",
+            ));
+        }
+        Ok(losses::accept(admin, plan).await?)
+    }
+
+    fn print(&self, output: &mut Output, plan: &Plan, survey: &Survey) -> Result<(), Failure> {
+        for flaw in &plan.under_repair {
+            output.line(format!(
+                "left alone, because its replica is being repaired: {flaw}"
+            ))?;
+        }
+        if survey.unlisted_flaws > 0 {
+            let count = survey.unlisted_flaws;
+            note(&format!(
+                "the brokers list {count} further flaws once these are accepted or repaired"
+            ));
+        }
+        if plan.accepted.is_empty() {
+            return output.line("there is no loss to accept");
+        }
+
+        let mut table = Table::new(&["PARTITION", ">BROKER", "OFFSETS", "STATE", "CAUSE"]);
+        for flaw in &plan.accepted {
+            table.row([
+                flaw.name().to_string(),
+                flaw.broker.to_string(),
+                flaw.offsets(),
+                flaw.state(),
+                flaw.cause.clone(),
+            ]);
+        }
+        output.bytes(table.render().as_bytes())?;
+
+        if plan.accepted.iter().any(|flaw| !flaw.is_lost()) {
+            output.line(GIVING_UP)?;
+        }
+        if !self.execute {
+            output.line("Nothing was changed; add --execute to do it.")?;
+        }
+        Ok(())
+    }
+}
+
+/// Names the brokers that did not answer, so that an empty plan is not taken for a cluster without losses.
+async fn take_survey(admin: &Admin) -> Result<Survey, Failure> {
+    let answers = copies::of_brokers(admin).await?;
+    let untold = answers
+        .iter()
+        .filter_map(|(broker, answer)| Some(format!("broker {broker} {}", answer.why_unknown()?)));
+    let untold: Vec<String> = untold.collect();
+    if !answers
+        .values()
+        .any(|answer| matches!(answer, Answer::Known(_)))
+    {
+        return Err(Failure::new(format!(
+            "no broker has told of its losses: {}",
+            untold.join("; ")
+        )));
+    }
+
+    for why in &untold {
+        note(&format!("losses may be missing: {why}"));
+    }
+    Ok(copies::survey(&answers))
+}
