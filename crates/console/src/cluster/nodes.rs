@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use klamm_client::Admin;
+use klamm_operations::copies::{self, Survey};
 use klamm_operations::nodes::{self, Answers, ClientTraffic, Condition, Counters};
 
 use crate::problem::Result;
@@ -10,6 +11,7 @@ use crate::problem::Result;
 #[derive(Default)]
 pub(crate) struct Nodes {
     pub(crate) conditions: Answers<Condition>,
+    pub(crate) copies: Survey,
     pub(crate) counters: Answers<Counters<ClientTraffic>>,
     /// The counters of each broker, from which the next sample takes its rates.
     totals: BTreeMap<i32, Totals>,
@@ -37,13 +39,15 @@ pub(crate) struct Client {
 
 impl Nodes {
     pub(super) async fn read(admin: &Admin, before: &Self) -> Result<Self> {
-        let (conditions, counters, topics) = tokio::try_join!(
+        let (conditions, flaws, counters, topics) = tokio::try_join!(
             nodes::conditions(admin),
+            copies::of_brokers(admin),
             nodes::client_traffic(admin),
             nodes::topic_traffic(admin)
         )?;
         let mut nodes = Self {
             conditions,
+            copies: copies::survey(&flaws),
             ..Self::default()
         };
 

@@ -4,7 +4,7 @@ use klamm_client::{AclOperation, ClusterNode, ConfigResource, LogDir, TopicParti
 use maud::{Markup, html};
 
 use super::health::{Census, Health};
-use super::settings;
+use super::{damage, settings};
 use crate::cluster::Sample;
 use crate::problem::{Need, Problem, Result};
 use crate::text::{count, known, per_second, size};
@@ -23,10 +23,11 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     );
     let nodes = cluster?.brokers;
     let census = Census::new(&topics?, &nodes, &sample);
-    Ok(Page::new(
-        "Brokers",
-        live("brokers", table_of(visit, &nodes, &census, &sample)),
-    ))
+    let content = html! {
+        (table_of(visit, &nodes, &census, &sample))
+        (damage::sections(&sample.nodes.copies, None))
+    };
+    Ok(Page::new("Brokers", live("brokers", content)))
 }
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
@@ -89,6 +90,7 @@ pub(super) fn table_of(
         None => badge(Tone::Bad, "Down"),
         Some(_) if dirs(id).any(|(dir, _)| dir.state.is_err()) => badge(Tone::Bad, "Disk offline"),
         Some(_) if !troubles(sample, *id).is_empty() => badge(Tone::Warning, "Unwell"),
+        Some(_) if has_flaws(sample, *id) => badge(Tone::Warning, "Damaged replicas"),
         Some(_) => html! {},
     };
 
@@ -118,6 +120,12 @@ pub(super) fn table_of(
         .by("free", free)
         .first_by("id")
         .or(html! {})
+}
+
+fn has_flaws(sample: &Sample, id: i32) -> bool {
+    let copies = &sample.nodes.copies;
+    let mut flaws = copies.suspects.iter().chain(&copies.losses);
+    flaws.any(|flaw| flaw.broker == id)
 }
 
 fn troubles(sample: &Sample, id: i32) -> &[String] {
@@ -157,6 +165,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
         @if let Some(dirs) = sample.log_dirs.get(&id) {
             (section("Log directories", table(columns, dirs.iter().map(log_dir))))
         }
+        (damage::sections(&sample.nodes.copies, Some(id)))
     }
 }
 

@@ -9,7 +9,7 @@ use klamm_operations::health::Faults;
 use maud::{Markup, Render, html};
 
 use super::facts::Connectors;
-use super::groups;
+use super::{damage, groups};
 use crate::cluster::{GroupFault, Sample};
 use crate::problem::Result;
 use crate::text::plural;
@@ -143,6 +143,9 @@ impl Census {
             .filter(|dir| (0..dir.total_bytes / 20).contains(&dir.usable_bytes))
             .count();
 
+        let copies = &sample.nodes.copies;
+        let overdue = copies.scrubs.values().filter(|scrub| scrub.is_overdue());
+
         let unhealthy = "/topics?show=unhealthy";
         // The bad faults come first, since the first fault sets the tone.
         let mut faults = vec![
@@ -159,6 +162,20 @@ impl Census {
                 "partition",
                 "below min.insync.replicas",
                 unhealthy,
+            ),
+            (
+                Tone::Bad,
+                copies.waiting_elections.len(),
+                "election",
+                "waiting for a broker",
+                damage::HREF,
+            ),
+            (
+                Tone::Bad,
+                copies.partitions_with_losses().len(),
+                "partition",
+                "with lost offsets",
+                damage::HREF,
             ),
             (
                 Tone::Bad,
@@ -181,6 +198,20 @@ impl Census {
                 "partition",
                 "under-replicated",
                 unhealthy,
+            ),
+            (
+                Tone::Warning,
+                copies.suspect_replica_count(),
+                "replica",
+                "suspect",
+                damage::HREF,
+            ),
+            (
+                Tone::Warning,
+                overdue.count(),
+                "scrub",
+                "overdue",
+                damage::HREF,
             ),
             (Tone::Warning, full, "disk", "over 95 % full", "#brokers"),
             (

@@ -9,6 +9,7 @@ mod clients;
 mod connectors;
 mod copies;
 mod cost;
+mod damage;
 mod doctor;
 mod events;
 mod facts;
