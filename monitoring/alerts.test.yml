@@ -184,3 +184,24 @@ tests:
     promql_expr_test:
       - {eval_time: 35m, expr: ALERTS, exp_samples: []}
       - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammTierFails", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: klamm_suspect_replicas, values: 0x9 1x4 0x15 1x90}
+      - {series: klamm_lost_ranges, values: 0x30 1x90}
+      - {series: klamm_repair_findings_total, values: 2x60 3x60}
+      - {series: klamm_repair_reindexed_segments_total, values: 0x120}
+      - {series: 'klamm_scrub_age_seconds{instance="weekly"}', values: 1207500+60x120}
+      - {series: 'klamm_scrub_interval_seconds{instance="weekly"}', values: 604800x120}
+      - {series: 'klamm_scrub_age_seconds{instance="never"}', values: 9000000+60x120}
+      - {series: 'klamm_scrub_interval_seconds{instance="never"}', values: 0x120}
+    promql_expr_test:
+      - {eval_time: 14m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 90m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="KlammReplicasSuspect"}', value: 1}
+          - {labels: '{alertname="KlammOffsetsLost"}', value: 1}
+          - {labels: '{alertname="KlammDamageFound"}', value: 1}
+          - {labels: '{alertname="KlammScrubOverdue", instance="weekly"}', value: 1}

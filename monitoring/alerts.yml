@@ -84,6 +84,36 @@ groups:
           summary: "{{ $value }} replicas on {{ $labels.instance }} cannot append to their disk"
           description: Their partitions tolerate one failure fewer. Repair the disk, or move them.
 
+      - alert: KlammReplicasSuspect
+        expr: klamm_suspect_replicas > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} lack records, and are not repaired yet"
+          description: Run klamm cluster health, which names the brokers that the repairs wait for.
+
+      - alert: KlammOffsetsLost
+        expr: klamm_lost_ranges > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Replicas on {{ $labels.instance }} have lost {{ $value }} ranges of offsets"
+          description: Run klamm partition accept-loss --all, which lists them.
+
+      - alert: KlammDamageFound
+        expr: increase(klamm_repair_findings_total[1h]) + increase(klamm_repair_reindexed_segments_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged or missing files"
+          description: Run klamm cluster events --kind repair, and check the disk.
+
+      - alert: KlammScrubOverdue
+        expr: klamm_scrub_age_seconds > 86400 > 2 * (klamm_scrub_interval_seconds > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has finished no scrub for {{ $value | humanizeDuration }}"
+          description: Run klamm cluster scrub --status.
+
       - alert: KlammOpenFilesNearLimit
         expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) klamm_build_info
         for: 5m

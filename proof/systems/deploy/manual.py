@@ -13,6 +13,7 @@ SECTIONS = ["Start", "Run in production"]
 
 ACCESS = "crates/klamm/tests/broker/access.rs::"
 CLUSTER = "crates/klamm/tests/broker/manual.rs::"
+COPIES = "crates/klamm/tests/bad_input/copies/commands.rs::"
 OPERATING = "proof/systems/operating/"
 CHART, PACKAGES, PAGES = (f"proof/systems/deploy/test_{name}.py::" for name in ["chart", "packages", "pages"])
 RIGHTS = ACCESS + "the_examples_for_acls_and_quotas_take_effect"
@@ -26,6 +27,12 @@ TESTS = {
     "console.md": [PAGES + "test_each_console_shows_its_cluster"],
     "containers.md": ["proof/systems/deploy/test_image.py::test_the_manuals_image_runs_its_compose_file", None],
     "definitions.md": [OPERATING + "test_commands.py::test_a_file_rebuilds_a_cluster"],
+    "disasters.md": [
+        COPIES + "a_loss_is_named_until_it_is_accepted",
+        COPIES + "a_scrub_finds_damage_and_has_it_repaired",
+        COPIES + "a_loss_is_named_until_it_is_accepted",
+        COPIES + "an_election_names_the_broker_that_it_waits_for_and_a_person_ends_it",
+    ],
     "filters.md": [PAGES + "test_filters_select_records"],
     "from-kafka.md": [OPERATING + "test_migrate.py::test_from_kraft_with_all_definitions"] * 6,
     "install.md": [
