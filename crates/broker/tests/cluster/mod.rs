@@ -1,6 +1,7 @@
 //! Several nodes in one process, over real sockets.
 
 mod answers;
+mod bad_sector;
 mod coordinators;
 mod directories;
 mod envelopes;

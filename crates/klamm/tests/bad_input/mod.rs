@@ -4,6 +4,7 @@
 //! Always the same is asked: one line that names the thing, nothing lost on disk, and everything that was
 //! acknowledged still there.
 
+mod copies;
 mod damaged_metadata;
 mod damaged_partition;
 mod descriptors;

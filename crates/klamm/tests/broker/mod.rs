@@ -11,7 +11,7 @@ mod embedded;
 mod features;
 mod groups;
 mod kafka_tools;
-mod manual;
+pub(crate) mod manual;
 mod mirror;
 mod registry;
 mod released;
