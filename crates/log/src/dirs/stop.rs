@@ -159,6 +159,19 @@ impl LogDirs {
         }
     }
 
+    /// Removes a log's entries from a directory's checkpoints. Call it before the files of a log that is opened
+    /// separately are replaced: the entries would cut the new log's recovery short, or delete its first records.
+    pub fn forget_separate(
+        &self,
+        directory: &LogDirectory,
+        partition: &TopicPartition,
+    ) -> Result<(), StorageError> {
+        self.contents.write().separate.remove(partition);
+        directory
+            .checkpoints()
+            .forget(&*self.disk, |name| name == partition)
+    }
+
     /// Writes up to where logs are compacted, so that the next round after a start goes on there.
     pub fn checkpoint_compaction(&self) -> Result<(), StorageError> {
         for directory in self.online() {
