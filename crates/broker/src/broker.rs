@@ -1,12 +1,14 @@
 //! The parts of a broker, put together. Only requests, their handlers, connections and the server see all of
 //! them; each part sees those below it.
 
+use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use klamm_config::RemoteConfig;
 use klamm_log::LogDirs;
 use klamm_metadata::{MetadataDelta, MetadataImage};
+use klamm_protocol::Uuid;
 
 use crate::connection_count::ConnectionCount;
 use crate::controller::{ControllerClient, ControllerHandle};
@@ -16,6 +18,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::peers::Peers;
 use crate::replicas::partition::Partition;
+use crate::replicas::trash::FormerOffsets;
 use crate::replicas::{Dependents, Replicas};
 use crate::security::Security;
 use crate::share::SharedPartitions;
@@ -154,6 +157,17 @@ impl Dependents for Broker {
         }
         self.security.transport().settings_changed();
         self.connections.look_again();
+    }
+
+    fn committed_offsets(&self, topics: &[(Uuid, &str)]) -> FormerOffsets {
+        let groups = self.coordinators.groups();
+        let Ok(of_shards) = groups.read_all(|shard| Ok::<_, Infallible>(shard.offsets_in(topics)));
+
+        let mut by_topic = FormerOffsets::new();
+        for (topic_id, offset) in of_shards.into_iter().flatten() {
+            by_topic.entry(topic_id).or_default().push(offset);
+        }
+        by_topic
     }
 
     fn image_is_coming(&self, image: &Arc<MetadataImage>) {

@@ -23,6 +23,7 @@ pub(crate) enum EventKind {
     Condition,
     Balancer,
     Repair,
+    Topic,
 }
 
 impl EventKind {
@@ -37,6 +38,7 @@ impl EventKind {
             Self::Condition => "condition",
             Self::Balancer => "balancer",
             Self::Repair => "repair",
+            Self::Topic => "topic",
         }
     }
 }

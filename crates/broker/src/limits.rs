@@ -199,6 +199,38 @@ pub(crate) const NEW_LEADER_MS: u64 = 10;
 /// Bytes of a metadata snapshot. A larger one is neither read nor loaded from the leader.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
+/// Bytes of batches in one answer to a Fetch of the metadata log, which are in memory for their check. The first batch
+/// is always sent.
+pub(crate) const METADATA_FETCH_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Bytes that a check of the metadata log reads at once.
+pub(crate) const METADATA_SCAN_BYTES: usize = 256 * 1024;
+
+/// The longest time between two checks of the metadata log's files. The log is small, and a node can repair it alone
+/// only while it runs.
+pub(crate) const METADATA_CHECK_INTERVAL_MS_MAX: i64 = 3_600_000;
+
+/// The shortest time between two checks that failed reads cause.
+pub(crate) const METADATA_CHECK_PAUSE_MS: i64 = 500;
+
+/// The pause after a rewrite of the metadata log that has not helped. It doubles with each further one.
+pub(crate) const METADATA_REWRITE_PAUSE_MS: i64 = 5000;
+
+/// How long something keeps a node out of the metadata quorum before that is logged.
+pub(crate) const OBSTACLE_SILENCE_MS: i64 = 5000;
+
+/// The time between two such lines.
+pub(crate) const OBSTACLE_REPEAT_MS: i64 = 60_000;
+
+/// How far a recovery of the quorum raises its epoch and the partitions' epochs, beyond any that lost records had.
+pub(crate) const RECOVERY_EPOCH_STEP: i32 = 1000;
+
+/// Records in one of the batches with which a recovery of the quorum does that.
+pub(crate) const RECOVERY_BATCH_RECORDS: usize = 4096;
+
+/// How many producer ids a recovery of the quorum passes over, since lost records may have given them out.
+pub(crate) const RECOVERY_PRODUCER_ID_STEP: i64 = 1_000_000_000;
+
 /// How long a stopping leader of the metadata quorum waits until the others know that it steps
 /// down. After that it stops anyway, and they notice by themselves.
 pub(crate) const RESIGNATION_MS_MAX: u64 = 200;
@@ -480,3 +512,8 @@ pub(crate) const SCRUB_LOOK_MS: u64 = 60_000;
 pub(crate) const REFUSED_FIRST_BATCH_MS: u64 = 120_000;
 /// How many such refusals it remembers.
 pub(crate) const REFUSED_FIRST_BATCHES_MAX: usize = 256;
+
+/// The folders that one listing of the trash names. The others are counted.
+pub(crate) const TRASH_FOLDERS_LISTED_MAX: usize = 10_000;
+/// How long an undelete keeps a deleted topic from expiring.
+pub(crate) const TRASH_HOLD_MS: i64 = 300_000;

@@ -47,6 +47,7 @@ snapshot! {
         klamm_scrub_bytes_per_second: i64 = "klamm.scrub.bytes.per.second",
         klamm_scrub_interval_ms: i64 = "klamm.scrub.interval.ms",
         klamm_step_down_enable: bool = "klamm.step.down.enable",
+        klamm_trash_retention_ms: i64 = "klamm.trash.retention.ms",
         klamm_metadata_reserve_bytes: i64 = "klamm.metadata.reserve.bytes",
         controller_quorum_auto_join_enable: bool = "controller.quorum.auto.join.enable",
         controller_quorum_election_backoff_max_ms: i32 = "controller.quorum.election.backoff.max.ms",

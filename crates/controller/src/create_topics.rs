@@ -26,7 +26,7 @@ use klamm_metadata::topic_name::{collision_key, reason_invalid};
 type Records = Vec<MetadataRecord<'static>>;
 
 /// The log of cluster metadata, which has a topic's name and is none.
-const CLUSTER_METADATA: &str = "__cluster_metadata";
+pub(crate) const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// Names that earlier topics of the same request take, by what they collide in.
 type TakenNames = BTreeMap<String, String>;
@@ -115,7 +115,7 @@ impl Controller {
         Ok((records, result))
     }
 
-    fn check_name(&self, name: &str, taken: &TakenNames) -> Result<(), Refusal> {
+    pub(crate) fn check_name(&self, name: &str, taken: &TakenNames) -> Result<(), Refusal> {
         if let Some(reason) = reason_invalid(name) {
             return Err(Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason));
         }

@@ -50,6 +50,7 @@ mod repeated;
 mod scram_credentials;
 mod sick_brokers;
 mod state;
+mod undelete_topic;
 
 pub use activation::bootstrap_records;
 pub use config_rules::{ConfigChanges, ConfigRules, EffectiveConfig};

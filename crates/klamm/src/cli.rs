@@ -39,6 +39,7 @@ use crate::commands::token::TokenCommand;
 use crate::commands::top::Top;
 use crate::commands::topic::TopicCommand;
 use crate::commands::transaction::TransactionCommand;
+use crate::commands::trash::TrashCommand;
 use crate::commands::user::UserCommand;
 use crate::terminal::help;
 
@@ -129,6 +130,8 @@ pub(crate) enum Command {
     Partition(PartitionCommand),
     #[command(subcommand)]
     Broker(BrokerCommand),
+    #[command(subcommand)]
+    Trash(TrashCommand),
     Doctor(Doctor),
     Top(Top),
     Export(Export),

@@ -119,6 +119,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Quorum(command) => block_on(noting_delay(command.run())),
         Command::Partition(command) => block_on(command.run()),
         Command::Broker(command) => block_on(command.run()),
+        Command::Trash(command) => block_on(command.run()),
         Command::Registry(command) => block_on(command.run()),
         Command::Rest(command) => block_on(command.run()),
         Command::Console(command) => block_on(command.run()),

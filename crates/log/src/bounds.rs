@@ -95,3 +95,9 @@ pub(crate) const UNREADABLE_ATTEMPTS: u32 = 3;
 
 /// The bytes that are copied at a time on a disk without hard links.
 pub(crate) const LINK_COPY_BYTES: usize = 1 << 20;
+
+/// The time between two attempts to remove a folder from the trash.
+pub(crate) const REMOVAL_RETRY_MS: i64 = 60_000;
+
+/// The bytes of the file that says why a folder is in the trash. A larger one is not shown.
+pub(crate) const REASON_BYTES_MAX: u64 = 4096;

@@ -34,8 +34,10 @@ pub use checkpoint::{
 };
 pub use config::LogConfig;
 pub use dirs::{
-    Copied, CreateError, DirectoryDescription, DirsError, FailedReplica, LoadReport, Loading,
-    LogDirectory, LogDirs, Move, MoveError, Replica, ReplicaDescription, ScrubSchedule,
+    Claim, Copied, CreateError, DeletedTopic, DirectoryDescription, DirsError, FailedReplica,
+    HeldReplica, LoadReport, Loading, LogDirectory, LogDirs, Move, MoveError, Removal,
+    RemovalCause, Replica, ReplicaDescription, ScrubSchedule, TrashError, TrashKind, TrashListing,
+    TrashedFolder,
 };
 pub use epochs::EpochEnd;
 pub use error::StorageError;

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::dirs::{
-    append, checkpointed, create, formatted, load, metadata, open, partition,
+    append, checkpointed, claim, create, formatted, load, metadata, moved, open, partition,
+    trash_kinds,
 };
 use crate::support::{GOLDEN, batch, copy_golden, read_all, values};
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Disk, RealDisk};
 use klamm_log::{
-    CreateError, DirsError, LeaderAppend, Loading, LogConfig, LogDirs, MetaProperties,
-    TopicPartition,
+    Claim, CreateError, DirsError, LeaderAppend, Loading, LogConfig, LogDirs, MetaProperties,
+    TopicPartition, TrashKind,
 };
 use klamm_protocol::Uuid;
 
@@ -322,12 +323,14 @@ fn partitions_are_made_once_and_deleted_with_a_delay() {
     assert_eq!(folders(&disk).len(), 1);
     dirs.remove_deleted(60_100).unwrap();
     assert_eq!(folders(&disk), Vec::<String>::new());
-    // What was not removed before the stop goes on the next start.
+    // What was not removed before the stop goes after the next start.
     create(&dirs, 0);
     dirs.delete(&partition(0), 0).unwrap();
     drop(dirs);
     disk.restart(Crash::Process);
-    load(&open(&disk, &["/a", "/b"]).unwrap(), 1);
+    let dirs = open(&disk, &["/a", "/b"]).unwrap();
+    load(&dirs, 1);
+    dirs.remove_deleted(60_000).unwrap();
     assert_eq!(folders(&disk), Vec::<String>::new());
 }
 
@@ -363,17 +366,11 @@ fn a_new_partition_inherits_nothing_from_a_deleted_one_of_its_name() {
         }),
         ("deleted with others", |dirs| {
             create(dirs, 1);
-            assert!(
-                dirs.delete_all(&[partition(0), partition(1), partition(2)].into(), 0)
-                    .is_empty()
-            );
+            assert!(dirs.delete_all(&[0, 1, 2].map(moved), 0).is_empty());
             assert_eq!(dirs.replicas().len(), 0);
         }),
         ("set aside", |dirs| {
-            assert!(
-                dirs.set_aside(&partition(0), Some(Uuid::from_u128(7)), 0)
-                    .unwrap()
-            );
+            assert!(dirs.set_aside(&partition(0), |_| true, "", 0).unwrap());
         }),
     ];
     for (case, remove) in remove {
@@ -541,11 +538,9 @@ fn files_go_although_another_directory_is_offline() {
         dirs.delete(&partition(number), 0).unwrap();
     }
     disk.inject(Fault::always(Operation::Name, "/a/", io::ErrorKind::Other));
-    let failed = replicas
-        .iter()
-        .find(|replica| replica.directory.path() == Path::new("/a"))
-        .unwrap();
-    dirs.note_error(&failed.log.remove().unwrap_err());
+    dirs.checkpoint_offsets().unwrap_err();
+    assert!(!dirs.directories()[0].is_online());
+    disk.heal();
     dirs.remove_deleted(i64::MAX).unwrap();
     let left = |path| {
         disk.list(Path::new(path))
@@ -653,14 +648,11 @@ fn replicas_of_two_topics_of_one_name_are_both_kept() {
     disk.restart(Crash::Process);
     let dirs = open(&disk, &["/a", "/b"]).unwrap();
     assert_eq!(load(&dirs, 1).loaded, 2);
-    for (topic_id, records) in [(8, 1), (7, 3), (9, 3), (8, 1)] {
-        dirs.choose(&partition(0), Uuid::from_u128(topic_id));
-        assert_eq!(
-            dirs.get(&partition(0)).unwrap().log.log_end_offset(),
-            records
-        );
-    }
-    dirs.rename_namesakes_to_stray(|_| true, 0);
+    let newer = Claim {
+        topic_id: Uuid::from_u128(8),
+        ..claim(0)
+    };
+    assert_eq!(dirs.claim(&newer, 0).unwrap().log.log_end_offset(), 1);
     dirs.close(1, 1).unwrap();
     drop(dirs);
     disk.restart(Crash::Process);
@@ -713,6 +705,11 @@ fn of_two_copies_that_of_the_latest_leader_is_kept() {
     assert_eq!(
         dirs.get(&partition(0)).unwrap().directory.path(),
         Path::new("/b")
+    );
+    assert_eq!(
+        trash_kinds(&dirs),
+        [TrashKind::Stray],
+        "it has other records"
     );
 }
 
@@ -891,18 +888,13 @@ fn a_replica_without_a_topic_is_set_aside_and_kept() {
     load(&dirs, 1);
     append(&create(&dirs, 0), "kept");
     assert!(
-        !dirs.set_aside(&partition(0), None, 5).unwrap(),
+        !dirs
+            .set_aside(&partition(0), |id| id.is_none(), "", 5)
+            .unwrap(),
         "that of a topic with an id is not meant"
     );
-    assert!(
-        dirs.set_aside(&partition(0), Some(Uuid::from_u128(7)), 5)
-            .unwrap()
-    );
-    assert!(
-        !dirs
-            .set_aside(&partition(0), Some(Uuid::from_u128(7)), 5)
-            .unwrap()
-    );
+    assert!(dirs.set_aside(&partition(0), |_| true, "", 5).unwrap());
+    assert!(!dirs.set_aside(&partition(0), |_| true, "", 5).unwrap());
     create(&dirs, 0);
     dirs.close(1, 1).unwrap();
     drop(dirs);

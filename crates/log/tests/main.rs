@@ -1,5 +1,6 @@
 //! The tests of this crate, in one executable so that they are linked once.
 
+mod claims;
 mod compaction;
 mod crash;
 mod dirs;
@@ -13,3 +14,4 @@ mod model;
 mod moves;
 mod repair;
 mod support;
+mod trash;

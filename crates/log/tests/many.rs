@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::support::dirs::{
-    append, create, formatted, formatted_on, load, metadata, open, partition,
+    append, create, formatted, formatted_on, load, metadata, moved, open, partition,
 };
 use crate::support::{batch, batch_of, marker, transactional, values};
 use klamm_log::bounds::MANY_LOGS;
@@ -393,7 +393,7 @@ fn a_deletion_rewrites_no_checkpoint_and_leaves_nothing_to_the_next_partition_of
             "offset-checkpoint",
             ErrorKind::Other,
         ));
-        assert!(dirs.delete_all(&[partition(5)].into(), 0).is_empty());
+        assert!(dirs.delete_all(&[moved(5)], 0).is_empty());
         create(&dirs, COUNT + 1);
         disk.heal();
         if is_full {

@@ -41,6 +41,7 @@ pub mod schedules;
 pub mod shown;
 pub mod tables;
 pub mod time;
+pub mod trash;
 pub mod units;
 
 use std::pin::Pin;

@@ -70,7 +70,7 @@ pub struct Event {
     pub at_ms: i64,
     /// The node that logged it.
     pub node: i32,
-    /// One of `broker`, `controller`, `election`, `isr`, `rebalance`, `reload`, `condition`, `balancer` and `repair`.
+    /// One of `broker`, `controller`, `election`, `isr`, `rebalance`, `reload`, `condition`, `balancer`, `repair` and `topic`.
     pub kind: String,
     /// Its subject: a broker's id, a group's id, a listener's name, a partition, or nothing.
     pub subject: String,

@@ -14,6 +14,7 @@ SECTIONS = ["Start", "Run in production"]
 ACCESS = "crates/klamm/tests/broker/access.rs::"
 CLUSTER = "crates/klamm/tests/broker/manual.rs::"
 COPIES = "crates/klamm/tests/bad_input/copies/commands.rs::"
+TRASH = "crates/klamm/tests/bad_input/trash/commands.rs::"
 OPERATING = "proof/systems/operating/"
 CHART, PACKAGES, PAGES = (f"proof/systems/deploy/test_{name}.py::" for name in ["chart", "packages", "pages"])
 RIGHTS = ACCESS + "the_examples_for_acls_and_quotas_take_effect"
@@ -32,6 +33,9 @@ TESTS = {
         COPIES + "a_scrub_finds_damage_and_has_it_repaired",
         COPIES + "a_loss_is_named_until_it_is_accepted",
         COPIES + "an_election_names_the_broker_that_it_waits_for_and_a_person_ends_it",
+        TRASH + "a_deleted_topic_comes_back_after_a_restart_with_its_settings_and_offsets",
+        TRASH + "a_deleted_topic_comes_back_after_a_restart_with_its_settings_and_offsets",
+        TRASH + "a_stray_stays_until_a_person_removes_it",
     ],
     "filters.md": [PAGES + "test_filters_select_records"],
     "from-kafka.md": [OPERATING + "test_migrate.py::test_from_kraft_with_all_definitions"] * 6,

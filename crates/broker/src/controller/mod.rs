@@ -8,6 +8,9 @@
 //! Every node has a replica of the metadata log and runs the same driver: voters, and observers that only
 //! follow. Requests of other replicas come in as a [`ReplicaRequest`]; this replica's requests go out through
 //! `outbound`.
+//!
+//! No file of the log is trusted unchecked. `stored` judges them, `repair` writes them again while the node runs, and
+//! `history` keeps the node from following controllers that have lost the cluster's metadata.
 
 mod active;
 mod awaited_logs;
@@ -15,38 +18,48 @@ mod channel;
 pub(crate) mod config_rules;
 pub(crate) mod dead_brokers;
 mod decision;
+mod deletions;
 mod download;
 mod driver;
 mod explanations;
 mod feature_update;
 mod fetched;
+pub(crate) mod history;
 mod invariants;
 mod joining;
 mod known_commits;
 mod metadata_log;
 mod noop_records;
+mod obstacles;
 mod outbound;
 mod outputs;
 mod periodic_elections;
 mod publication;
+mod repair;
 mod replica_request;
 mod snapshots;
 mod status;
+pub(crate) mod stored;
 mod topic_creation;
 pub(crate) mod unreachable_brokers;
 
 pub(crate) use channel::{ControllerClient, NodeRequest};
 pub(crate) use decision::{ControllerHandle, Requests, Unavailable};
+pub(crate) use deletions::{Deleted, Deletion};
 pub use driver::DriverError;
 pub(crate) use driver::{Driver, DriverParts, Publisher};
 pub(crate) use explanations::Cause;
+pub(crate) use fetched::control_records;
 pub use metadata_log::MetadataLogError;
 pub(crate) use metadata_log::{
-    KAFKA_BOOTSTRAP_FILE, MetadataLog, SnapshotFile, format, make_private, metadata_name,
+    Doubt, KAFKA_BOOTSTRAP_FILE, MetadataLog, QUORUM_STATE_FILE, SnapshotFile, format,
+    make_private, metadata_name, read_election_state,
 };
 pub(crate) use noop_records::NoopRecords;
 pub(crate) use outbound::{OutboundConfig, bootstrap_ids};
+pub(crate) use outputs::apply;
 pub(crate) use periodic_elections::PeriodicElections;
+pub(crate) use repair::Checks;
 pub(crate) use replica_request::{ReplicaRequest, Told};
 pub(crate) use snapshots::SnapshotPolicy;
 pub(crate) use status::{ActiveController, ReplicaStatus};

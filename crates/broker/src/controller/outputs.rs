@@ -6,12 +6,14 @@ use std::sync::Arc;
 use klamm_metadata::loader::{MetadataLoader, Published};
 use klamm_metadata::log_batch::{BatchContents, LogBatch, encode_control_batch};
 use klamm_metadata::snapshot::{Snapshot, SnapshotId};
-use klamm_metadata::{ControlRecord, MetadataDelta, MetadataImage, Provenance};
+use klamm_metadata::{ApplyError, ControlRecord, MetadataDelta, MetadataImage, Provenance};
 use klamm_quorum::{Output, VoterSet};
 
+use super::deletions::topic_events;
 use super::download::{Download, Source};
 use super::driver::{Driver, DriverError};
 use super::fetched::control_records;
+use super::history::is_unrelated;
 use super::publication::{Answer, Publication};
 
 impl Driver {
@@ -23,7 +25,7 @@ impl Driver {
                     let log = self.parts.log.clone();
                     self.parts
                         .environment
-                        .blocking(move || log.save_election_state(&text))
+                        .blocking(move || log.save_election_state(state, &text))
                         .await??;
                 }
                 Output::Truncate { end_offset } => self.truncate(end_offset).await?,
@@ -35,25 +37,39 @@ impl Driver {
                     self.append_control(base_offset, epoch, records)?;
                 }
                 Output::AppendFetched { end_offset, .. } => self.append_fetched(end_offset)?,
-                Output::Send { to, request } => {
+                Output::Send { to, mut request } => {
+                    self.history.redirect(&mut request);
                     self.outbound
                         .send(to, request, self.parts.quorum.current_voters());
                 }
                 Output::FetchSnapshot { from, id } => self.download(from, id),
                 Output::HighWatermark(high_watermark) => self.commit(high_watermark)?,
                 Output::Leadership(leadership) => self.follow(leadership)?,
-                Output::CommittedIsMissing {
-                    leader_end,
-                    high_watermark,
-                } => {
-                    return Err(DriverError::CommittedIsMissing {
-                        leader_end,
-                        high_watermark,
-                    });
+                Output::CommittedIsMissing { high_watermark, .. } => {
+                    return Err(self.refuse_leader(high_watermark).await);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Returns the error that stops a node whose leader lacks committed records.
+    pub(super) async fn refuse_leader(&mut self, high_watermark: i64) -> DriverError {
+        // Voters that a recovery has left behind are in its epoch by now, and could outvote it after a restart.
+        if self.parts.quorum.is_voter() {
+            if let Err(error) = self.finish_flush().await {
+                return error;
+            }
+            let log = self.parts.log.clone();
+            let withdrawn = self.parts.environment.blocking(move || log.withdraw_vote());
+            if let Ok(Err(error)) = withdrawn.await {
+                tracing::warn!("{error}");
+            }
+        }
+        DriverError::CommittedIsMissing {
+            high_watermark,
+            advice: self.parts.log.last_copy_advice(),
+        }
     }
 
     /// Removes uncommitted records that the current leader does not have.
@@ -61,14 +77,23 @@ impl Driver {
         tracing::info!("truncated the metadata log to offset {end_offset} to match its leader");
         self.uncommitted
             .retain(|batch| batch.last_offset < end_offset);
-        self.log_was_cut();
+        self.call_check_off();
+        self.finish_flush().await?;
+
         let log = self.parts.log.clone();
+        let end = self.parts.quorum.log().end();
         let timestamp_ms = self.timestamp_ms();
-        self.parts
-            .environment
-            .blocking(move || log.truncate(end_offset, timestamp_ms))
-            .await??;
-        Ok(())
+        let truncate = move || {
+            log.note_cut(end)?;
+            log.truncate(end_offset, timestamp_ms)
+        };
+        match self.parts.environment.blocking(truncate).await? {
+            // The batches in memory are truncated already.
+            Err(error) if error.may_be_damage() && self.rewrite(&error.to_string()).await? => {
+                Ok(())
+            }
+            truncated => Ok(truncated?),
+        }
     }
 
     fn append_control(
@@ -156,8 +181,15 @@ impl Driver {
             last_timestamp_ms: snapshot.last_contained_log_timestamp_ms,
         };
         let image = MetadataImage::from_snapshot(&snapshot.records, provenance)?;
+        let own = self.committed_image()?;
+        if is_unrelated(&own, &image, self.parts.quorum.local().key.id) {
+            return Err(self.refuse_leader(own.provenance.last_offset + 1).await);
+        }
+        self.history.confirm();
+
         self.uncommitted.clear();
-        self.log_was_cut();
+        self.call_check_off();
+        self.finish_flush().await?;
         let log = self.parts.log.clone();
         let timestamp_ms = self.timestamp_ms();
         self.parts
@@ -181,6 +213,17 @@ impl Driver {
             self.publish_first();
         }
         self.carry_out(outputs).await
+    }
+
+    /// Returns the image of all records that this run or an earlier one has seen committed.
+    fn committed_image(&self) -> Result<MetadataImage, DriverError> {
+        let mut loader = self.loader.clone();
+        for batch in &self.uncommitted {
+            if batch.last_offset < self.parts.committed_offset {
+                apply(&mut loader, batch)?;
+            }
+        }
+        Ok(loader.image().clone())
     }
 
     /// Applies the newly committed batches, and queues their images and then the answers that
@@ -211,18 +254,27 @@ impl Driver {
     }
 
     fn replay(&mut self, batch: LogBatch) -> Result<Option<Published>, DriverError> {
-        let provenance = Provenance {
-            last_offset: batch.last_offset,
-            last_epoch: batch.leader_epoch,
-            last_timestamp_ms: batch.timestamp_ms,
-        };
-        let records = match &batch.contents {
-            BatchContents::Metadata(records) => &records[..],
-            BatchContents::Control(_) => &[],
-        };
-        let published = self.loader.apply(records, provenance)?;
+        let before = self.loader.image().clone();
+        let published = apply(&mut self.loader, &batch)?;
         self.check_image();
+        if let Some(published) = &published {
+            self.note_deletions(&before, published);
+        }
         Ok(published)
+    }
+
+    /// Keeps the proofs of a committed batch for the replicas. The leader of the quorum also tells its events, unless
+    /// it only replays its log after a start.
+    fn note_deletions(&self, before: &MetadataImage, published: &Published) {
+        let node_id = self.parts.quorum.local().key.id;
+        let deletions = self.parts.status.deletions();
+        deletions.note(node_id, before, published);
+
+        if self.has_published && self.parts.quorum.is_leader() {
+            for event in topic_events(published) {
+                self.parts.events.tell(self.timestamp_ms(), event);
+            }
+        }
     }
 
     /// Publishes the first image once it has all records that are known to be committed. A node
@@ -268,4 +320,21 @@ impl Driver {
             self.answers.entry(end_offset).or_default().push(answer)
         }
     }
+}
+
+/// Replays a batch of the log. Returns `None` while an open transaction hides the result.
+pub(crate) fn apply(
+    loader: &mut MetadataLoader,
+    batch: &LogBatch,
+) -> Result<Option<Published>, ApplyError> {
+    let provenance = Provenance {
+        last_offset: batch.last_offset,
+        last_epoch: batch.leader_epoch,
+        last_timestamp_ms: batch.timestamp_ms,
+    };
+    let records = match &batch.contents {
+        BatchContents::Metadata(records) => &records[..],
+        BatchContents::Control(_) => &[],
+    };
+    loader.apply(records, provenance)
 }

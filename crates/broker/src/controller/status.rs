@@ -8,6 +8,7 @@ use klamm_quorum::{Leadership, Quorum};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::deletions::Deletions;
 use super::explanations::ElectionCounts;
 use super::outbound::Outbound;
 
@@ -64,6 +65,8 @@ pub(crate) struct Status {
     replica: watch::Sender<ReplicaStatus>,
     kraft_version: AtomicI16,
     elections: ElectionCounts,
+    obstacle: Mutex<Option<String>>,
+    deletions: Deletions,
     awaited_logs: Mutex<Vec<AwaitedLogs>>,
 }
 
@@ -79,6 +82,10 @@ impl Status {
         self.replica.subscribe()
     }
 
+    pub(crate) fn deletions(&self) -> &Deletions {
+        &self.deletions
+    }
+
     pub(crate) fn elections(&self) -> &ElectionCounts {
         &self.elections
     }
@@ -90,6 +97,15 @@ impl Status {
 
     pub(super) fn set_awaited_logs(&self, awaited: &[AwaitedLogs]) {
         *self.awaited_logs.lock() = awaited.to_vec();
+    }
+
+    /// Returns what keeps this node out of the quorum, with the next step.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.obstacle.lock().clone()
+    }
+
+    pub(super) fn set_obstacle(&self, obstacle: Option<String>) {
+        *self.obstacle.lock() = obstacle;
     }
 
     /// The finalized `kraft.version`.

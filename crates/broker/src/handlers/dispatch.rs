@@ -555,6 +555,31 @@ const SERVED: &[Served] = &[
         On::Broker,
         handlers::alter_copies::handle,
     ),
+    served(
+        ApiKey::DescribeTrash,
+        On::Broker,
+        handlers::describe_trash::handle,
+    ),
+    served(
+        ApiKey::RemoveTrash,
+        On::Broker,
+        handlers::remove_trash::handle,
+    ),
+    served(
+        ApiKey::HoldDeletedTopic,
+        On::Broker,
+        handlers::hold_deleted_topic::handle,
+    ),
+    served(
+        ApiKey::RestoreOffsets,
+        On::Broker,
+        handlers::restore_offsets::handle,
+    ),
+    by_controller(
+        ApiKey::UndeleteTopic,
+        handlers::undelete_topic::handle,
+        handlers::undelete_topic::refuse,
+    ),
 ];
 
 /// The requests with which a follower gets the last records of a leader whose workers hang.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use klamm_config::BrokerConfig;
-use klamm_log::{CreateError, LogDirs, PartitionMetadata, Replica, TopicPartition};
+use klamm_log::{Claim, CreateError, LogDirs, Replica, TopicPartition};
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::{MetadataDelta, MetadataImage, Topic, TopicIdPartition, directory_id};
 use klamm_protocol::Uuid;
@@ -24,6 +24,7 @@ use crate::internal_topics::is_internal;
 use crate::replicas::catching_up::is_announcement;
 use crate::replicas::partition::{HostedTopics, Partition, PartitionSettings};
 use crate::replicas::replication::key_of;
+use crate::replicas::trash::{self, Leaving};
 use crate::replicas::{
     Dependents, Replicas, catching_up, directory_assignments, offline_directories, repair,
 };
@@ -66,8 +67,9 @@ impl Publisher for MetadataPublisher {
         image: Arc<MetadataImage>,
         delta: Option<MetadataDelta>,
     ) -> Pin<Box<dyn Future<Output = ()> + '_>> {
+        let is_first = delta.is_none();
         let delta = delta.unwrap_or_else(|| everything(&image));
-        Box::pin(self.follow(image, delta))
+        Box::pin(self.follow(image, delta, is_first))
     }
 
     fn is_unfinished(&self) -> bool {
@@ -107,7 +109,12 @@ impl MetadataPublisher {
     }
 
     /// Applies one image. The order of the steps is what the module's head promises.
-    async fn follow(&mut self, image: Arc<MetadataImage>, mut delta: MetadataDelta) {
+    async fn follow(
+        &mut self,
+        image: Arc<MetadataImage>,
+        mut delta: MetadataDelta,
+        is_first: bool,
+    ) {
         delta.changed_partitions.extend(
             self.unopened
                 .keys()
@@ -121,13 +128,13 @@ impl MetadataPublisher {
         // Requests keep using the old table until the copy is stored. A partition that is removed
         // from the copy is retired at once, so they get an error from it.
         let mut hosted = HostedTopics::clone(&self.replicas.hosted());
-        let mut deleted = self.delete_topics(&mut hosted, &delta.deleted_topics);
-        deleted.extend(self.leave_reassigned(&image, &delta.changed_partitions, &mut hosted));
+        let mut given_up = self.delete_topics(&mut hosted, &delta.deleted_topics);
+        given_up.extend(self.leave_reassigned(&image, &delta.changed_partitions, &mut hosted));
+        let mut leaving = Leaving::of(&replicas, &*self.dependents, &image, given_up, is_first);
         // The folders of a topic that was created again must be out of the way before the new ones
         // are made. All others are removed last, so that the image does not wait for the disk.
-        let is_renewed = |gone: &TopicPartition| image.topics.by_name(&gone.topic).is_some();
-        let (renewed, deleted): (Vec<_>, Vec<_>) = deleted.into_iter().partition(is_renewed);
-        self.remove_files(renewed).await;
+        let renewed = leaving.split_off_renewed(&image);
+        renewed.carry_out(&replicas).await;
         self.create_missing(&image, &delta.changed_partitions, &mut hosted)
             .await;
         self.replicas
@@ -161,7 +168,8 @@ impl MetadataPublisher {
                 self.dependents.lost(partition.topic(), partition.index())
             }
         }
-        self.remove_files(deleted).await;
+        leaving.carry_out(&replicas).await;
+        trash::forget_undeleted(&replicas, delta.created_topics.iter().copied()).await;
         directory_assignments::report(&self.replicas, &image, &delta.changed_partitions);
     }
 
@@ -499,21 +507,6 @@ impl MetadataPublisher {
             .isr_expands
             .fetch_add((isr_len > before).into(), Relaxed);
     }
-
-    async fn remove_files(&self, gone: Vec<TopicPartition>) {
-        if gone.is_empty() {
-            return;
-        }
-        let dirs = self.replicas.log_dirs().clone();
-        let clock = self.replicas.node().environment().clock.clone();
-        let gone: BTreeSet<TopicPartition> = gone.into_iter().collect();
-        let removed = self.replicas.node().environment().blocking(move || {
-            for error in dirs.delete_all(&gone, clock.now_ms()) {
-                tracing::error!("a partition cannot be set aside for deletion: {error}");
-            }
-        });
-        let _ = removed.await;
-    }
 }
 
 /// Each partition with its topic and its replica on this broker. A topic is looked up once.
@@ -576,34 +569,6 @@ fn name_of(topic: &Arc<str>, partition: i32) -> TopicPartition {
     }
 }
 
-/// Renames the folders of replicas that the metadata does not have on this broker. Their topics
-/// were deleted while it was down, or belong to another cluster. No data is removed.
-pub(crate) fn set_strays_aside(replicas: &Replicas) {
-    let dirs = replicas.log_dirs();
-    let image = replicas.node().image();
-    for (name, replica) in dirs.replicas() {
-        let topic = image.topics.by_name(&name.topic);
-        let partition = topic.and_then(|topic| Some((topic.id, topic.partition(name.partition)?)));
-        if partition.is_some_and(|(topic_id, partition)| {
-            partition.replicas.contains(&replicas.node().node_id())
-                && is_of_topic(replica.topic_id, topic_id, partition.replicas.len() == 1)
-        }) {
-            continue;
-        }
-        tracing::warn!(
-            "{name}: the metadata has no such replica on this broker; renamed its folder to -stray"
-        );
-        if let Err(error) = dirs.set_aside(
-            &name,
-            replica.topic_id,
-            replicas.node().environment().clock.now_ms(),
-        ) {
-            replicas.note_storage_error(&error);
-        }
-    }
-    dirs.rename_namesakes_to_stray(|_| true, replicas.node().environment().clock.now_ms());
-}
-
 /// Opens or creates each; what fails is logged and left out, so that requests for it are refused.
 /// Also returns the partitions that are worth another try. The errors of those in `told` are not logged again.
 fn open_all(
@@ -657,68 +622,14 @@ fn open_all(
 }
 
 fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateError> {
-    let partition = name_of(&wanted.name, wanted.id.partition);
-    let topic_id = wanted.id.topic_id;
-    dirs.choose(&partition, topic_id);
-    let here = dirs.get(&partition);
-    if here
-        .as_ref()
-        .is_some_and(|here| !here.directory.is_online())
-    {
-        return Err(CreateError::NoDirectory);
-    }
-    let failed = dirs.failed(&partition).and_then(|failed| failed.topic_id);
-    let known = here.as_ref().map_or(failed, |replica| replica.topic_id);
-    if is_of_topic(known, topic_id, wanted.is_alone) {
-        if let Some(replica) = here {
-            if known != Some(topic_id)
-                && let Err(error) = dirs.assign_topic_id(&partition, topic_id)
-            {
-                tracing::error!("cannot write the topic id: {error}");
-            }
-            return Ok(replica);
-        }
-        // An only copy stays in its place for a person. Any other is fetched again.
-        let is_unloaded = dirs
-            .failed(&partition)
-            .is_some_and(|failed| failed.directory.is_online());
-        if is_unloaded && !wanted.is_alone {
-            tracing::warn!("the folder of {partition} cannot be loaded: it is set aside as stray");
-            dirs.replace_unusable(&partition, known, now_ms)?;
-        }
-    } else if known == Some(Uuid::ZERO) {
-        tracing::warn!(
-            "the folder of {partition} has lost its topic's id, and may be another topic's: it is set aside as stray"
-        );
-        dirs.replace_unusable(&partition, known, now_ms)?;
-    } else {
-        tracing::warn!(
-            "the folder of {partition} belongs to another topic of that name: it is set aside as stray"
-        );
-        dirs.set_aside(&partition, known, now_ms)?;
-    }
-
-    let directory = Some(wanted.directory).filter(|id| !is_left_to_us(dirs, *id));
-    dirs.create(
-        &partition,
-        Some(topic_id),
-        directory,
-        wanted.settings.log.clone(),
-        now_ms,
-    )
-}
-
-/// Whether a folder with the id `known` belongs to the topic.
-///
-/// A folder that lost its id in a power loss may be that of an earlier topic of the same name. It
-/// is trusted only if there is no other replica to copy the records from.
-fn is_of_topic(known: Option<Uuid>, topic_id: Uuid, is_alone: bool) -> bool {
-    match known {
-        Some(Uuid::ZERO) => is_alone,
-        known => known.is_none_or(|known| {
-            known == topic_id || PartitionMetadata::is_damaged_id(known, topic_id)
-        }),
-    }
+    let claim = Claim {
+        partition: name_of(&wanted.name, wanted.id.partition),
+        topic_id: wanted.id.topic_id,
+        directory: Some(wanted.directory).filter(|id| !is_left_to_us(dirs, *id)),
+        is_alone: wanted.is_alone,
+        config: wanted.settings.log.clone(),
+    };
+    dirs.claim(&claim, now_ms)
 }
 
 /// Whether this broker chooses a replica's log directory itself. It does if the metadata names

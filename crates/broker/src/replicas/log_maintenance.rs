@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use klamm_log::{Cleanable, CompactionError, Log, LogDirs};
+use klamm_log::{Cleanable, CompactionError, Log, LogDirs, StorageError};
 use klamm_replica::FetchKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::environment::Place;
-use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 use crate::replicas::replication::key_of;
+use crate::replicas::{Replicas, trash};
 
 /// How often files whose deletion is due are looked for.
 const SWEEP_MS: i64 = 1000;
@@ -236,11 +236,12 @@ fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext)
     for partition in replicas.hosted().partitions() {
         // Without the checkpoint, a tiered log keeps the segments below its start. The tier knows which of them
         // can go without leaving a gap, and evicts them.
-        let start = replicas.log_dirs().checkpoint_start(&partition.log());
+        let log = Arc::clone(&partition.log());
+        let start = replicas.log_dirs().checkpoint_start(&log);
         let start = start
             .inspect_err(|error| replicas.note_storage_error(error))
             .unwrap_or(0);
-        match partition.log().delete_old_segments_up_to(start, now_ms) {
+        match log.delete_old_segments_up_to(start, now_ms) {
             Ok(deleted) if deleted.count > 0 => tracing::info!(
                 "{}-{}: {} old segments of {} bytes deleted, the log begins at {} now",
                 partition.topic(),
@@ -250,7 +251,7 @@ fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext)
                 deleted.log_start_offset,
             ),
             Ok(_) => {}
-            Err(error) => replicas.note_storage_error(&error),
+            Err(error) => note_error_of(replicas, &log, &error),
         }
         partition.check_log();
     }
@@ -291,7 +292,7 @@ fn due_compaction(
 ) -> Option<(Arc<Partition>, Cleanable)> {
     let log = partition.log();
     let config = log.config();
-    if !config.compact || log.awaits_repair(now_ms) {
+    if !config.compact || log.has_left() || log.awaits_repair(now_ms) {
         return None;
     }
     match log.cleanable(now_ms) {
@@ -302,7 +303,7 @@ fn due_compaction(
             is_due.then(|| (partition.clone(), cleanable))
         }
         Err(error) => {
-            replicas.note_storage_error(&error);
+            note_error_of(replicas, &log, &error);
             None
         }
     }
@@ -437,9 +438,15 @@ fn forget_producers(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
 }
 
 fn delete_files(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
-    let now_ms = replicas.node().environment().clock.now_ms();
-    if let Err(error) = replicas.log_dirs().remove_deleted(now_ms) {
-        replicas.note_storage_error(&error);
+    trash::sweep(replicas);
+}
+
+/// Reports an error of work on a log, unless the log has gone to the trash meanwhile.
+fn note_error_of(replicas: &Replicas, log: &Log, error: &StorageError) {
+    if log.has_left() {
+        tracing::debug!("{error}");
+    } else {
+        replicas.note_storage_error(error);
     }
 }
 

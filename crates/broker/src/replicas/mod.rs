@@ -15,6 +15,7 @@ pub(crate) mod replica_move;
 pub(crate) mod replication;
 pub(crate) mod throttles;
 pub(crate) mod traffic;
+pub(crate) mod trash;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use arc_swap::{ArcSwap, Guard};
 use klamm_log::LogDirs;
 use klamm_log::remote::RemoteStore;
 use klamm_metadata::{MetadataDelta, MetadataImage};
+use klamm_protocol::Uuid;
 use klamm_replica::{FetchSessions, Position};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -74,6 +76,9 @@ pub(crate) type StartFromTier = Box<dyn Fn(&Arc<Replicas>, Arc<Partition>, Posit
 pub(crate) trait Dependents: Send + Sync {
     /// The node has new settings.
     fn settings_changed(&self);
+
+    /// Returns the offsets that the groups of this broker's coordinators have committed in these topics.
+    fn committed_offsets(&self, topics: &[(Uuid, &str)]) -> trash::FormerOffsets;
 
     /// Requests are about to be answered from this image.
     fn image_is_coming(&self, image: &Arc<MetadataImage>);

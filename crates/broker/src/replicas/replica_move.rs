@@ -64,24 +64,14 @@ pub(crate) fn start(replicas: &Arc<Replicas>, partition: Arc<Partition>, target:
     }
 }
 
-/// Goes on with the moves that the last stop interrupted.
+/// Goes on with the moves that the last stop interrupted. A copy whose original is not served stays as it is: the
+/// original's disk may be gone for good.
 pub(crate) fn resume(replicas: &Arc<Replicas>) {
-    let dirs = replicas.log_dirs();
-    let now_ms = replicas.node().environment().clock.now_ms();
-    for (name, future) in dirs.futures() {
-        let hosted = replicas.hosted();
+    let hosted = replicas.hosted();
+    for (name, future) in replicas.log_dirs().futures() {
         let current = hosted.partition(&name.topic, name.partition);
-        let same_topic = |id| current.filter(|current| id == Some(current.topic_id()));
-        match (same_topic(future.topic_id), future.directory.id()) {
-            (Some(partition), Some(target)) => start(replicas, partition.clone(), target),
-            _ => {
-                tracing::info!(
-                    "cancelled the move of {name}: the replica is no longer on this broker"
-                );
-                if let Err(error) = dirs.cancel_move(&name, now_ms) {
-                    replicas.note_storage_error(&error);
-                }
-            }
+        if let (Some(partition), Some(target)) = (current, future.directory.id()) {
+            start(replicas, partition.clone(), target);
         }
     }
 }
@@ -161,6 +151,9 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
             .transpose()
     });
     let copied = copied.map_err(|error| {
+        if moving.current().has_left() {
+            return MoveError::NoReplica(partition.name());
+        }
         if let MoveError::Storage(cause) | MoveError::Read(ReadError::Storage(cause)) = &error {
             dirs.note_error(cause);
         }

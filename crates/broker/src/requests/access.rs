@@ -79,6 +79,7 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::DescribeUserScramCredentials
         | A::DescribeQuorum
         | A::DescribeLogDirs
+        | A::DescribeTrash
         | A::ListPartitionReassignments => Need::Cluster(Describe),
         A::CreateAcls
         | A::AlterReplicaLogDirs
@@ -92,6 +93,10 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::AddRaftVoter
         | A::RemoveRaftVoter
         | A::AlterCopies
+        | A::RemoveTrash
+        | A::HoldDeletedTopic
+        | A::RestoreOffsets
+        | A::UndeleteTopic
         | A::HoldCommits => Need::Cluster(Alter),
         A::ListConfigResources | A::DescribeClientQuotas => Need::Cluster(DescribeConfigs),
         A::DescribeNode | A::DescribeScramKeys => Need::Cluster(DescribeConfigs),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use klamm_metadata::configs::ConfigResourceType;
 use klamm_protocol::extensions::AlterCopiesRequest;
-use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader, frame, header, messages};
+use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader, extensions, frame, header, messages};
 use klamm_security::Principal;
 use klamm_security::acl::{Operation, PatternType, Permission, ResourceType};
 
@@ -292,6 +292,21 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
             })
         }
         ApiKey::AlterCopies => altered_copies(context, &context.decode(body)?),
+        ApiKey::RemoveTrash => {
+            let request: extensions::RemoveTrashRequest<'_> = context.decode(body)?;
+            let paths = request.paths.iter().map(ToString::to_string);
+            paths
+                .chain(request.topic_ids.iter().map(ToString::to_string))
+                .collect()
+        }
+        ApiKey::RestoreOffsets => {
+            let request: extensions::RestoreOffsetsRequest<'_> = context.decode(body)?;
+            request.groups.iter().map(|group| &group.group_id).collect()
+        }
+        ApiKey::UndeleteTopic => {
+            let request: extensions::UndeleteTopicRequest<'_> = context.decode(body)?;
+            once(request.name).collect()
+        }
         _ => Subjects::default(),
     })
 }

@@ -4,8 +4,9 @@
 //! holds anything but the error and names from the request.
 
 use klamm_protocol::extensions::{
-    AlterCopiesResponse, DescribeNodeResponse, DescribeScramKeysResponse, FetchRangeResponse,
-    HoldCommitsResponse, RelayPointersResponse, ReportHealthResponse,
+    AlterCopiesResponse, DescribeNodeResponse, DescribeScramKeysResponse, DescribeTrashResponse,
+    FetchRangeResponse, HoldCommitsResponse, HoldDeletedTopicResponse, RelayPointersResponse,
+    RemoveTrashResponse, ReportHealthResponse, RestoreOffsetsResponse,
 };
 use klamm_protocol::messages::*;
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
@@ -109,6 +110,10 @@ pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
         ApiKey::RelayPointers => bare!(RelayPointersResponse),
         ApiKey::FetchRange => bare!(FetchRangeResponse),
         ApiKey::AlterCopies => bare!(AlterCopiesResponse),
+        ApiKey::DescribeTrash => bare!(DescribeTrashResponse),
+        ApiKey::RemoveTrash => worded!(RemoveTrashResponse),
+        ApiKey::HoldDeletedTopic => bare!(HoldDeletedTopicResponse),
+        ApiKey::RestoreOffsets => bare!(RestoreOffsetsResponse),
         ApiKey::ShareFetch => bare!(ShareFetchResponse),
         ApiKey::ShareAcknowledge => bare!(ShareAcknowledgeResponse),
         ApiKey::InitProducerId => {

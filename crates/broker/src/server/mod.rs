@@ -21,17 +21,19 @@ use crate::broker::Broker;
 use crate::connections::listener;
 use crate::controller::config_rules::NodeConfigRules;
 use crate::controller::{
-    ControllerHandle, Driver, DriverError, DriverParts, MetadataLog, MetadataLogError, NoopRecords,
-    OutboundConfig, PeriodicElections, Requests, SnapshotPolicy, dead_brokers, unreachable_brokers,
+    Checks, ControllerHandle, Driver, DriverError, DriverParts, MetadataLog, MetadataLogError,
+    NoopRecords, OutboundConfig, PeriodicElections, Requests, SnapshotPolicy, dead_brokers,
+    unreachable_brokers,
 };
 use crate::environment::{Environment, ExecutorStopped, Place};
+use crate::events::{Event, EventKind};
 use crate::limits::{LAST_COMMIT_MS_MAX, RESIGNATION_MS_MAX, STOP_SNAPSHOT_MS_MAX};
 use crate::metrics::{self, Sampling, Telemetry};
 use crate::node::Node;
 use crate::observer::Observer;
-use crate::replicas::apply_metadata::{self, MetadataPublisher};
+use crate::replicas::apply_metadata::MetadataPublisher;
 use crate::replicas::{
-    log_maintenance, offline_directories, relay, repair, replica_move, replication,
+    log_maintenance, offline_directories, relay, repair, replica_move, replication, trash,
 };
 use crate::security::peer::ListenerRole;
 use crate::security::stored_credentials::StoredCredentials;
@@ -40,10 +42,13 @@ use crate::server::registration::{Registration, RegistrationError};
 use crate::server::storage::{DirectoryError, Storage, log_threads};
 use crate::tier::{self, TierState};
 
+mod advice;
 mod cut_off;
 pub(crate) mod format;
+mod metadata_repair;
 pub(crate) mod metadata_start;
 pub(crate) mod progress;
+pub(crate) mod recovery;
 pub(crate) mod registration;
 mod sockets;
 pub(crate) mod storage;
@@ -100,6 +105,14 @@ pub enum StartError {
     /// The metadata log cannot be used.
     #[error(transparent)]
     Metadata(#[from] DriverError),
+    /// One of the other errors, and what a person can do about it.
+    #[error("{error}. {advice}")]
+    Advised {
+        /// What is wrong.
+        error: Box<StartError>,
+        /// The next step.
+        advice: String,
+    },
     /// The controller ended, and there is nobody to register with.
     #[error("{0}")]
     ControllerEnded(String),
@@ -175,6 +188,7 @@ pub async fn start_with_progress(
                 &ports,
                 &progress,
             )
+            .map_err(|error| advice::add(&*opening.disk, &node, error))
         };
         environment.blocking(open).await??
     };
@@ -349,6 +363,10 @@ fn run_controller(
     let config = broker.config();
     let now_ms = broker.environment().clock.monotonic_ms();
     let snapshots = SnapshotPolicy::new(&config, &log, &metadata.image, now_ms);
+    if let Some(repair) = &metadata.repair {
+        broker.tell(Event::new(EventKind::Repair, node.node_id, repair).warning_if(true));
+    }
+
     let parts = DriverParts {
         environment: broker.environment().clone(),
         log,
@@ -356,11 +374,13 @@ fn run_controller(
         outputs: metadata.outputs,
         snapshot: metadata.image,
         batches: metadata.batches,
+        committed_offset: metadata.committed_offset,
         bootstrap: metadata.bootstrap,
         controller_config: controller_config(broker, node, &config),
         rules: Arc::new(NodeConfigRules::new(layers)),
         min_insync_replicas: config.min_insync_replicas,
         snapshots,
+        checks: Checks::new(&config, now_ms),
         elections: PeriodicElections::new(&config),
         noop_records: NoopRecords::new(config.metadata_max_idle_interval_ms),
         outbound: OutboundConfig {
@@ -453,6 +473,10 @@ fn say_what_is_waited_for(broker: &Broker) {
     let errors = errors
         .map(|errors| format!(": {errors}"))
         .unwrap_or_default();
+    let errors = match broker.controller().status().obstacle() {
+        Some(obstacle) => format!(": {obstacle}"),
+        None => errors,
+    };
     match broker.controller().leader_id() {
         -1 => tracing::warn!("waiting for an active controller{errors}"),
         controller_id => {
@@ -469,7 +493,7 @@ async fn settle(broker: &Arc<Broker>) -> Result<(), StartError> {
     let _following = broker.replicas().hold_metadata().await;
     let settling = broker.replicas().clone();
     let settle = move || {
-        apply_metadata::set_strays_aside(&settling);
+        trash::set_strays_aside(&settling);
         settling.log_dirs().forget_vanished();
         replica_move::resume(&settling);
     };

@@ -17,6 +17,8 @@ impl Tier {
     /// A deleted partition has no leader, so the leader of its records in the metadata topic cleans up.
     pub(super) async fn remove_deleted_topics(self) {
         let deleted: Vec<_> = {
+            // A deleted topic reaches the trash after its image is published. Its objects stay while it is there.
+            let _following = self.replicas.hold_metadata().await;
             let replay = self.state.replay.lock();
             let image = self.replicas.node().image();
             let catalog = &replay.catalog;
@@ -26,8 +28,9 @@ impl Tier {
                     .partition(METADATA_TOPIC, home)
                     .is_some_and(|it| it.leadership().is_here)
             };
-            let is_due = |id| {
-                replay.is_current(id)
+            let is_due = |id: TopicIdPartition| {
+                !self.replicas.log_dirs().has_deleted_topic(id.topic_id)
+                    && replay.is_current(id)
                     && catalog.is_deleted(id, &image)
                     && catalog.home(id).is_some_and(is_led)
             };

@@ -97,6 +97,8 @@ settings! { pub(super) KLAMM:
         "How often a broker reads all its logs to find damage; with 0 only `klamm cluster scrub` does.";
     boolean "klamm.step.down.enable" = "true", any, cluster_wide, done:
         "Whether a [sick broker](sick-nodes.md) reports to the controller, which may then move its leaders; with `false` it only logs its faults.";
+    long "klamm.trash.retention.ms" = "0", at_least(0), cluster_wide, done:
+        "How long a deleted topic stays in the [trash](disasters.md#the-trash), if that is longer than its `file.delete.delay.ms`.";
     int "klamm.worker.threads" = "0", at_least(0), read_only, done:
         "Threads that handle connections and requests; 0 is one for each core.";
 }

@@ -12,3 +12,4 @@ mod several_brokers;
 mod sick_brokers;
 mod single_node;
 mod topics;
+mod undelete;

@@ -28,6 +28,7 @@ mod rebalances;
 mod share;
 mod streams;
 mod transactions;
+mod undeletion;
 
 pub use rebalances::Rebalance;
 

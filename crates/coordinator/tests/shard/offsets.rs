@@ -302,6 +302,52 @@ fn many_offsets_go_in_slices_and_a_failed_slice_comes_back() {
 }
 
 #[test]
+fn offsets_are_restored_only_between_their_deletion_and_the_return_of_the_name() {
+    let topic_id = Uuid::from_u128(1);
+    let mut driver = Driver::new(GroupSettings::default());
+    commit_many(&mut driver, 2);
+    let saved = |driver: &Driver| driver.shard.offsets_in(&[(topic_id, "t")]).len();
+    assert_eq!(saved(&driver), 2);
+    assert_eq!(driver.shard.offsets_in(&[(Uuid::from_u128(2), "t")]), []);
+
+    let request = OffsetCommitRequest {
+        group_id: "g".into(),
+        topics: vec![OffsetCommitRequestTopic {
+            name: "t".into(),
+            topic_id,
+            partitions: vec![OffsetCommitRequestPartition::default()],
+        }],
+        ..OffsetCommitRequest::default()
+    };
+    let is_restored = |driver: &mut Driver| {
+        let context = driver.context(0, "");
+        let step = driver.shard.restore_offsets(&context, &request);
+        let writes = step.write.is_some();
+        driver.drive(step, &mut Vec::new());
+        writes
+    };
+
+    driver
+        .shard
+        .topics_deleted(&[(topic_id, "t")], Moment::default());
+    assert!(
+        !is_restored(&mut driver),
+        "the scan would delete them again"
+    );
+    driver.run_timers(&mut Vec::new());
+    assert_eq!(saved(&driver), 0);
+    assert!(is_restored(&mut driver));
+    assert_eq!(saved(&driver), 1);
+
+    let name = "t".into();
+    driver.change_cluster(&[TopicRecord { name, topic_id }.into()]);
+    assert!(
+        !is_restored(&mut driver),
+        "consumers may have committed since"
+    );
+}
+
+#[test]
 fn a_topic_of_the_same_name_keeps_its_offsets() {
     let mut driver = Driver::new(GroupSettings::default());
     commit_many(&mut driver, 1);

@@ -43,4 +43,5 @@ pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod topic;
 pub(crate) mod transaction;
+pub(crate) mod trash;
 pub(crate) mod user;

@@ -12,3 +12,4 @@ mod folder;
 mod full_disk;
 mod sigkill;
 mod start;
+mod trash;

@@ -174,6 +174,7 @@ fn launch_with(root: &Path, more: &[&str]) -> Broker {
         "group.share.min.heartbeat.interval.ms=100",
         "group.share.heartbeat.interval.ms=100",
         "log.cleaner.backoff.ms=30",
+        "log.segment.delete.delay.ms=1000",
     ];
     Broker::start_with(
         &settings
@@ -322,6 +323,43 @@ fn deleted_records_expired_segments_and_deleted_topics_leave_the_store() {
     until("the topic's folder to go", || {
         !first.parent().unwrap().exists()
     });
+}
+
+#[test]
+fn an_undeleted_topic_has_its_remote_segments() {
+    let settings = [TIERED, &["file.delete.delay.ms=3600000"]].concat();
+    let tiered = Tiered::start(&settings);
+    tiered.produce(0..200);
+    tiered.wait_for_eviction();
+    let remote_segments = tiered.remote_segments();
+
+    // The objects of a topic that is deleted later go first, so the clean-up has passed over the others.
+    let create = ["topic", "create", "brief", "--config", TIERED[0]];
+    let quick = [
+        "--config",
+        "local.retention.ms=1",
+        "--config",
+        "file.delete.delay.ms=0",
+    ];
+    tiered.broker.out(&[&create[..], &quick].concat());
+    tiered.broker.out_with_input(&["produce", "brief"], b"x\n");
+    let cluster = tiered.marker().parent().unwrap().to_owned();
+    let has_brief = || {
+        entries(&cluster)
+            .iter()
+            .any(|path| path.to_string_lossy().contains("/brief-0"))
+    };
+    until("a copy of the other topic", has_brief);
+    tiered.broker.out(&["topic", "delete", "t"]);
+    tiered.broker.out(&["topic", "delete", "brief"]);
+    until("the other topic to leave the store", || !has_brief());
+    assert!(remote_segments.iter().all(|segment| segment.exists()));
+
+    tiered.broker.out(&["topic", "undelete", "t"]);
+    let tiered = tiered.crash(|_| ());
+    tiered.produce(200..300);
+    tiered.wait_for_eviction();
+    tiered.assert_holds(0..300);
 }
 
 #[test]

@@ -103,11 +103,23 @@ impl LogDirs {
         }
     }
 
-    /// A log cannot be brought to where it has to be: it takes no more changes, and its directory goes
-    /// offline, whatever the error was. A full disk too: a replica that quietly stands still would be missed
-    /// by nobody.
+    /// A log cannot be brought to where it has to be, and takes no more changes. Its directory goes offline if the
+    /// disk is at fault, a full one too: a replica that quietly stands still would be missed by nobody. After any
+    /// other error only this replica is suspect.
     pub fn give_up(&self, log: &Log, error: &StorageError) {
         log.fail();
+        if log.has_left() {
+            return;
+        }
+
+        if !(error.is_of_broken_disk() || error.is_full() || error.is_shortage()) {
+            if log.first_suspect_offset().is_none() {
+                tracing::error!("{error}; this replica takes no records until the broker restarts");
+                self.doubt(log, log.log_end_offset() - 1, &error.to_string());
+            }
+            return;
+        }
+
         let dir = log.dir();
         let directory = self
             .directories

@@ -8,11 +8,10 @@ use std::sync::atomic::Ordering;
 use klamm_protocol::Uuid;
 
 use super::checkpoints::Offsets;
-use super::namesakes::keep_better;
+use super::namesakes::{Duplicate, keep_better};
 use super::{FailedReplica, LogDirectory, LogDirs, Replica, in_parallel};
 use crate::checkpoint::{OffsetTable, PartitionMetadata};
 use crate::config::LogConfig;
-use crate::disk;
 use crate::error::StorageError;
 use crate::journal::{Journal, replay};
 use crate::log::{Log, LogOpening, RecoveryReport};
@@ -86,7 +85,7 @@ fn directories_with_shorter_logs(
 }
 
 impl LogDirs {
-    /// Loads every partition folder; removes those that wait for deletion. From now on a stop counts as
+    /// Loads every partition folder, and takes note of the trash. From now on a stop counts as
     /// unclean until [`close`](Self::close). A folder that cannot be loaded is reported and does not keep the
     /// others from it.
     ///
@@ -222,11 +221,13 @@ impl LogDirs {
         // Logs that lie in memory in this order are visited faster.
         names.sort_by(|((one, _), _), ((other, _), _)| one.cmp(other));
         let offsets = Arc::new(self.offsets_of(directory, &names, except)?);
+        self.find_deleted_topics(directory);
+
         let mut folders = Vec::new();
         for ((partition, kind), name) in names {
             let path = directory.path().join(&name);
             match kind {
-                FolderKind::Deleted => self.remove_folder(&path)?,
+                FolderKind::Deleted => self.find_in_trash(directory, &name, partition.partition),
                 FolderKind::Stray => {}
                 FolderKind::Current | FolderKind::Future if partition != *except => {
                     let directory = Arc::clone(directory);
@@ -278,10 +279,6 @@ impl LogDirs {
             forgotten => forgotten?,
         }
         checkpoints.load(&*self.disk)
-    }
-
-    fn remove_folder(&self, path: &std::path::Path) -> Result<(), StorageError> {
-        disk::remove_tree(&*self.disk, path).map_err(|e| StorageError::new("remove", path, e))
     }
 
     fn load_folder(&self, folder: &Folder, loading: &Loading<'_>) -> Outcome {
@@ -358,16 +355,16 @@ impl LogDirs {
         if !recovery.is_empty() {
             report.recovered.push((folder.partition.clone(), recovery));
         }
-        let surplus = match folder.kind {
+        let duplicate = match folder.kind {
             FolderKind::Future => self.add_future(&folder.partition, replica),
             _ => self.add_replica(&folder.partition, replica),
         };
-        if let Some(copy) = surplus {
-            self.drop_copy(&folder.partition, &copy, now_ms, report);
+        if let Some(duplicate) = duplicate {
+            self.drop_copy(&folder.partition, folder.kind, &duplicate, now_ms, report);
         }
     }
 
-    fn add_future(&self, partition: &TopicPartition, replica: Replica) -> Option<Replica> {
+    fn add_future(&self, partition: &TopicPartition, replica: Replica) -> Option<Duplicate> {
         let futures = &mut self.contents.write().futures;
         if let Some(known) = futures.get_mut(partition) {
             return Some(keep_better(known, replica));
@@ -376,25 +373,35 @@ impl LogDirs {
         None
     }
 
-    /// A stop in the middle of a move leaves two folders of a partition, both whole; one is enough.
+    /// A stop in the middle of a move leaves two folders of a partition, both whole; one is enough. A disk that comes
+    /// back may bring a copy with other records, which stays.
     fn drop_copy(
         &self,
         partition: &TopicPartition,
-        copy: &Replica,
+        kind: FolderKind,
+        Duplicate { kept, surplus }: &Duplicate,
         now_ms: i64,
         report: &mut LoadReport,
     ) {
         report.loaded -= 1;
-        let mut recovery = RecoveryReport::default();
-        let dir = copy.log.dir();
-        let retired = self.retire(partition, copy, now_ms);
-        match retired
-            .and_then(|()| self.forget(&[Arc::clone(&copy.directory)], |gone| gone == partition))
-        {
+        let dir = surplus.log.dir();
+        let reason = format!(
+            "it is a second copy, and has records that {} lacks",
+            kept.log.dir().display()
+        );
+
+        let mut outcome = self.dismiss(partition, surplus, Some(kept), &reason, now_ms);
+        if kind == FolderKind::Current {
+            let directories = [Arc::clone(&surplus.directory)];
+            outcome = outcome.and_then(|()| self.forget(&directories, |gone| gone == partition));
+        }
+        match outcome {
             Ok(()) => {
-                recovery
-                    .repairs
-                    .push(format!("{} is a second copy and is removed", dir.display()));
+                let repair = format!("{} is a second copy, and goes to the trash", dir.display());
+                let recovery = RecoveryReport {
+                    repairs: vec![repair],
+                    ..RecoveryReport::default()
+                };
                 report.recovered.push((partition.clone(), recovery));
             }
             Err(error) => report.failed.push((partition.clone(), error)),

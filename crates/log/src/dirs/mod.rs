@@ -8,8 +8,11 @@
 //! partitions.
 
 mod checkpoints;
+mod claim;
+mod deleted_topics;
 mod describe;
 mod directory;
+mod expiry;
 mod failures;
 mod load;
 mod movement;
@@ -21,6 +24,7 @@ mod scrub_schedule;
 mod stop;
 mod summaries;
 mod suspects;
+mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,11 +36,15 @@ use klamm_protocol::Uuid;
 use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
+pub use claim::Claim;
+pub use deleted_topics::{DeletedTopic, HeldReplica};
 pub use describe::{DirectoryDescription, ReplicaDescription};
 pub use directory::LogDirectory;
 pub use load::{LoadReport, Loading};
 pub use movement::{Copied, Move, MoveError};
+pub use removal::{Removal, RemovalCause};
 pub use scrub_schedule::ScrubSchedule;
+pub use trash::{TrashError, TrashKind, TrashListing, TrashedFolder};
 
 use crate::checkpoint::{MetaProperties, PARTITION_METADATA_FILE, PartitionMetadata};
 use crate::config::LogConfig;
@@ -49,6 +57,7 @@ use failures::FailureListener;
 use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 use parallel::in_parallel;
 use suspects::Vanished;
+use trash::Trash;
 
 /// A partition's log and where it is.
 #[derive(Clone, Debug)]
@@ -143,8 +152,7 @@ pub struct LogDirs {
     /// The paths of those that take no new replicas (KIP-1066).
     cordoned: RwLock<BTreeSet<PathBuf>>,
     contents: RwLock<Contents>,
-    /// Folders that were renamed for deletion, and when they go.
-    deleted: Mutex<Vec<(i64, Arc<Log>)>>,
+    trash: Trash,
     /// Tells folders of one partition apart.
     folders_made: AtomicU64,
     /// Held while a move begins or ends, or a replica is removed. The end of a move writes to the disk, and
@@ -251,7 +259,7 @@ impl LogDirs {
             cordoned: RwLock::default(),
             losses: Mutex::default(),
             contents: RwLock::default(),
-            deleted: Mutex::default(),
+            trash: Trash::default(),
             folders_made: AtomicU64::new(0),
             changing: Mutex::default(),
         })
@@ -346,7 +354,7 @@ impl LogDirs {
         now_ms: i64,
     ) -> Result<Replica, CreateError> {
         if self.get(partition).is_none() {
-            self.rename_namesakes_to_stray(|name| name == partition, now_ms);
+            self.set_namesakes_aside(partition, now_ms);
         }
         self.contents.read().check_unused(partition)?;
         let directory = match directory {

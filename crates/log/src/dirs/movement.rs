@@ -6,6 +6,7 @@ use std::sync::Arc;
 use klamm_protocol::Uuid;
 use thiserror::Error;
 
+use super::trash::remove_folder;
 use super::{CreateError, LogDirectory, LogDirs, Replica};
 use crate::disk;
 use crate::error::StorageError;
@@ -202,6 +203,7 @@ impl LogDirs {
             current,
             future,
         } = moving;
+        self.check_place(&future.directory, partition)?;
         cut_where_they_part(&current.log, &future.log, now_ms)?;
         copy_up_to(i64::MAX, &current.log, &future.log, now_ms)?;
         future
@@ -249,8 +251,9 @@ impl LogDirs {
         }
     }
 
-    /// A folder that nobody could load may have the name already that the future log is to get.
-    fn check_place(
+    /// Refuses if a folder with files has the name that a log is to get. One that an attempt to make it has left is
+    /// removed.
+    pub(super) fn check_place(
         &self,
         target: &Arc<LogDirectory>,
         partition: &TopicPartition,
@@ -258,13 +261,14 @@ impl LogDirs {
         let path = target
             .path()
             .join(folder_name(partition, FolderKind::Current, 0));
-        let is_taken =
-            self.disk.metadata(&path).is_ok() && self.on(target, self.holds_log(&path))?;
-        if is_taken {
-            Err(CreateError::NotEmpty { path })
-        } else {
-            Ok(())
+        let Ok(found) = self.disk.metadata(&path) else {
+            return Ok(());
+        };
+
+        if !found.is_dir || self.on(target, self.holds_log(&path))? {
+            return Err(CreateError::NotEmpty { path });
         }
+        Ok(remove_folder(&*self.disk, &path)?)
     }
 
     fn check_under_way(&self, moving: &Move) -> Result<(), MoveError> {

@@ -1,20 +1,26 @@
-//! Replicas of several topics that have, or had, one name.
+//! Several folders of one partition's name: replicas of topics that have, or had, that name, and copies of one replica.
 //!
 //! A directory that was offline while a topic was deleted comes back with what it has of it, and the name may
-//! be another topic's by then. Which topic is meant the metadata says: until it did, all are kept, and those
-//! that are not chosen go aside, and not away.
+//! be another topic's by then. All are kept until the metadata says which topic is meant.
 
 use std::collections::btree_map::Entry;
 
+use klamm_layout::names::TopicPartition;
 use klamm_protocol::Uuid;
 
 use super::{Contents, LogDirs, Replica};
-use klamm_layout::names::TopicPartition;
+use crate::log::Log;
+
+/// Two copies of one replica.
+pub(super) struct Duplicate {
+    pub(super) kept: Replica,
+    pub(super) surplus: Replica,
+}
 
 impl LogDirs {
     /// Makes this topic's replica the partition's, if loading found one. The one that was it so far is kept
     /// beside it.
-    pub fn choose(&self, partition: &TopicPartition, topic_id: Uuid) {
+    pub(super) fn choose(&self, partition: &TopicPartition, topic_id: Uuid) {
         let _changing = self.changing.lock();
         let Contents {
             replicas,
@@ -32,40 +38,30 @@ impl LogDirs {
         }
     }
 
-    /// Gives those that were not chosen Kafka's `-stray` names, under which they are never loaded and never
-    /// removed. What the disk refuses stays for the next start.
-    pub fn rename_namesakes_to_stray(
-        &self,
-        is_meant: impl Fn(&TopicPartition) -> bool,
-        now_ms: i64,
-    ) {
-        let meant: Vec<_> = self
-            .contents
-            .write()
-            .namesakes
-            .extract_if(.., |partition, _| is_meant(partition))
-            .collect();
-        for (partition, others) in meant {
-            for other in others.iter().filter(|other| other.directory.is_online()) {
-                let dir = other.log.dir();
-                tracing::warn!(
-                    "{} belongs to an older topic of the same name; renamed it to -stray",
-                    dir.display()
-                );
-                if let Err(error) = self.keep_as_stray(&partition, other, now_ms) {
-                    tracing::error!(%error, "cannot rename the folder");
-                }
+    /// Makes strays of those that were not chosen. What the disk refuses stays for the next start.
+    pub(super) fn set_namesakes_aside(&self, partition: &TopicPartition, now_ms: i64) {
+        let others = self.contents.write().namesakes.remove(partition);
+        for other in others.into_iter().flatten() {
+            if !other.directory.is_online() {
+                continue;
+            }
+
+            let reason = "it belongs to another topic of that name";
+            let outcome = self
+                .keep_as_stray(partition, &other, reason, now_ms)
+                .and_then(|()| self.forget(&[other.directory], |name| name == partition));
+            if let Err(error) = outcome {
+                tracing::error!("{error}");
             }
         }
     }
 
-    /// Takes a replica in that was loaded. Of two copies of one topic's replica the one that is not needed is
-    /// returned.
+    /// Takes a replica in that was loaded. Returns both copies if its topic has one already.
     pub(super) fn add_replica(
         &self,
         partition: &TopicPartition,
         replica: Replica,
-    ) -> Option<Replica> {
+    ) -> Option<Duplicate> {
         let Contents {
             replicas,
             namesakes,
@@ -91,12 +87,15 @@ impl LogDirs {
     }
 }
 
-/// Returns the one that is not kept.
-pub(super) fn keep_better(kept: &mut Replica, mut other: Replica) -> Replica {
+/// Leaves the better of two copies in `kept`.
+pub(super) fn keep_better(kept: &mut Replica, mut other: Replica) -> Duplicate {
     if rank(&other) >= rank(kept) {
         std::mem::swap(kept, &mut other);
     }
-    other
+    Duplicate {
+        kept: kept.clone(),
+        surplus: other,
+    }
 }
 
 /// Of two copies of a replica the one is kept that has more of the latest leader's records, lacks none in the
@@ -109,4 +108,19 @@ fn rank(replica: &Replica) -> (Option<i32>, i64, bool, i64) {
         !log.is_suspect(),
         log.log_start_offset(),
     )
+}
+
+/// Whether `log` continues `copy`: it has the copy's last record from the same leader, or has deleted it.
+pub(super) fn is_prefix(copy: &Log, log: &Log) -> bool {
+    let last_offset = copy.log_end_offset() - 1;
+    if copy.size() == 0 || last_offset < log.log_start_offset() {
+        return true;
+    }
+    last_offset < log.log_end_offset()
+        && copy.epoch_for_offset(last_offset) == log.epoch_for_offset(last_offset)
+}
+
+/// Whether `log` has every record of `copy` that is not deleted.
+pub(super) fn adds_nothing(copy: &Log, log: &Log) -> bool {
+    is_prefix(copy, log) && log.first_suspect_offset().is_none()
 }

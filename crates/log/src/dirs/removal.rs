@@ -1,45 +1,108 @@
-//! Taking partitions out: deleted ones go with a delay, strays are kept under another name.
+//! Taking partitions out, into the [trash](super::trash).
 //!
-//! Either way the folder gets a name first under which the next start does not load it.
+//! A log's background work ends first. Then its folder gets a name under which the next start does not load it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 use klamm_protocol::Uuid;
 
+use super::deleted_topics::store_offsets;
+use super::expiry::Expiry;
+use super::namesakes::adds_nothing;
+use super::trash::{Expiring, Place};
 use super::{FailedReplica, LogDirectory, LogDirs, Replica};
+use crate::checkpoint::PartitionMetadata;
+use crate::config::LogConfig;
+use crate::disk;
 use crate::error::{SYNC, StorageError};
-use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
+use crate::files::trash::REASON_FILE;
 
-impl LogDirs {
-    /// Takes a partition out and renames its folder, so that it is not found on the next start even if it is
-    /// not removed before. Whether there was one. The files go with [`remove_deleted`](Self::remove_deleted).
-    pub fn delete(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, StorageError> {
-        let directories = self.take_out(partition, now_ms)?;
-        self.forget(&directories, |name| name == partition)?;
-        Ok(!directories.is_empty())
+/// A replica that committed metadata has taken from this broker.
+#[derive(Clone, Debug)]
+pub struct Removal {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// Folders of other topics with that name are left alone.
+    pub topic_id: Uuid,
+    /// What the metadata says.
+    pub cause: RemovalCause,
+}
+
+/// Why a replica goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovalCause {
+    /// The partition is on other brokers now. The folder stays for its `file.delete.delay.ms`.
+    Moved,
+    /// The topic is deleted, and can come back until it expires.
+    Deleted {
+        /// When it was deleted.
+        deleted_ms: i64,
+        /// When it goes.
+        expires_ms: i64,
+    },
+}
+
+/// The folders of one partition that were taken out.
+#[derive(Default)]
+struct Taken {
+    replicas: Vec<Replica>,
+    future: Option<Replica>,
+    failed: Option<FailedReplica>,
+}
+
+impl Taken {
+    /// Returns the directories whose checkpoints may have the partition.
+    fn directories(&self) -> Vec<Arc<LogDirectory>> {
+        let loaded = self.replicas.iter().map(|replica| &replica.directory);
+        let failed = self.failed.iter().map(|failed| &failed.directory);
+        loaded.chain(failed).cloned().collect()
     }
 
-    /// The same for many. Goes on with the others where one cannot be deleted; returns what the disk refused.
-    pub fn delete_all(
-        &self,
-        partitions: &BTreeSet<TopicPartition>,
-        now_ms: i64,
-    ) -> Vec<StorageError> {
+    fn is_empty(&self) -> bool {
+        self.replicas.is_empty() && self.future.is_none() && self.failed.is_none()
+    }
+}
+
+impl LogDirs {
+    /// Puts a partition's replica into the trash as one that has moved, whatever its topic is. Returns whether there
+    /// was one. The files go with [`remove_deleted`](Self::remove_deleted).
+    pub fn delete(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, StorageError> {
+        let topic_id = self.get(partition).map(|replica| replica.topic_id);
+        let taken = self.take_out(partition, |id| topic_id.is_none_or(|meant| id == meant));
+        self.expire(partition, &taken, RemovalCause::Moved, now_ms)?;
+        self.forget(&taken.directories(), |name| name == partition)?;
+        Ok(!taken.is_empty())
+    }
+
+    /// Puts replicas into the trash, where they expire. Goes on with the others if one cannot be renamed, and returns
+    /// what the disk refused.
+    pub fn delete_all(&self, removals: &[Removal], now_ms: i64) -> Vec<StorageError> {
         let mut errors = Vec::new();
-        for partition in partitions {
-            match self.take_out(partition, now_ms) {
-                Ok(taken) => taken.iter().for_each(|directory| {
-                    _ = directory.checkpoints().deleted.insert(partition.clone())
-                }),
+        for removal in removals {
+            let partition = &removal.partition;
+            let is_meant = |id: Option<Uuid>| {
+                id.is_some_and(|id| {
+                    id == removal.topic_id || PartitionMetadata::is_damaged_id(id, removal.topic_id)
+                })
+            };
+            let taken = self.take_out(partition, is_meant);
+            match self.expire(partition, &taken, removal.cause, now_ms) {
+                Ok(()) => {
+                    for directory in taken.directories() {
+                        directory.checkpoints().deleted.insert(partition.clone());
+                    }
+                }
                 Err(error) => errors.push(error),
             }
         }
-        errors
-            .extend(self.online().filter_map(|directory| {
-                self.on(directory, self.settle_deletions(directory)).err()
-            }));
+
+        for directory in self.online() {
+            errors.extend(self.on(directory, self.settle_deletions(directory)).err());
+        }
         errors
     }
 
@@ -72,32 +135,68 @@ impl LogDirs {
         }
     }
 
-    /// Returns the directories that had something of the partition.
+    /// Takes out those folders of a partition whose topic id is meant.
     fn take_out(
         &self,
         partition: &TopicPartition,
+        is_meant: impl Fn(Option<Uuid>) -> bool,
+    ) -> Taken {
+        let _changing = self.changing.lock();
+        let contents = &mut *self.contents.write();
+        let name = partition..=partition;
+        let is_its = |_: &TopicPartition, replica: &mut Replica| is_meant(replica.topic_id);
+
+        let mut taken = Taken::default();
+        let current = contents.replicas.extract_if(name.clone(), is_its);
+        taken.replicas.extend(current.map(|(_, replica)| replica));
+        if let Some(namesakes) = contents.namesakes.get_mut(partition) {
+            let meant = namesakes.extract_if(.., |replica| is_meant(replica.topic_id));
+            taken.replicas.extend(meant);
+        }
+
+        let future = contents.futures.extract_if(name.clone(), is_its).next();
+        taken.future = future.map(|(_, future)| future);
+        let failed = contents
+            .failed
+            .extract_if(name, |_, failed| is_meant(failed.topic_id))
+            .next();
+        taken.failed = failed.map(|(_, failed)| failed);
+        taken
+    }
+
+    fn expire(
+        &self,
+        partition: &TopicPartition,
+        taken: &Taken,
+        cause: RemovalCause,
         now_ms: i64,
-    ) -> Result<Vec<Arc<LogDirectory>>, StorageError> {
-        let found = {
-            let _changing = self.changing.lock();
-            let mut contents = self.contents.write();
-            contents.vanished.remove(partition);
-            [
-                contents.replicas.remove(partition),
-                contents.futures.remove(partition),
-            ]
+    ) -> Result<(), StorageError> {
+        let expiry_of = |config: &LogConfig| match cause {
+            RemovalCause::Moved => Expiry::after(config.file_delete_delay_ms, now_ms),
+            RemovalCause::Deleted {
+                deleted_ms,
+                expires_ms,
+            } => Expiry {
+                since_ms: deleted_ms,
+                expires_ms,
+                is_of_deleted_topic: true,
+            },
         };
-        let mut directories = Vec::new();
-        for replica in found.into_iter().flatten() {
-            self.retire(partition, &replica, now_ms)?;
-            directories.push(replica.directory);
+
+        // Each folder is tried, since all of them have been taken out.
+        let mut outcome = Ok(());
+        for replica in &taken.replicas {
+            let expiry = expiry_of(&replica.log.config());
+            outcome = outcome.and(self.move_to_trash(partition, replica, expiry));
         }
-        let failed = self.contents.write().failed.remove(partition);
-        if let Some(failed) = failed {
-            self.rename_failed(partition, &failed, FolderKind::Deleted, now_ms)?;
-            directories.push(failed.directory);
+        if let Some(future) = &taken.future {
+            outcome = outcome.and(self.retire(partition, future, now_ms));
         }
-        Ok(directories)
+        if let Some(failed) = &taken.failed {
+            let expiry = expiry_of(&LogConfig::default());
+            outcome = outcome.and(self.move_failed_to_trash(partition, failed, expiry));
+        }
+        outcome
     }
 
     /// Removes what the checkpoints of these directories say of partitions whose folders were renamed: they
@@ -118,150 +217,197 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Takes a partition that the metadata does not know out, and renames its folder to Kafka's `-stray`
-    /// name, under which it is never loaded and never removed. A copy of it that was on the move goes.
-    /// Nothing is done, and `false` returned, where there is none or it belongs to another topic than this.
+    /// Returns the partitions that have a folder here, also one that is being filled or could not be loaded.
+    pub fn partitions_with_folders(&self) -> BTreeSet<TopicPartition> {
+        let contents = self.contents.read();
+        let loaded = contents.replicas.keys().chain(contents.futures.keys());
+        let others = contents.namesakes.keys().chain(contents.failed.keys());
+        loaded.chain(others).cloned().collect()
+    }
+
+    /// Makes strays of those folders of a partition whose topic id is meant. Returns whether there were any.
     pub fn set_aside(
         &self,
         partition: &TopicPartition,
-        topic_id: Option<Uuid>,
+        is_meant: impl Fn(Option<Uuid>) -> bool,
+        reason: &str,
         now_ms: i64,
     ) -> Result<bool, StorageError> {
-        let failed = remove_if(&mut self.contents.write().failed, partition, |failed| {
-            failed.topic_id == topic_id
-        });
-        if let Some(failed) = failed {
-            self.rename_failed(partition, &failed, FolderKind::Stray, now_ms)?;
-            self.forget(&[failed.directory], |name| name == partition)?;
-            return Ok(true);
+        let taken = self.take_out(partition, is_meant);
+
+        // Each folder is tried, since all of them have been taken out.
+        let mut outcome = Ok(());
+        if let Some(future) = &taken.future {
+            let is_original = |replica: &&Replica| replica.topic_id == future.topic_id;
+            let original = taken.replicas.iter().find(is_original);
+            outcome = self.dismiss(partition, future, original, reason, now_ms);
         }
-        let (replica, future) = {
-            let _changing = self.changing.lock();
-            let mut contents = self.contents.write();
-            let replica = remove_if(&mut contents.replicas, partition, |replica| {
-                replica.topic_id == topic_id
-            });
-            let Some(replica) = replica else {
-                return Ok(false);
-            };
-            (replica, contents.futures.remove(partition))
-        };
-        future.map_or(Ok(()), |future| self.retire(partition, &future, now_ms))?;
-        self.keep_as_stray(partition, &replica, now_ms)?;
-        Ok(true)
+        for replica in &taken.replicas {
+            outcome = outcome.and(self.keep_as_stray(partition, replica, reason, now_ms));
+        }
+        if let Some(failed) = &taken.failed {
+            let renamed = self.make_stray(partition, &failed.path, reason, now_ms);
+            outcome = outcome.and(self.on(&failed.directory, renamed));
+        }
+
+        outcome?;
+        self.forget(&taken.directories(), |name| name == partition)?;
+        Ok(!taken.is_empty())
     }
 
+    /// Lets a copy expire if it has no record that `kept` lacks, and keeps it as a stray otherwise.
+    pub(super) fn dismiss(
+        &self,
+        partition: &TopicPartition,
+        copy: &Replica,
+        kept: Option<&Replica>,
+        reason: &str,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
+        if copy.log.size() == 0 || kept.is_some_and(|kept| adds_nothing(&copy.log, &kept.log)) {
+            self.retire(partition, copy, now_ms)
+        } else {
+            self.keep_as_stray(partition, copy, reason, now_ms)
+        }
+    }
+
+    /// The caller removes the replica from the checkpoints.
     pub(super) fn keep_as_stray(
         &self,
         partition: &TopicPartition,
         replica: &Replica,
+        reason: &str,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        self.on(&replica.directory, replica.log.close(true))?;
-        self.rename(partition, replica, FolderKind::Stray, now_ms)?;
-        self.on(&replica.directory, replica.log.sync_names())?;
-        self.forget(&[Arc::clone(&replica.directory)], |name| name == partition)
+        let Replica { log, directory, .. } = replica;
+        // A log that cannot be closed in order is still kept.
+        if let Err(error) = self.on(directory, log.close(true)) {
+            tracing::warn!("{error}");
+        }
+
+        let from = log.dir();
+        let to = self.stray_path(partition, &from, now_ms);
+        if self.rename_replica(replica, &to)? {
+            self.explain_stray(&from, &to, reason);
+            self.on(directory, log.sync_names())?;
+        }
+        Ok(())
     }
 
-    fn rename_failed(
+    /// Makes a stray of a folder that has no open log.
+    pub(super) fn make_stray(
         &self,
         partition: &TopicPartition,
-        failed: &FailedReplica,
-        kind: FolderKind,
+        from: &Path,
+        reason: &str,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let to = failed
-            .directory
-            .path()
-            .join(folder_name(partition, kind, self.unique(now_ms)));
-        let renamed = self.disk.rename(&failed.path, &to);
-        self.on(
-            &failed.directory,
-            renamed.map_err(|e| StorageError::new("rename", &failed.path, e)),
-        )
+        let to = self.stray_path(partition, from, now_ms);
+        self.rename_folder(from, &to)?;
+        self.explain_stray(from, &to, reason);
+        Ok(())
     }
 
+    fn stray_path(&self, partition: &TopicPartition, from: &Path, now_ms: i64) -> PathBuf {
+        self.unused_path(|counter| {
+            let unique = u128::from(now_ms as u64) << 64 | u128::from(counter);
+            from.with_file_name(folder_name(partition, FolderKind::Stray, unique))
+        })
+    }
+
+    /// The counter begins anew with each start, so a folder from before may have the first name.
+    fn unused_path(&self, path_of: impl Fn(u64) -> PathBuf) -> PathBuf {
+        loop {
+            let path = path_of(self.folders_made.fetch_add(1, Ordering::Relaxed));
+            if self.disk.metadata(&path).is_err() {
+                return path;
+            }
+        }
+    }
+
+    fn explain_stray(&self, from: &Path, to: &Path, reason: &str) {
+        tracing::warn!(
+            "{} is kept in the trash as {}, because {reason}",
+            from.display(),
+            to.display()
+        );
+        // The log has the reason too, if a full disk does not take it.
+        let _ = disk::replace_file(&*self.disk, &to.join(REASON_FILE), reason.as_bytes(), false);
+    }
+
+    /// Puts a copy whose records are in another place into the trash, for its `file.delete.delay.ms`.
     pub(super) fn retire(
         &self,
         partition: &TopicPartition,
         replica: &Replica,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        self.rename(partition, replica, FolderKind::Deleted, now_ms)?;
-        let due_ms = now_ms.saturating_add(replica.log.config().file_delete_delay_ms);
-        self.deleted.lock().push((due_ms, Arc::clone(&replica.log)));
-        Ok(())
+        let expiry = Expiry::after(replica.log.config().file_delete_delay_ms, now_ms);
+        self.move_to_trash(partition, replica, expiry)
     }
 
-    /// Ends appends to a replica and gives its folder the name of another kind.
-    fn rename(
+    fn move_to_trash(
         &self,
         partition: &TopicPartition,
         replica: &Replica,
-        kind: FolderKind,
-        now_ms: i64,
+        expiry: Expiry,
     ) -> Result<(), StorageError> {
-        let name = folder_name(partition, kind, self.unique(now_ms));
-        replica.log.end_appends();
-        replica
-            .directory
-            .replica_count()
-            .fetch_sub(1, Ordering::Relaxed);
-        self.on(
-            &replica.directory,
-            replica.log.rename(&replica.directory.path().join(name)),
-        )
-    }
-
-    /// Removes folders and segments whose deletion is due. Takes as long as the file system needs for it.
-    pub fn remove_deleted(&self, now_ms: i64) -> Result<(), StorageError> {
-        let due: Vec<_> = self
-            .deleted
-            .lock()
-            .extract_if(.., |(due_ms, _)| *due_ms <= now_ms)
-            .collect();
-        let due = due
-            .into_iter()
-            .filter(|(_, log)| !self.is_offline(&log.dir()));
-        // A folder that cannot be removed keeps no other one.
-        let errors: Vec<StorageError> = due.filter_map(|(_, log)| log.remove().err()).collect();
-        if let Some(error) = errors.into_iter().next() {
-            return Err(error);
+        let path = self.expiring_path(partition, &replica.directory, expiry);
+        if expiry.is_of_deleted_topic {
+            replica.log.end_work();
+            store_offsets(&*self.disk, &replica.log);
+        }
+        if !self.rename_replica(replica, &path)? {
+            return Ok(());
         }
 
-        self.online().try_for_each(|directory| {
-            self.on(directory, self.remove_deleted_files(directory, now_ms))
+        let place = Place::new(replica.topic_id, expiry, partition.partition, path);
+        let folder = Expiring::new(&replica.directory, expiry, Some(Arc::clone(&replica.log)));
+        self.trash.contents.lock().folders.insert(place, folder);
+        Ok(())
+    }
+
+    fn move_failed_to_trash(
+        &self,
+        partition: &TopicPartition,
+        failed: &FailedReplica,
+        expiry: Expiry,
+    ) -> Result<(), StorageError> {
+        let path = self.expiring_path(partition, &failed.directory, expiry);
+        self.on(&failed.directory, self.rename_folder(&failed.path, &path))?;
+
+        let place = Place::new(failed.topic_id, expiry, partition.partition, path);
+        let folder = Expiring::new(&failed.directory, expiry, None);
+        self.trash.contents.lock().folders.insert(place, folder);
+        Ok(())
+    }
+
+    fn expiring_path(
+        &self,
+        partition: &TopicPartition,
+        directory: &LogDirectory,
+        expiry: Expiry,
+    ) -> PathBuf {
+        self.unused_path(|counter| {
+            let name = folder_name(partition, FolderKind::Deleted, expiry.unique(counter));
+            directory.path().join(name)
         })
     }
 
-    /// Looks at the logs only while one of them has deleted segments.
-    fn remove_deleted_files(
-        &self,
-        directory: &Arc<LogDirectory>,
-        now_ms: i64,
-    ) -> Result<(), StorageError> {
-        let volume = self.volume(directory);
-        let mut logs = Vec::new();
-        if volume.take_deleted_files() {
-            self.visit_replicas(directory, |_, replica| logs.push(Arc::clone(&replica.log)));
-        }
-        for log in logs {
-            let next_due_ms = log.remove_deleted_files(now_ms);
-            if !matches!(next_due_ms, Ok(None)) {
-                volume.note_deleted_files();
-            }
-            next_due_ms?;
-        }
-        Ok(())
+    fn rename_folder(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
+        let renamed = self.disk.rename(from, to);
+        renamed.map_err(|error| StorageError::new("rename", from, error))
     }
-}
 
-fn remove_if<T>(
-    all: &mut BTreeMap<TopicPartition, T>,
-    partition: &TopicPartition,
-    is_meant: impl FnOnce(&T) -> bool,
-) -> Option<T> {
-    all.get(partition)
-        .is_some_and(is_meant)
-        .then(|| all.remove(partition))?
+    /// Ends a replica's work and renames its folder. Returns false if somebody has removed the folder.
+    fn rename_replica(&self, replica: &Replica, to: &Path) -> Result<bool, StorageError> {
+        let Replica { log, directory, .. } = replica;
+        log.end_work();
+        directory.replica_count().fetch_sub(1, Ordering::Relaxed);
+
+        match self.on(directory, log.rename(to)) {
+            Err(error) if error.is_not_found() => Ok(false),
+            renamed => renamed.map(|()| true),
+        }
+    }
 }

@@ -1,11 +1,13 @@
 //! Room on a disk that is full.
 //!
-//! A node writes a little when it starts, and only a node that runs can delete what fills its disk. Indexes
-//! are the one thing that a log can spare: they are made anew by the first start that has room for them, and
-//! until then reads take longer.
+//! A node writes a little when it starts, and only a node that runs can delete what fills its disk. The
+//! folders in the trash that would expire go first. Then indexes are the one thing that a log can spare: they are
+//! made anew by the first start that has room for them, and until then reads take longer.
 
 use std::path::Path;
 
+use super::expiry::Expiry;
+use super::trash::remove_folder;
 use super::{LogDirectory, LogDirs};
 use crate::error::StorageError;
 use crate::volume::has_room;
@@ -14,7 +16,7 @@ use klamm_layout::names::{
 };
 
 impl LogDirs {
-    /// Removes indexes of finished segments where a disk is full, until there is room for a start. To be
+    /// Removes expiring folders and indexes where a disk is full, until there is room for a start. To be
     /// called before any log is opened; that of `except` keeps its own.
     pub fn make_room(&self, except: &TopicPartition) {
         for directory in self
@@ -22,6 +24,16 @@ impl LogDirs {
             .filter(|directory| !has_room(&*self.disk, directory.path()))
         {
             let path = directory.path().display();
+            let folders = self.remove_expiring_folders(directory);
+            if folders > 0 {
+                tracing::warn!(
+                    "the disk of {path} is full: {folders} deleted or moved replicas have left the trash early"
+                );
+            }
+            if has_room(&*self.disk, directory.path()) {
+                continue;
+            }
+
             match self.remove_indexes(directory, except) {
                 Ok(0) => {
                     tracing::warn!("the disk of {path} is full, and there are no indexes to remove")
@@ -35,6 +47,19 @@ impl LogDirs {
                 }
             }
         }
+    }
+
+    /// Returns how many were removed.
+    fn remove_expiring_folders(&self, directory: &LogDirectory) -> usize {
+        let mut names = directory.folders(&*self.disk).unwrap_or_default();
+        names.retain(|name| matches!(parse_folder_name(name), Some((_, FolderKind::Deleted))));
+        names.sort_by_key(|name| Expiry::of_folder(name).expires_ms);
+
+        names
+            .iter()
+            .take_while(|_| !has_room(&*self.disk, directory.path()))
+            .filter(|name| remove_folder(&*self.disk, &directory.path().join(name)).is_ok())
+            .count()
     }
 
     fn remove_indexes(

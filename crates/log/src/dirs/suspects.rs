@@ -101,7 +101,8 @@ impl LogDirs {
             (None, None) => return Ok(()),
         };
         self.remember_copy(partition, high_watermark, cause);
-        self.set_aside(partition, topic_id, now_ms).map(drop)
+        self.set_aside(partition, |id| id == topic_id, cause, now_ms)
+            .map(drop)
     }
 
     /// Forgets the copies that no new log has replaced. The metadata has no such replicas on this broker.
@@ -109,7 +110,12 @@ impl LogDirs {
         self.contents.write().vanished.clear();
     }
 
-    fn remember_copy(&self, partition: &TopicPartition, high_watermark: i64, cause: &'static str) {
+    pub(super) fn remember_copy(
+        &self,
+        partition: &TopicPartition,
+        high_watermark: i64,
+        cause: &'static str,
+    ) {
         if high_watermark > 0 {
             let vanished = Vanished {
                 high_watermark,

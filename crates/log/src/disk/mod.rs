@@ -234,17 +234,35 @@ pub fn write_all_at(
     Ok(())
 }
 
-/// Removes a folder with all that it holds.
+/// Removes a folder with all that it holds. A symbolic link in it is removed, and not followed.
 pub fn remove_tree(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    let mut outcome = Ok(());
+    // An entry that cannot be removed keeps no other one.
     for entry in disk.list(dir)? {
         let path = dir.join(&entry.name);
-        if entry.is_dir {
-            remove_tree(disk, &path)?;
+        let removed = if entry.is_dir {
+            remove_inner_folder(disk, &path)
         } else {
-            disk.remove(&path)?;
-        }
+            disk.remove(&path)
+        };
+        outcome = outcome.and(removed);
     }
-    disk.remove_dir(dir)
+    outcome?;
+
+    // The folder itself may be a link, if a partition was moved to another volume by hand.
+    match disk.remove_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => disk.remove(dir),
+        removed => removed,
+    }
+}
+
+/// Removes an entry that is listed as a folder. Only a real folder is refused as not empty, so no link is followed.
+fn remove_inner_folder(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    match disk.remove_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => remove_tree(disk, path),
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => disk.remove(path),
+        removed => removed,
+    }
 }
 
 /// Copies a file's content into an empty file, and syncs that.

@@ -52,6 +52,8 @@ pub(crate) struct Home {
     folder_unsynced: AtomicBool,
     /// Stands for the topic's id in `partition.metadata`, until that is known to be durable.
     topic_id: Ticket,
+    /// Whether the folder has gone to the trash, or is about to.
+    has_left: AtomicBool,
 }
 
 impl Home {
@@ -65,6 +67,7 @@ impl Home {
             names_unsynced: AtomicBool::new(false),
             folder_unsynced: AtomicBool::new(false),
             topic_id: Ticket::default(),
+            has_left: AtomicBool::new(false),
         })
     }
 
@@ -74,6 +77,14 @@ impl Home {
 
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
         self.volume.journal.get()
+    }
+
+    pub(crate) fn leave(&self) {
+        self.has_left.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::SeqCst)
     }
 
     pub(crate) fn path(&self) -> PathBuf {

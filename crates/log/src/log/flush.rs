@@ -84,15 +84,19 @@ impl Log {
             return Ok(done(self.recovery_point()));
         }
         let exclusion = self.flush.exclude();
-        // The flush that this call has waited for may have covered the offset.
-        if self.recovery_point() >= offset {
+        // The flush that this call has waited for may have covered the offset. A log in the trash is written no more.
+        if self.recovery_point() >= offset || self.has_left() {
             return Ok(done(self.recovery_point()));
         }
         // The flush covers the whole log, not only what was asked for. The end is read before the
         // sync, because later appends may miss it.
         let (segment, end, end_offset) = self.active_with_ends();
-        self.sync_range(self.recovery_point(), end_offset)
-            .map_err(|error| self.failed(error))?;
+        match self.sync_range(self.recovery_point(), end_offset) {
+            Err(error) if error.is_not_found() && self.has_left() => {
+                return Ok(done(self.recovery_point()));
+            }
+            synced => synced.map_err(|error| self.failed(error))?,
+        }
         exclusion.set_recovery_point(end_offset);
         self.journaled.note_flush(&segment, end);
         Ok(Flushed {

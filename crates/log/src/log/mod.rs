@@ -116,8 +116,8 @@ pub struct Log {
     flaws: Flaws,
     /// Below this offset, compaction has removed tombstones or markers.
     purged_offset: AtomicI64,
-    /// Held by a round of compaction, a repair, and the removal of the folder. The first two write files of the
-    /// same names into it. It is taken before the flush exclusion.
+    /// Held by a round of compaction and by a repair, which write files of the same names. The end of the log's work
+    /// waits for it. It is taken before the flush exclusion.
     rewriting: Mutex<()>,
     /// What made the latest round of compaction fail.
     damage: Mutex<Option<compaction::Damage>>,
@@ -527,8 +527,10 @@ impl Log {
     }
 
     fn save_epochs(&self, sync: bool) -> Result<(), StorageError> {
+        // The lock keeps the folder from being renamed.
+        let mut epochs = self.epochs.write();
         let path = self.home.join(LEADER_EPOCH_CHECKPOINT);
-        self.epochs.write().save(self.home.disk(), &path, sync)
+        epochs.save(self.home.disk(), &path, sync)
     }
 
     /// Fails the log and returns the error. A full disk or a lack of resources does not fail it,

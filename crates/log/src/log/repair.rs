@@ -164,7 +164,7 @@ impl Log {
         };
 
         let _rewriting = self.rewriting.lock();
-        if !self.holes().contains(hole) {
+        if self.has_left() || !self.holes().contains(hole) {
             return Ok(Filled::Outdated);
         }
         if !batches.is_empty() && !self.insert(hole, &batches, now_ms)? {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Flaw, FlawKind, Log, State};
-use crate::disk;
 use crate::error::StorageError;
 use crate::segment::Segment;
 
@@ -219,21 +218,30 @@ impl Log {
             .min())
     }
 
-    /// Removes every file of the log, and the folder. For a folder that was renamed for deletion; the log is
-    /// closed by it.
-    pub fn remove(&self) -> Result<(), StorageError> {
+    /// Ends all changes for good, before the folder goes to the trash. It waits for a round of compaction, which stops
+    /// at its next batch, and for a repair. It does not wait for the sync of a running flush, which may take seconds and
+    /// writes only under the folder's present name. Reads go on.
+    pub(crate) fn end_work(&self) {
+        self.home.leave();
         self.end_appends();
-        // A round of compaction or a repair would add files meanwhile.
-        let _rewriting = self.rewriting.lock();
+        drop(self.rewriting.lock());
+    }
+
+    /// Whether the log was deleted, moved or set aside. Its errors say nothing about the disk then, since its files
+    /// may be gone.
+    pub fn has_left(&self) -> bool {
+        self.home.has_left()
+    }
+
+    /// Waits until nothing writes to the folder, and closes the files. The folder can then be removed, or opened again.
+    pub(crate) fn release(&self) {
+        self.end_work();
         let _exclusion = self.flush.exclude();
-        let _state = self.lock();
-        for segment in self.segments.load().iter() {
+        let state = self.lock();
+        let deleted = state.deletions.iter().map(|deletion| &deletion.segment);
+        for segment in self.segments.load().iter().chain(deleted) {
             segment.close_files();
         }
-
-        let dir = self.dir();
-        self.home
-            .on("remove", &dir, |disk| disk::remove_tree(disk, &dir))
     }
 
     /// Refuses appends from now on; reads go on.
@@ -259,6 +267,8 @@ impl Log {
     pub fn rename(&self, to: &std::path::Path) -> Result<(), StorageError> {
         let _exclusion = self.leave_journal_for_rename();
         let _state = self.lock();
+        // A flush stores the leader epochs under this lock, and must not write to the former name.
+        let _epochs = self.epochs.write();
         self.home.rename(to).map_err(|error| self.failed(error))
     }
 }

@@ -4,13 +4,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use klamm_log::disk::Disk;
-use klamm_log::disk::simulated::SimulatedDisk;
+use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::{
-    DirsError, LeaderAppend, LoadReport, Loading, LogConfig, LogDirs, Replica, TopicPartition,
+    Claim, DirsError, LeaderAppend, LoadReport, Loading, LogConfig, LogDirs, Removal, RemovalCause,
+    Replica, TopicPartition, TrashKind,
 };
 use klamm_protocol::Uuid;
 
 use super::batch;
+
+pub(crate) const TOPIC_ID: Uuid = Uuid::from_u128(7);
 
 pub(crate) fn open(disk: &SimulatedDisk, paths: &[&str]) -> Result<LogDirs, DirsError> {
     let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
@@ -54,7 +57,7 @@ pub(crate) fn partition(number: i32) -> TopicPartition {
 }
 
 pub(crate) fn create(dirs: &LogDirs, number: i32) -> Replica {
-    let topic_id = Some(Uuid::from_u128(7));
+    let topic_id = Some(TOPIC_ID);
     dirs.create(
         &partition(number),
         topic_id,
@@ -63,6 +66,40 @@ pub(crate) fn create(dirs: &LogDirs, number: i32) -> Replica {
         0,
     )
     .unwrap()
+}
+
+/// The claim of an only replica, whose directory the broker chooses.
+pub(crate) fn claim(number: i32) -> Claim {
+    Claim {
+        partition: partition(number),
+        topic_id: TOPIC_ID,
+        directory: None,
+        is_alone: true,
+        config: Arc::default(),
+    }
+}
+
+/// Kills the process, and loads these directories.
+pub(crate) fn restarted(disk: &SimulatedDisk, dirs: LogDirs, paths: &[&str]) -> LogDirs {
+    drop(dirs);
+    disk.restart(Crash::Process);
+    let dirs = open(disk, paths).unwrap();
+    load(&dirs, 1);
+    dirs
+}
+
+pub(crate) fn trash_kinds(dirs: &LogDirs) -> Vec<TrashKind> {
+    let folders = dirs.list_trash(true, usize::MAX).unwrap().folders;
+    folders.iter().map(|folder| folder.kind).collect()
+}
+
+/// The removal of a partition that has moved to other brokers.
+pub(crate) fn moved(number: i32) -> Removal {
+    Removal {
+        partition: partition(number),
+        topic_id: TOPIC_ID,
+        cause: RemovalCause::Moved,
+    }
 }
 
 pub(crate) fn append(replica: &Replica, value: &str) {

@@ -19,6 +19,7 @@ mod skew;
 mod tests;
 mod tier;
 mod transactions;
+mod trash;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -74,7 +75,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 24] = [
+const LATER_CHECKS: [&str; 25] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -99,6 +100,7 @@ const LATER_CHECKS: [&str; 24] = [
     "offsets-lost",
     "election-waits",
     "scrub-overdue",
+    "trash-stays",
 ];
 
 /// Returns the name of every check.
@@ -213,9 +215,10 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             .findings
             .extend(skew::of_partitions(&patient.directories));
 
-        let subjects: [(&str, Operation<'_, Report>); 9] = [
+        let subjects: [(&str, Operation<'_, Report>); 10] = [
             ("the nodes", Box::pin(disks::examine(&patient))),
             ("the replicas", Box::pin(copies::examine(&patient))),
+            ("the trash", Box::pin(trash::examine(&patient))),
             ("the groups", Box::pin(groups::examine(&patient))),
             (
                 "the transactions",

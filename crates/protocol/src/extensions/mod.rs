@@ -13,6 +13,11 @@
 //! | [`RelayPointersRequest`] | waits for the objects in which a leader has relayed records to this follower | ClusterAction on the cluster |
 //! | [`FetchRangeRequest`] | asks any replica for offsets that this one has lost | ClusterAction on the cluster |
 //! | [`AlterCopiesRequest`] | starts a broker's scrub, or accepts the losses of its copies | Alter on the cluster |
+//! | [`DescribeTrashRequest`] | the deleted topics and the folders in a broker's trash | Describe on the cluster |
+//! | [`RemoveTrashRequest`] | removes some of them for good | Alter on the cluster |
+//! | [`HoldDeletedTopicRequest`] | keeps a deleted topic from expiring for some minutes, and returns what the broker has of it | Alter on the cluster |
+//! | [`RestoreOffsetsRequest`] | commits the groups' offsets of a deleted topic again | Alter on the cluster |
+//! | [`UndeleteTopicRequest`] | puts a deleted topic back into the metadata, with its former id | Alter on the cluster |
 //!
 //! A node offers them in ApiVersions, but only to a client whose software is named [`SOFTWARE_NAME`]. So other
 //! clients, tools and nodes get the answer that Apache Kafka gives. A client that is offered no extension uses

@@ -20,7 +20,7 @@ Examples:
   klamm cluster events --since 15m --warnings
   klamm cluster events --kind rebalance --subject billing";
 
-const KINDS: [&str; 9] = [
+const KINDS: [&str; 10] = [
     "broker",
     "controller",
     "election",
@@ -30,9 +30,10 @@ const KINDS: [&str; 9] = [
     "condition",
     "balancer",
     "repair",
+    "topic",
 ];
 
-/// Show fencings, elections, changes of ISRs, rebalances, reloads, sick nodes and repairs, each with its reason
+/// Show fencings, elections, changes of ISRs, rebalances, reloads, sick nodes, repairs and deleted topics, each with its reason
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Events {
@@ -44,7 +45,7 @@ pub(crate) struct Events {
     #[arg(long, value_delimiter = ',', value_parser = KINDS)]
     kind: Vec<String>,
 
-    /// Only the events about this broker id, group, listener or partition
+    /// Only the events about this broker id, group, listener, topic or partition
     #[arg(long, value_name = "NAME")]
     subject: Option<String>,
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_log::disk::{Access, Disk, RealDisk};
-use klamm_log::{FileKind, parse_file_name, verify};
+use klamm_log::{FileKind, KEPT_SUFFIX, parse_file_name, verify};
 
 use crate::commands::log::findings::Report;
 use crate::commands::log::record_text::Contents;
@@ -185,6 +185,7 @@ impl Format {
             return Some(Self::Batches(0));
         }
 
+        let name = name.strip_suffix(KEPT_SUFFIX).unwrap_or(name);
         let (offset, kind, _) = parse_file_name(name)?;
         Some(match kind {
             FileKind::Log => Self::Batches(offset),
@@ -208,6 +209,7 @@ mod tests {
                 "00000000000000000042.log.deleted",
                 Some(Format::Batches(42)),
             ),
+            ("00000000000000000042.log.kept", Some(Format::Batches(42))),
             ("00000000000000000042.index", Some(Format::OffsetIndex(42))),
             (
                 "00000000000000000042.timeindex",

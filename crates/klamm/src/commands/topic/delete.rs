@@ -14,6 +14,8 @@ use crate::terminal::question::{Consent, listed};
 /// Delete topics and all their records
 #[derive(Args, Debug)]
 #[command(after_help = "\
+klamm topic undelete brings a topic back, by default within one minute.
+
 Examples:
   klamm topic delete orders
   # list the topics that a pattern would delete

@@ -13,6 +13,7 @@ mod partitions;
 pub(crate) mod remote_catalog;
 mod size;
 mod tiers;
+mod undelete;
 
 use clap::Subcommand;
 
@@ -34,6 +35,7 @@ pub(crate) enum TopicCommand {
     Describe(describe::Describe),
     Alter(alter::Alter),
     Delete(delete::Delete),
+    Undelete(undelete::Undelete),
     Offsets(offsets::Offsets),
     Size(size::Size),
     DeleteRecords(delete_records::DeleteRecords),
@@ -47,6 +49,7 @@ impl TopicCommand {
             Self::Describe(command) => command.run().await,
             Self::Alter(command) => command.run().await,
             Self::Delete(command) => command.run().await,
+            Self::Undelete(command) => command.run().await,
             Self::Offsets(command) => command.run().await,
             Self::Size(command) => command.run().await,
             Self::DeleteRecords(command) => command.run().await,

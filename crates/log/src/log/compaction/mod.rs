@@ -200,7 +200,6 @@ impl Log {
         };
         let mut transactions = Transactions::default();
         for group in self.groups(&segments[..last], cleanable.first_uncleanable_offset)? {
-            // A deleted log's folder is removed only after this round, so the round ends early.
             if !self.is_uncut(&self.lock(), cleanable.cuts) {
                 return Err(CompactionError::Interrupted);
             }
@@ -220,6 +219,15 @@ impl Log {
         Ok(compacted)
     }
 
+    /// A deletion waits for the round, so the round ends at once.
+    fn check_not_left(&self) -> Result<(), CompactionError> {
+        if self.has_left() {
+            Err(CompactionError::Interrupted)
+        } else {
+            Ok(())
+        }
+    }
+
     /// The newest offset of each key between the first dirty offset and the first one that may not be
     /// compacted.
     fn newest_offsets(
@@ -237,8 +245,10 @@ impl Log {
             .iter()
             .filter(|segment| segment.base_offset() < end);
         for segment in dirty {
+            self.check_not_left()?;
             segment.check_once(0..segment.size(), || self.latest_epoch())?;
             let is_full = for_each_batch(segment, start, |batch| {
+                self.check_not_left()?;
                 note_keys(&batch, start, &mut map, &mut transactions).map_err(|source| {
                     CompactionError::Record {
                         offset: batch.last_offset(),

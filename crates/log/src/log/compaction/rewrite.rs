@@ -65,6 +65,7 @@ impl Log {
             segment.check_once(0..segment.size(), || self.latest_epoch())?;
             transactions.add_aborted(self.aborted_transactions(base_offset, end_offset)?);
             for_each_batch(segment, base_offset, |batch| {
+                self.check_not_left()?;
                 let filtered =
                     filter(&batch, retention, transactions, &mut aborted).map_err(|source| {
                         CompactionError::Record {

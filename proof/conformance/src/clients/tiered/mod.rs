@@ -47,6 +47,7 @@ impl<'a> Tiered<'a> {
         let settings = [
             ("remote.log.storage.system.enable", "true"),
             ("remote.log.manager.task.interval.ms", "300"),
+            ("log.segment.delete.delay.ms", "1000"),
             ("rlmm.config.remote.log.metadata.topic.num.partitions", "7"),
             (
                 "rlmm.config.remote.log.metadata.topic.replication.factor",

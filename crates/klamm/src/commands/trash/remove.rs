@@ -1,0 +1,166 @@
+//! `klamm trash remove`.
+
+use clap::Args;
+use klamm_operations::trash::{self, DeletedTopic, Folder, Trash};
+use klamm_protocol::Uuid;
+
+use super::known_trash;
+use crate::connection::Connection;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::question::{Consent, listed};
+
+const EXAMPLES: &str = "\
+There is no way back. A topic's name means only deleted topics, and never a stray
+folder. The command needs Alter on the cluster.
+
+Examples:
+  # erase a deleted topic now
+  klamm trash remove orders
+  klamm trash remove /data/orders-0.000001a3185cd0000000000000000003-stray
+  klamm trash remove --strays --broker 3 --dry-run";
+
+/// Remove deleted topics or folders from the trash for good
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Remove {
+    /// Names or ids of deleted topics, or paths or names of folders, as klamm trash list shows them
+    #[arg(value_name = "TOPIC|FOLDER", required_unless_present = "strays")]
+    names: Vec<String>,
+
+    /// Remove all folders that do not expire: strays and cut segments
+    #[arg(long)]
+    strays: bool,
+
+    /// Only on this broker [default: all]
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    broker: Option<i32>,
+
+    /// Only list what would be removed
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// What one broker is to remove.
+struct Chosen<'t> {
+    broker: i32,
+    topics: Vec<&'t DeletedTopic>,
+    folders: Vec<&'t Folder>,
+}
+
+impl Remove {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let mut answers = known_trash(&admin, true).await?;
+        if let Some(broker) = self.broker {
+            answers.retain(|id, _| *id == broker);
+            if answers.values().all(|answer| answer.known().is_none()) {
+                return Err(Failure::new(format!("no broker {broker} shows its trash")));
+            }
+        }
+
+        let known = answers
+            .iter()
+            .filter_map(|(id, answer)| Some(self.choose(*id, answer.known()?)));
+        let chosen = Vec::from_iter(known);
+        self.check_names(&chosen)?;
+
+        let mut output = Output::stdout();
+        let lines = Vec::from_iter(chosen.iter().flat_map(Chosen::lines));
+        if self.dry_run {
+            for line in &lines {
+                output.line(format!("would remove {line}"))?;
+            }
+            return output.flush();
+        }
+        if lines.is_empty() {
+            note("there is nothing to remove");
+            return Ok(());
+        }
+
+        self.consent
+            .confirm(|| format!("These are removed for good:{}", listed(&lines)))?;
+        for of_broker in chosen.iter().filter(|chosen| !chosen.lines().is_empty()) {
+            let paths = of_broker.folders.iter().map(|folder| folder.path.clone());
+            let paths = Vec::from_iter(paths);
+            let ids: Vec<Uuid> = of_broker.topics.iter().map(|topic| topic.id).collect();
+            trash::remove(&admin, of_broker.broker, &paths, &ids).await?;
+
+            for line in of_broker.lines() {
+                output.line(format!("removed {line}"))?;
+            }
+            output.flush()?;
+        }
+        Ok(())
+    }
+
+    fn choose<'t>(&self, broker: i32, trash: &'t Trash) -> Chosen<'t> {
+        if self.strays && trash.omitted_folders > 0 {
+            note(&format!(
+                "broker {broker} lists only a part of its folders: repeat this command"
+            ));
+        }
+
+        let topics = trash
+            .topics
+            .iter()
+            .filter(|topic| self.names.iter().any(|name| names_topic(name, topic)));
+        let folders = trash.folders.iter().filter(|folder| {
+            self.strays && folder.expires_ms.is_none()
+                || self.names.iter().any(|name| names_folder(name, folder))
+        });
+        Chosen {
+            broker,
+            topics: topics.collect(),
+            folders: folders.collect(),
+        }
+    }
+
+    /// Nothing is removed if one name is wrong.
+    fn check_names(&self, chosen: &[Chosen<'_>]) -> Result<(), Failure> {
+        let is_found = |name: &str| {
+            chosen.iter().any(|chosen| {
+                chosen.topics.iter().any(|topic| names_topic(name, topic))
+                    || chosen
+                        .folders
+                        .iter()
+                        .any(|folder| names_folder(name, folder))
+            })
+        };
+        match self.names.iter().find(|name| !is_found(name)) {
+            Some(name) => Err(Failure::new(format!(
+                "{name} is not in the trash; `klamm trash list` shows what is"
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Chosen<'_> {
+    fn lines(&self) -> Vec<String> {
+        let broker = self.broker;
+        let topics = self
+            .topics
+            .iter()
+            .map(|topic| format!("topic {} on broker {broker}", topic.name));
+        let folders = self
+            .folders
+            .iter()
+            .map(|folder| format!("{} on broker {broker}", folder.path));
+        topics.chain(folders).collect()
+    }
+}
+
+fn names_topic(name: &str, topic: &DeletedTopic) -> bool {
+    topic.name == name || topic.id.to_string() == name
+}
+
+fn names_folder(name: &str, folder: &Folder) -> bool {
+    folder.path == name || folder.name() == name
+}

@@ -1,0 +1,217 @@
+//! The one decision about a partition that the metadata has on this broker, from all its folders.
+//!
+//! | The partition has | It gets |
+//! |---|---|
+//! | a replica in an offline directory | nothing |
+//! | folders of another topic with its name | these become strays, and the rest decides |
+//! | a replica | that replica; a move goes on if its copy was made from it |
+//! | only the copy of a move | that copy if it is complete or the last one, and else a new log |
+//! | a folder that cannot be loaded | nothing if there is no other replica, and else a new log |
+//! | a replica in the trash | that replica: its topic was undeleted |
+//! | nothing | a new log |
+//!
+//! Invariant: no folder is cut or removed here unless another one has all its records.
+
+use std::sync::Arc;
+
+use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
+use klamm_protocol::Uuid;
+
+use super::namesakes::is_prefix;
+use super::{CreateError, LogDirs, Replica};
+use crate::checkpoint::PartitionMetadata;
+use crate::config::LogConfig;
+
+/// A replica that the metadata has on this broker.
+#[derive(Clone, Debug)]
+pub struct Claim {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// Its topic's id.
+    pub topic_id: Uuid,
+    /// The assigned directory. `None` if the broker chooses: none is assigned, or its disk is gone.
+    pub directory: Option<Uuid>,
+    /// Whether no other broker has a replica.
+    pub is_alone: bool,
+    /// The settings of its log.
+    pub config: Arc<LogConfig>,
+}
+
+impl Claim {
+    /// Whether a folder with this id belongs to the topic.
+    ///
+    /// A folder that has lost its id may be that of an earlier topic of the same name. It is trusted only if there is
+    /// no other replica to copy the records from.
+    fn owns(&self, known: Option<Uuid>) -> bool {
+        match known {
+            None => true,
+            Some(Uuid::ZERO) => self.is_alone,
+            Some(known) => {
+                known == self.topic_id || PartitionMetadata::is_damaged_id(known, self.topic_id)
+            }
+        }
+    }
+
+    /// Whether the copy of a move may become the replica without its original. Kafka assigns the new directory
+    /// when the copy is complete. A part of the records must not pass for a replica while others have them all.
+    fn may_adopt(&self, future: &Replica) -> bool {
+        self.is_alone || self.directory.is_some() && self.directory == future.directory.id()
+    }
+}
+
+impl LogDirs {
+    /// Returns the partition's replica, as the table at the head of `claim.rs` decides.
+    pub fn claim(&self, claim: &Claim, now_ms: i64) -> Result<Replica, CreateError> {
+        let partition = &claim.partition;
+        self.choose(partition, claim.topic_id);
+        let is_offline = |replica: Replica| !replica.directory.is_online();
+        if self.get(partition).is_some_and(is_offline) {
+            return Err(CreateError::NoDirectory);
+        }
+        self.set_unusable_aside(claim, now_ms)?;
+
+        let replica = match (self.get(partition), self.future(partition)) {
+            (Some(current), None) => current,
+            (Some(current), Some(future)) => self.settle_move(claim, current, future, now_ms)?,
+            (None, Some(future)) => self.replace_source(claim, future, now_ms)?,
+            (None, None) => self.undelete_or_create(claim, now_ms)?,
+        };
+
+        if replica.topic_id != Some(claim.topic_id)
+            && let Err(error) = self.assign_topic_id(partition, claim.topic_id)
+        {
+            tracing::error!("cannot write the topic id: {error}");
+        }
+        Ok(replica)
+    }
+
+    /// Makes strays of the folders that cannot be the replica.
+    fn set_unusable_aside(&self, claim: &Claim, now_ms: i64) -> Result<(), CreateError> {
+        let partition = &claim.partition;
+        let current = self.get(partition);
+        let failed = self.failed(partition);
+
+        // An only copy stays in its place for a person. Any other is fetched again.
+        let unusable_id = match (&current, &failed) {
+            _ if claim.is_alone => None,
+            (Some(current), _) => Some(current.topic_id).filter(|id| *id == Some(Uuid::ZERO)),
+            (None, Some(failed)) if failed.directory.is_online() => {
+                Some(failed.topic_id).filter(|id| claim.owns(*id))
+            }
+            (None, _) => None,
+        };
+        if let Some(topic_id) = unusable_id {
+            self.replace_unusable(partition, topic_id, now_ms)?;
+        }
+
+        self.set_namesakes_aside(partition, now_ms);
+        let reason = "it belongs to another topic of that name";
+        self.set_aside(partition, |id| !claim.owns(id), reason, now_ms)?;
+        Ok(())
+    }
+
+    /// Decides between a replica and the copy of a move.
+    fn settle_move(
+        &self,
+        claim: &Claim,
+        current: Replica,
+        future: Replica,
+        now_ms: i64,
+    ) -> Result<Replica, CreateError> {
+        let partition = &claim.partition;
+        let is_elsewhere = !Arc::ptr_eq(&current.directory, &future.directory);
+        if !future.directory.is_online() || is_elsewhere && is_prefix(&future.log, &current.log) {
+            return Ok(current);
+        }
+
+        // An earlier release has made an empty replica beside the copy, whose original is gone.
+        if current.log.log_end_offset() == 0 && future.log.size() > 0 && claim.may_adopt(&future) {
+            self.contents.write().replicas.remove(partition);
+            self.retire(partition, &current, now_ms)?;
+            self.forget(&[Arc::clone(&current.directory)], |name| name == partition)?;
+            return self.adopt(partition, future);
+        }
+
+        self.contents.write().futures.remove(partition);
+        let reason = "it is the copy of a move, and has records that the replica lacks";
+        self.dismiss(partition, &future, Some(&current), reason, now_ms)?;
+        if let Some(target) = future.directory.id().filter(|_| is_elsewhere)
+            && let Err(error) = self.start_move(partition, target, now_ms)
+        {
+            tracing::warn!("the move of {partition} cannot begin again: {error}");
+        }
+        Ok(current)
+    }
+
+    /// Decides about the copy of a move whose original is not loaded.
+    fn replace_source(
+        &self,
+        claim: &Claim,
+        future: Replica,
+        now_ms: i64,
+    ) -> Result<Replica, CreateError> {
+        let partition = &claim.partition;
+        // The original may be in a folder that could not be loaded, or in a directory that is offline.
+        self.contents.read().check_unused(partition)?;
+        if self.online().count() < self.directories.len() {
+            return Err(CreateError::NoDirectory);
+        }
+        if claim.may_adopt(&future) {
+            return self.adopt(partition, future);
+        }
+
+        self.contents.write().futures.remove(partition);
+        let reason = "it is the unfinished copy of a move whose original is gone";
+        self.dismiss(partition, &future, None, reason, now_ms)?;
+        self.undelete_or_create(claim, now_ms)
+    }
+
+    /// Makes the copy of a move the replica.
+    fn adopt(&self, partition: &TopicPartition, future: Replica) -> Result<Replica, CreateError> {
+        let Replica { log, directory, .. } = &future;
+        self.check_place(directory, partition)?;
+        self.free_name(directory, partition)?;
+        let name = folder_name(partition, FolderKind::Current, 0);
+        self.on(directory, log.rename(&directory.path().join(name)))?;
+
+        let vanished = {
+            let mut contents = self.contents.write();
+            contents.futures.remove(partition);
+            contents.replicas.insert(partition.clone(), future.clone());
+            contents.vanished.remove(partition)
+        };
+        if let Some(vanished) = vanished {
+            self.note_replacement(&future, &vanished);
+        }
+        self.on(directory, log.sync_names())?;
+
+        tracing::warn!(
+            "{partition}: its replica is gone, and the copy of a move in {} takes its place; that ends at offset {}",
+            directory.path().display(),
+            log.log_end_offset()
+        );
+        Ok(future)
+    }
+
+    fn undelete_or_create(&self, claim: &Claim, now_ms: i64) -> Result<Replica, CreateError> {
+        let attempt = || match self.undelete(claim, now_ms)? {
+            Some(replica) => Ok(replica),
+            None => self.create(
+                &claim.partition,
+                Some(claim.topic_id),
+                claim.directory,
+                Arc::clone(&claim.config),
+                now_ms,
+            ),
+        };
+
+        match attempt() {
+            Err(CreateError::NotEmpty { path }) => {
+                let reason = "it had the name of a new replica, and the broker had not made it";
+                self.make_stray(&claim.partition, &path, reason, now_ms)?;
+                attempt()
+            }
+            outcome => outcome,
+        }
+    }
+}
