@@ -62,7 +62,7 @@ impl Quorum {
             return Err(ErrorCode::INVALID_VOTER_KEY);
         }
 
-        let granted = self.would_vote(request);
+        let granted = self.would_vote(now_ms, request);
         // A pre-vote binds nobody, so only a real vote is stored.
         if granted && !pre_vote {
             if let Role::Unattached { voted, .. } | Role::Prospective { voted, .. } = &mut self.role
@@ -75,14 +75,19 @@ impl Quorum {
     }
 
     /// Returns whether this replica grants its vote in the request's epoch.
-    fn would_vote(&self, request: &VoteRequest) -> bool {
+    fn would_vote(&self, now_ms: i64, request: &VoteRequest) -> bool {
         // A majority has every committed record. So a candidate whose log is at least as new as a
         // majority's has them too.
-        let is_up_to_date = request.log_end >= self.log.end();
+        let is_up_to_date = self
+            .end_to_vote_for()
+            .is_some_and(|end| request.log_end >= end);
 
         if request.pre_vote {
             let follows_a_live_leader = match &self.role {
-                Role::Follower(follower) => follower.has_fetched,
+                // A follower that may not stand stays one when its leader falls silent.
+                Role::Follower(follower) => {
+                    follower.has_fetched && now_ms < follower.fetch_deadline_ms
+                }
                 Role::Leader(leader) => leader.high_watermark.is_some(),
                 _ => false,
             };

@@ -11,7 +11,7 @@ use crate::message::{
 use crate::output::Output;
 use crate::quorum::{Link, Quorum, VotersSince};
 use crate::role::Role;
-use crate::voters::VoterSet;
+use crate::voters::{ReplicaKey, VoterSet};
 
 impl Quorum {
     /// Handles BeginQuorumEpoch, with which a new leader announces itself.
@@ -110,8 +110,10 @@ impl Quorum {
             return;
         }
 
+        let unheard = self.unheard_voter();
         let target = match &self.role {
             Role::Follower(follower) if follower.is_loading_snapshot => None,
+            _ if unheard.is_some() => unheard,
             Role::Follower(follower) if self.is_free(follower.leader_id) => {
                 Some(follower.leader_id)
             }
@@ -120,8 +122,14 @@ impl Quorum {
         let Some(to) = target else { return };
 
         let OffsetAndEpoch { offset, epoch } = self.log.end();
+        // A voter that has forgotten a later epoch must not help the leader of an earlier one to commit.
+        let replica = if self.loss.is_vote_lost {
+            ReplicaKey::of_id(-1)
+        } else {
+            self.config.local.key
+        };
         let request = FetchRequest {
-            replica: self.config.local.key,
+            replica,
             epoch: self.epoch,
             offset,
             last_fetched_epoch: epoch,
@@ -180,6 +188,16 @@ impl Quorum {
             }
         }
 
+        // That node is in an earlier epoch, and may stay there for long.
+        if response.info.error == ErrorCode::UNKNOWN_LEADER_EPOCH {
+            let retry_ms = now_ms + self.config.retry_backoff_ms;
+            self.links.insert(from, Link::BackingOff(retry_ms));
+        }
+        if self.loss.is_vote_lost && (0..=self.epoch).contains(&response.info.epoch) {
+            self.heard.insert(from);
+        }
+        self.review_loss(&mut outputs);
+
         self.send_due(now_ms, &mut outputs);
         outputs
     }
@@ -208,8 +226,20 @@ impl Quorum {
                     response.high_watermark.min(self.log.end_offset),
                     outputs,
                 );
+                if (1..=self.log.end_offset).contains(&response.high_watermark) {
+                    self.note_caught_up();
+                }
             }
             FetchedContents::Diverging(end) => self.truncate_to(*end, outputs),
+            FetchedContents::Snapshot(id) if id.end_offset < self.known_committed() => {
+                outputs.push(Output::CommittedIsMissing {
+                    leader_end: OffsetAndEpoch {
+                        offset: id.end_offset,
+                        epoch: id.epoch,
+                    },
+                    high_watermark: self.known_committed(),
+                });
+            }
             FetchedContents::Snapshot(id) => outputs.push(Output::FetchSnapshot { from, id: *id }),
         }
     }
@@ -235,6 +265,10 @@ impl Quorum {
         }
     }
 
+    fn known_committed(&self) -> i64 {
+        self.high_watermark.max(self.committed_offset)
+    }
+
     /// Truncates the records that the leader lacks. Every leader has all committed records, so a
     /// divergence below the high watermark means that a disk has lost data, and stops the node.
     fn truncate_to(&mut self, leader_end: OffsetAndEpoch, outputs: &mut Vec<Output>) {
@@ -246,8 +280,8 @@ impl Quorum {
         };
         let end_offset = own_end.min(leader_end.offset);
 
-        if end_offset < self.high_watermark {
-            let high_watermark = self.high_watermark;
+        let high_watermark = self.known_committed();
+        if end_offset < high_watermark {
             return outputs.push(Output::CommittedIsMissing {
                 leader_end,
                 high_watermark,
@@ -301,6 +335,7 @@ impl Quorum {
             follower.is_loading_snapshot = false;
         }
         self.raise_high_watermark(id.end_offset, &mut outputs);
+        self.review_loss(&mut outputs);
         self.send_due(now_ms, &mut outputs);
         outputs
     }

@@ -36,6 +36,7 @@ impl Quorum {
             .log
             .flushed_offset
             .max(end_offset.min(self.log.end_offset));
+        self.review_loss(&mut outputs);
         self.advance_high_watermark(now_ms, &mut outputs);
         self.send_due(now_ms, &mut outputs);
         outputs

@@ -11,7 +11,7 @@
 //!
 //! Invariants, checked by [`Quorum::check_invariants`]: the epoch never falls; a replica votes once an epoch,
 //! and only after that is on disk; the high watermark never falls, and never passes what a majority has
-//! flushed; only records of the leader's own epoch move it.
+//! flushed; only records of the leader's own epoch move it. A replica with a [`Loss`] does not stand for election.
 
 pub mod election_state;
 pub mod log_state;
@@ -26,6 +26,7 @@ mod election;
 mod follower;
 mod kraft_version;
 mod leader;
+mod loss;
 mod quorum;
 mod voter_change;
 
@@ -33,6 +34,7 @@ pub use describe::{QuorumDescription, ReplicaDescription};
 pub use election_state::ElectionState;
 pub use kraft_version::KRaftVersionError;
 pub use log_state::{LogState, OffsetAndEpoch};
+pub use loss::{Loss, LostEnd};
 pub use output::{Leadership, Output};
 pub use quorum::{AppendSlot, NotLeader, Quorum, QuorumConfig, QuorumStart};
 pub use voter_change::VoterChangeError;

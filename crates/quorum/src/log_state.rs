@@ -114,6 +114,8 @@ impl LogState {
         if let Some(first) = self.epochs.first_mut() {
             first.offset = first.offset.max(offset);
         }
+        // An epoch without records would begin where the next one does. The snapshot has that epoch.
+        self.epochs.retain(|start| start.offset < self.end_offset);
 
         self.start_offset = offset;
         self.earliest_snapshot = self.latest_snapshot.filter(|id| id.end_offset >= offset);
@@ -278,6 +280,21 @@ mod tests {
         };
         whole.add_snapshot(id);
         assert_eq!(whole.fetch_position(0, 0), FetchPosition::Snapshot(id));
+    }
+
+    #[test]
+    fn a_log_that_a_snapshot_has_emptied_takes_a_new_epoch() {
+        let mut log = log(0, 30, &[(1, 0), (3, 10)]);
+        log.add_snapshot(SnapshotId {
+            end_offset: 30,
+            epoch: 3,
+        });
+        log.cut_front(30);
+        assert_eq!(log.last_epoch(), 3);
+
+        log.append(4, 1);
+        log.check_invariants();
+        assert_eq!(log.fetch_position(30, 3), FetchPosition::Valid);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The machine itself: its state, its start, and its changes of role.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::ControlRecord;
 use klamm_protocol::ErrorCode;
@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::election_state::ElectionState;
 use crate::log_state::LogState;
+use crate::loss::Loss;
 use crate::message::{EpochInfo, Request};
 use crate::output::{Leadership, Output};
 use crate::role::{Follower, Role};
@@ -55,6 +56,10 @@ pub struct QuorumStart {
     /// Earlier voters that truncating the log could bring back, oldest first, with the offsets of their
     /// records.
     pub older_voters: Vec<(i64, VoterSet)>,
+    /// What the disk has lost.
+    pub loss: Loss,
+    /// The log is not truncated below this offset, because an earlier run has seen those records committed.
+    pub committed_offset: i64,
 }
 
 /// The position in the log that is reserved for records of the controller.
@@ -104,6 +109,11 @@ pub struct Quorum {
     pub(crate) voters: Vec<VotersSince>,
     /// Everything below it is committed. It never falls, and the log is never truncated below it.
     pub(crate) high_watermark: i64,
+    /// The same as of an earlier run. Those records are replayed only once a leader confirms them.
+    pub(crate) committed_offset: i64,
+    pub(crate) loss: Loss,
+    /// The nodes that have told their epoch since the vote was lost.
+    pub(crate) heard: BTreeSet<i32>,
     pub(crate) links: BTreeMap<i32, Link>,
     /// The last state that was output for the disk. After every step it equals
     /// `election_state(persisted_kraft_version)`.
@@ -129,6 +139,8 @@ impl Quorum {
             voters,
             voters_offset,
             older_voters,
+            loss,
+            committed_offset,
         } = start;
 
         let role = Role::Unattached {
@@ -154,6 +166,9 @@ impl Quorum {
                 .chain([(voters_offset, voters)])
                 .map(|(offset, voters)| VotersSince { offset, voters })
                 .collect(),
+            committed_offset,
+            loss,
+            heard: BTreeSet::new(),
             links: BTreeMap::new(),
             persisted: election.clone(),
             persisted_kraft_version: kraft_version,
@@ -162,7 +177,8 @@ impl Quorum {
 
         let mut outputs = Vec::new();
         quorum.resume(now_ms, &election, &mut outputs);
-        if quorum.is_only_voter() {
+        quorum.review_loss(&mut outputs);
+        if quorum.is_only_voter() && quorum.may_stand() {
             quorum.become_candidate(now_ms, &mut outputs);
         }
         quorum.send_due(now_ms, &mut outputs);
@@ -195,6 +211,9 @@ impl Quorum {
                 self.become_follower(now_ms, election.epoch, leader, outputs);
             }
             leader_id => {
+                // A leader's file names no vote, and its damaged log may not name it as a voter.
+                let has_led = leader_id == Some(local.id) && !self.loss.is_none();
+                let voted = election.voted.or(has_led.then_some(local));
                 let leader_id = leader_id.filter(|&leader| leader != local.id);
                 let wait_ms = match election.epoch {
                     // A new cluster has no leader to wait for.
@@ -204,7 +223,7 @@ impl Quorum {
                 let election_deadline_ms = now_ms + wait_ms;
                 self.role = Role::Unattached {
                     leader_id,
-                    voted: election.voted,
+                    voted,
                     election_deadline_ms,
                 };
             }
@@ -295,6 +314,11 @@ impl Quorum {
         }
     }
 
+    /// Returns the election state that was last output for the disk.
+    pub fn persisted_election_state(&self) -> &ElectionState {
+        &self.persisted
+    }
+
     /// Returns the text of the `quorum-state` file for an election state.
     pub fn election_state_json(&self, state: &ElectionState) -> String {
         let voters: Vec<_> = self.current_voters().ids().collect();
@@ -364,7 +388,7 @@ impl Quorum {
             } if now_ms >= *election_deadline_ms => {
                 // A removed voter must not raise the epoch. It would then reject every message of
                 // the others as stale.
-                let epoch = self.epoch + i32::from(self.may_stand());
+                let epoch = self.epoch + i32::from(self.is_electable());
                 self.become_unattached(now_ms, epoch, None, &mut outputs);
             }
             Role::Follower(follower)
@@ -468,6 +492,15 @@ impl Quorum {
         }
     }
 
+    /// Reports that the log was written again with the same end: a snapshot has its committed records now.
+    pub fn on_log_rewritten(&mut self, log: LogState) {
+        debug_assert_eq!(log.end(), self.log.end(), "a rewrite loses no record");
+        self.log = LogState {
+            flushed_offset: self.log.flushed_offset,
+            ..log
+        };
+    }
+
     /// Panics if the machine's state contradicts itself. For tests and the simulation.
     pub fn check_invariants(&self) {
         self.log.check_invariants();
@@ -483,6 +516,15 @@ impl Quorum {
             self.persisted,
             self.election_state(self.persisted_kraft_version),
             "the election state was persisted"
+        );
+
+        let stands = matches!(
+            self.role,
+            Role::Prospective { .. } | Role::Candidate { .. } | Role::Leader(_)
+        );
+        assert!(
+            !stands || self.loss.is_none(),
+            "a replica with a loss does not stand"
         );
 
         if let Role::Leader(leader) = &self.role {
@@ -509,9 +551,14 @@ impl Quorum {
         }
     }
 
-    /// Whether this node may stand for election. A voter may while its own removal is uncommitted,
-    /// because it may be the only one whose log is long enough to win.
+    /// Whether this node may stand for election.
     pub(crate) fn may_stand(&self) -> bool {
+        self.is_electable() && self.loss.is_none()
+    }
+
+    /// Whether the voters allow this node to lead. A voter may while its own removal is uncommitted,
+    /// because it may be the only one whose log is long enough to win.
+    fn is_electable(&self) -> bool {
         let is_pending = |offset: i64| offset >= self.high_watermark;
         let mut newest_first = self.voters.iter().rev();
         let Some(VotersSince { offset, voters }) = newest_first.next() else {
@@ -531,7 +578,7 @@ impl Quorum {
         self.is_voter() && self.current_voters().len() == 1
     }
 
-    pub(crate) fn other_voters(&self) -> std::collections::BTreeSet<i32> {
+    pub(crate) fn other_voters(&self) -> BTreeSet<i32> {
         let local = self.config.local.key.id;
         self.current_voters()
             .ids()

@@ -29,6 +29,10 @@ fn following() -> Quorum {
 }
 
 fn opened(election: ElectionState) -> Quorum {
+    opened_with_committed(election, 0)
+}
+
+fn opened_with_committed(election: ElectionState, committed_offset: i64) -> Quorum {
     let epochs = [(1, 0), (2, 30), (4, 55)].map(|(epoch, offset)| EpochStart { epoch, offset });
     let log = LogState {
         end_offset: 70,
@@ -42,6 +46,7 @@ fn opened(election: ElectionState) -> Quorum {
         log,
         voters,
         voters_offset: -1,
+        committed_offset,
         ..QuorumStart::default()
     };
     Quorum::open(config(3), start, NOW_MS).0
@@ -126,6 +131,47 @@ fn a_snapshot_to_load_commits_nothing_of_the_log_it_replaces() {
         [0i64; 0],
         "another node's failure does not end the loading"
     );
+}
+
+#[test]
+fn what_an_earlier_run_has_seen_committed_is_neither_cut_nor_replaced() {
+    let snapshot = FetchedContents::Snapshot(SnapshotId {
+        end_offset: 40,
+        epoch: EPOCH,
+    });
+    for contents in [diverging(40, 3), snapshot] {
+        let election = following().persisted_election_state().clone();
+        let mut quorum = opened_with_committed(election, 50);
+        let outputs = answer(&mut quorum, 40, contents);
+        assert!(
+            matches!(
+                outputs[0],
+                Output::CommittedIsMissing {
+                    high_watermark: 50,
+                    ..
+                }
+            ),
+            "{outputs:?}"
+        );
+        assert_eq!(quorum.log().end_offset, 70);
+    }
+}
+
+#[test]
+fn a_leader_in_an_earlier_epoch_is_not_asked_again_at_once() {
+    let info = EpochInfo {
+        error: ErrorCode::UNKNOWN_LEADER_EPOCH,
+        epoch: 1,
+        leader_id: Some(LEADER),
+    };
+    let response = Fetched {
+        info,
+        high_watermark: -1,
+        contents: FetchedContents::Batches(Vec::new()),
+    };
+    let outputs = following().handle_fetch_response(NOW_MS, LEADER, &response);
+    let is_to_leader = |output: &Output| matches!(output, Output::Send { to: LEADER, .. });
+    assert!(!outputs.iter().any(is_to_leader), "{outputs:?}");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod following;
 mod kraft_version;
+mod losses;
 mod network;
 mod several_voters;
 mod single_voter;

@@ -9,8 +9,8 @@ use klamm_quorum::message::{
     Request, VoteResponse,
 };
 use klamm_quorum::{
-    ElectionState, KRaftVersionError, Leadership, LogState, Output, Quorum, QuorumConfig,
-    QuorumStart, ReplicaKey, VoterChangeError, VoterEndpoint, VoterNode, VoterSet,
+    ElectionState, KRaftVersionError, Leadership, LogState, Loss, LostEnd, Output, Quorum,
+    QuorumConfig, QuorumStart, ReplicaKey, VoterChangeError, VoterEndpoint, VoterNode, VoterSet,
 };
 
 pub(crate) fn voter(id: i32) -> VoterNode {
@@ -54,6 +54,19 @@ struct Disk {
     records: Vec<StoredRecord>,
     flushed: usize,
     election: ElectionState,
+    loss: Loss,
+}
+
+/// What a disk loses.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Accident {
+    /// All records but the first ones. The node knows where they have ended.
+    RecordsLost {
+        kept: usize,
+    },
+    VoteLost,
+    /// The records, the vote, and all that tells of them.
+    AllLost,
 }
 
 #[derive(Debug)]
@@ -176,6 +189,7 @@ impl Network {
             log,
             kraft_version,
             older_kraft_version,
+            loss: disk.loss,
             ..voted
         };
         let seed = self.draw(u64::MAX);
@@ -198,7 +212,37 @@ impl Network {
     pub(crate) fn crash(&mut self, id: i32) {
         if let Some(mut node) = self.nodes.insert(id, None).flatten() {
             node.disk.records.truncate(node.disk.flushed);
+            node.disk.loss = node.quorum.loss();
             self.disks.insert(id, node.disk);
+        }
+    }
+
+    /// Stops a node whose disk is whole, and damages that.
+    pub(crate) fn damage(&mut self, id: i32, accident: Accident) {
+        self.crash(id);
+        let voter_count = self.first_voters.len();
+        let disk = self.disks.get_mut(&id).expect("the node has a disk");
+
+        match accident {
+            Accident::RecordsLost { kept } if kept < disk.records.len() => {
+                let mut log = LogState::default();
+                for record in &disk.records {
+                    log.append(record.epoch, 1);
+                }
+                let end = log.end();
+                disk.loss.end = Some(LostEnd::At { end, voter_count });
+                disk.records.truncate(kept);
+            }
+            Accident::RecordsLost { .. } => {}
+            Accident::VoteLost => {
+                disk.election = ElectionState::default();
+                disk.loss.is_vote_lost = true;
+            }
+            Accident::AllLost => {
+                *disk = Disk::default();
+                disk.loss.end = Some(LostEnd::Unknown);
+                disk.loss.is_vote_lost = true;
+            }
         }
     }
 
