@@ -47,6 +47,7 @@ pub use server::format::{
     NoInitialController, format, format_with_users,
 };
 pub use server::progress::StartProgress;
+pub use server::recovery::{CopySummary, Recovery, RecoveryError, recover_quorum};
 pub use server::registration::RegistrationError;
 pub use server::storage::DirectoryError;
 pub use server::{Server, StartError, start, start_with_progress, start_with_store};

@@ -72,7 +72,8 @@ impl Reserve {
         match path.parent() {
             Some(folder) if folder == self.log_folder => !name.contains(".checkpoint."),
             Some(folder) => {
-                folder == self.dir && name.starts_with("recovery-point-offset-checkpoint")
+                let beside_log = ["recovery-point-offset-checkpoint", ".klamm-quorum"];
+                folder == self.dir && beside_log.iter().any(|start| name.starts_with(start))
             }
             None => false,
         }

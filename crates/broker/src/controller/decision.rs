@@ -33,6 +33,8 @@ pub(crate) enum Request {
     /// To give the lead of the quorum up; answered when the others know, or at once where there is nothing to
     /// give up.
     Resign(oneshot::Sender<()>),
+    /// To check the files of the metadata log.
+    CheckLog,
 }
 
 /// A request whose kind is no longer known: it makes records, and knows what to do when they are committed.
@@ -164,6 +166,12 @@ impl ControllerHandle {
     /// Where this node's replica of the metadata log is.
     pub(crate) fn replica_status(&self) -> watch::Receiver<ReplicaStatus> {
         self.status.replica()
+    }
+
+    /// Has the files of this node's metadata log checked, and repaired if need be.
+    pub(crate) fn check_log(&self) {
+        // The driver has ended if the node is stopping.
+        let _ = self.requests.send(Request::CheckLog);
     }
 
     /// Gives the lead of the quorum up, if this node has it and there is somebody to take it. Returns when

@@ -21,7 +21,7 @@ use klamm_metadata::snapshot::Snapshot;
 use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 use klamm_protocol::EncodeError;
 use klamm_quorum::role::Role;
-use klamm_quorum::{Leadership, OffsetAndEpoch, Output, Quorum, QuorumDescription};
+use klamm_quorum::{Leadership, Output, Quorum, QuorumDescription};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::active::{FormerLeader, LeadEnd};
@@ -30,16 +30,20 @@ use super::decision::{Request, Requests};
 use super::download::{Download, DownloadError};
 use super::explanations::Explanations;
 use super::fetched::{self, FetchedBatches, FetchedError};
+use super::history::{History, OtherHistory, last_change};
 use super::invariants::Checkers;
 use super::joining::Joining;
 use super::known_commits::KnownCommits;
 use super::metadata_log::{MetadataLog, MetadataLogError};
 use super::noop_records::NoopRecords;
+use super::obstacles::Obstacles;
 use super::outbound::{Answered, Outbound, OutboundConfig, PeerAnswer, PeerAnswers};
 use super::periodic_elections::PeriodicElections;
 use super::publication::{Answer, Publication, publish_all};
+use super::repair::{Checked, Checks};
 use super::snapshots::{SnapshotPolicy, WrittenSnapshot};
 use super::status::Status;
+use super::stored::Reached;
 use crate::environment::{Environment, ExecutorStopped, Place, Stopped};
 use crate::events::Events;
 use crate::limits::STALL_MS;
@@ -80,15 +84,14 @@ pub enum DriverError {
     Records(#[from] klamm_metadata::log_batch::LogBatchError),
     /// A log that was flushed has lost what was committed, here or at the leader.
     #[error(
-        "the leader's metadata log diverges from this node's at offset {}, below the high watermark {high_watermark}: \
-         one of the two has lost records",
-        leader_end.offset
+        "the active controller lacks metadata that is committed before offset {high_watermark} of this node's copy, \
+         which is left as it is. {advice}"
     )]
     CommittedIsMissing {
-        /// Where the logs part.
-        leader_end: OffsetAndEpoch,
         /// Everything before it is committed here.
         high_watermark: i64,
+        /// The next steps.
+        advice: String,
     },
     /// The node is stopping already.
     #[error(transparent)]
@@ -106,12 +109,15 @@ pub(crate) struct DriverParts {
     pub(crate) snapshot: MetadataImage,
     /// The batches behind the snapshot, of which it is not known yet whether they are committed.
     pub(crate) batches: Vec<LogBatch>,
+    /// The offset before which an earlier run has seen the records committed.
+    pub(crate) committed_offset: i64,
     /// The records that a new cluster begins with.
     pub(crate) bootstrap: Vec<MetadataRecord<'static>>,
     pub(crate) controller_config: ControllerConfig,
     pub(crate) rules: Arc<dyn ConfigRules>,
     pub(crate) min_insync_replicas: i32,
     pub(crate) snapshots: SnapshotPolicy,
+    pub(crate) checks: Checks,
     pub(crate) elections: PeriodicElections,
     pub(crate) noop_records: NoopRecords,
     pub(crate) outbound: OutboundConfig,
@@ -128,11 +134,11 @@ pub(crate) struct DriverParts {
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
-type Work<T> = Pin<Box<dyn Future<Output = T>>>;
+pub(super) type Work<T> = Pin<Box<dyn Future<Output = T>>>;
 /// Up to where the log is durable.
 type Flushed = Stopped<Result<i64, MetadataLogError>>;
 /// The snapshot, if one was written.
-type SnapshotEnd = Stopped<Result<Option<WrittenSnapshot>, DriverError>>;
+pub(super) type SnapshotEnd = Stopped<Result<Option<WrittenSnapshot>, DriverError>>;
 
 pub(crate) struct Driver {
     pub(super) parts: DriverParts,
@@ -151,10 +157,12 @@ pub(crate) struct Driver {
     pub(super) fetched: FetchedBatches,
     pub(super) download: Option<Download>,
     flush: Option<Work<Flushed>>,
-    /// The running flush began before a truncation. Its result is ignored, since other records may
-    /// be at those offsets now.
-    pub(super) is_flush_outdated: bool,
-    snapshot: Option<Work<SnapshotEnd>>,
+    /// What the last flush was to write into the ledger.
+    reached: Option<Reached>,
+    pub(super) snapshot: Option<Work<SnapshotEnd>>,
+    pub(super) check: Option<Work<Checked>>,
+    pub(super) history: History,
+    pub(super) obstacles: Obstacles,
     pub(super) publications: mpsc::UnboundedSender<Publication>,
     pub(super) has_published: bool,
     /// Up to where the leader last said that records are committed; none before it was heard.
@@ -189,7 +197,9 @@ impl Driver {
             local.endpoints.clone(),
             parts.outbound.clone(),
         );
+        let last_change = last_change(&parts.batches, parts.committed_offset);
         Self {
+            history: History::new(&parts.quorum, last_change),
             loader: MetadataLoader::new(std::mem::take(&mut parts.snapshot)),
             uncommitted: std::mem::take(&mut parts.batches).into(),
             joining: Joining::new(parts.joins_automatically, parts.joining_period_ms, now_ms),
@@ -202,8 +212,10 @@ impl Driver {
             fetched: FetchedBatches::default(),
             download: None,
             flush: None,
-            is_flush_outdated: false,
+            reached: None,
             snapshot: None,
+            check: None,
+            obstacles: Obstacles::default(),
             publications,
             has_published: false,
             heard_high_watermark: None,
@@ -239,9 +251,7 @@ impl Driver {
     }
 
     async fn write_last_snapshot(&mut self) -> Result<(), DriverError> {
-        if let Some(running) = self.snapshot.take() {
-            running.await??;
-        }
+        self.finish_snapshot().await?;
         let log = self.parts.log.clone();
         let timestamp_ms = self.timestamp_ms();
         let job = self.parts.snapshots.last_job(
@@ -270,6 +280,7 @@ impl Driver {
         loop {
             self.check_quorum();
             self.start_flush();
+            self.start_check();
             self.tell_status();
             self.explain();
             let wait = self.time_to_deadline();
@@ -285,6 +296,7 @@ impl Driver {
                 _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
                 flushed = end_of(&mut self.flush) => self.on_flushed(flushed?).await?,
                 written = end_of(&mut self.snapshot) => self.on_snapshot_written(written??),
+                checked = end_of(&mut self.check) => self.on_checked(checked?).await?,
                 loaded = end_of_download(&mut self.download) => self.on_downloaded(loaded).await?,
                 Some(answer) = self.peer_answers.recv() => self.on_answer(answer).await?,
                 Some(request) = self.parts.requests.recv() => self.handle_all(request).await?,
@@ -341,6 +353,7 @@ impl Driver {
         self.joining
             .tick(now_ms, &self.parts.quorum, &self.outbound);
         self.known_commits.forget_silent(now_ms);
+        self.tell_obstacles(now_ms);
         self.start_snapshot();
         Ok(())
     }
@@ -367,6 +380,10 @@ impl Driver {
             }
             Request::Replica(request) => self.serve(*request).await?,
             Request::Resign(done) => self.resign(done).await?,
+            Request::CheckLog => {
+                let now_ms = self.now_ms();
+                self.parts.checks.request(now_ms);
+            }
         }
         Ok(())
     }
@@ -391,9 +408,13 @@ impl Driver {
 
     /// Shows others where the quorum is.
     fn tell_status(&mut self) {
+        if self.parts.quorum.is_leader() {
+            self.history.confirm();
+        }
+        let leadership = self.leadership.filter(|_| self.history.is_confirmed());
         self.parts
             .status
-            .update(&self.parts.quorum, self.leadership, &self.outbound);
+            .update(&self.parts.quorum, leadership, &self.outbound);
         let is_telling = match self.parts.quorum.role() {
             Role::Resigned { unconfirmed, .. } => !unconfirmed.is_empty(),
             Role::Leader(_) if !self.resigned.is_empty() => self
@@ -407,15 +428,22 @@ impl Driver {
         }
     }
 
+    /// Flushes the log and then the ledger. Only records that both have count as flushed.
     fn start_flush(&mut self) {
-        let log = &self.parts.log;
-        if self.flush.is_none() && log.log().recovery_point() < log.log().log_end_offset() {
-            let environment = self.parts.environment.clone();
-            let log = log.clone();
-            self.flush = Some(Box::pin(async move {
-                environment.blocking(move || log.flush()).await
-            }));
+        let quorum = &self.parts.quorum;
+        let reached = Reached::by(quorum);
+        let end_offset = quorum.log().end_offset;
+        let is_due = quorum.log().flushed_offset < end_offset || self.reached != Some(reached);
+        if self.flush.is_some() || !is_due {
+            return;
         }
+
+        self.reached = Some(reached);
+        let committed_offset = quorum.high_watermark();
+        let environment = self.parts.environment.clone();
+        let log = self.parts.log.clone();
+        let flush = move || log.flush_to(reached, committed_offset).map(|()| end_offset);
+        self.flush = Some(Box::pin(async move { environment.blocking(flush).await }));
     }
 
     async fn on_flushed(
@@ -423,26 +451,30 @@ impl Driver {
         flushed: Result<i64, MetadataLogError>,
     ) -> Result<(), DriverError> {
         self.flush = None;
-        let end_offset = flushed?;
-        if std::mem::take(&mut self.is_flush_outdated) {
-            return Ok(());
-        }
-        let outputs = self.parts.quorum.on_log_flushed(self.now_ms(), end_offset);
+        let outputs = self.parts.quorum.on_log_flushed(self.now_ms(), flushed?);
         self.carry_out(outputs).await
     }
 
-    fn is_flushing(&self) -> bool {
-        self.flush.is_some()
+    /// Waits for the running flush before the log is cut or replaced, and drops its result: other records may be at
+    /// those offsets afterwards.
+    pub(super) async fn finish_flush(&mut self) -> Result<(), DriverError> {
+        self.reached = None;
+        if let Some(running) = self.flush.take() {
+            running.await??;
+        }
+        Ok(())
     }
 
-    /// Notes that the log was truncated or replaced, which voids the result of a running flush.
-    pub(super) fn log_was_cut(&mut self) {
-        self.is_flush_outdated = self.is_flushing();
+    pub(super) async fn finish_snapshot(&mut self) -> Result<(), DriverError> {
+        if let Some(running) = self.snapshot.take() {
+            self.on_snapshot_written(running.await??);
+        }
+        Ok(())
     }
 
     /// Writes a snapshot on a helper thread, if one is due, and removes what is deleted.
     fn start_snapshot(&mut self) {
-        if self.snapshot.is_some() {
+        if self.snapshot.is_some() || self.check.is_some() {
             return;
         }
         let log = self.parts.log.clone();
@@ -485,6 +517,10 @@ impl Driver {
             Answered::BeginEpoch(info) => quorum.handle_begin_epoch_response(now_ms, from, &info),
             Answered::EndEpoch(info) => quorum.handle_end_epoch_response(now_ms, from, &info),
             Answered::Failed => quorum.on_request_failed(now_ms, from),
+            Answered::OtherCluster => {
+                self.obstacles.on_other_cluster(now_ms);
+                quorum.on_request_failed(now_ms, from)
+            }
             Answered::Gone => {
                 if let Some(former) = &mut self.former_leader
                     && former.id == from
@@ -518,7 +554,13 @@ impl Driver {
     ) -> Result<(), DriverError> {
         let now_ms = self.now_ms();
         let outputs = match read {
-            Ok((fetched, batches)) => {
+            Ok((mut fetched, batches)) => {
+                self.obstacles.on_fetched(fetched.info, now_ms);
+                if let Err(OtherHistory { end_offset }) =
+                    self.history.judge(&mut fetched, batches.first())
+                {
+                    return Err(self.refuse_leader(end_offset).await);
+                }
                 self.fetched = batches;
                 if fetched.high_watermark >= 0 {
                     self.heard_high_watermark = Some(fetched.high_watermark);
@@ -529,7 +571,9 @@ impl Driver {
             }
             Err(FetchedError::Records(error)) => return Err(error.into()),
             Err(error) => {
-                tracing::warn!("ignoring metadata records fetched from node {from}: {error}");
+                if self.obstacles.is_bad_answer_news(now_ms) {
+                    tracing::warn!("ignoring metadata records fetched from node {from}: {error}");
+                }
                 self.parts.quorum.on_request_failed(now_ms, from)
             }
         };
@@ -561,7 +605,9 @@ impl Driver {
         match loaded {
             Ok(snapshot) => self.install(id, snapshot).await,
             Err(error) => {
-                tracing::warn!("snapshot {id} could not be loaded from node {from}: {error}");
+                if self.obstacles.is_bad_answer_news(self.now_ms()) {
+                    tracing::warn!("snapshot {id} could not be loaded from node {from}: {error}");
+                }
                 let outputs = self.parts.quorum.on_request_failed(self.now_ms(), from);
                 self.carry_out(outputs).await
             }

@@ -39,6 +39,10 @@ pub(super) struct FetchedBatches {
 }
 
 impl FetchedBatches {
+    pub(super) fn first(&self) -> Option<&LogBatch> {
+        self.batches.first().map(|(batch, _)| batch)
+    }
+
     /// The batches before an offset, which are the first ones: their bytes and their contents.
     pub(super) fn take_before(&mut self, end_offset: i64) -> (&[u8], Vec<LogBatch>) {
         let count = self
@@ -135,7 +139,7 @@ fn summary(batch: &LogBatch) -> FetchedBatch {
 }
 
 /// The control records of a batch, with their offsets.
-pub(super) fn control_records(batch: &LogBatch) -> impl Iterator<Item = (i64, &ControlRecord)> {
+pub(crate) fn control_records(batch: &LogBatch) -> impl Iterator<Item = (i64, &ControlRecord)> {
     let records = match &batch.contents {
         BatchContents::Control(records) => &records[..],
         BatchContents::Metadata(_) => &[],

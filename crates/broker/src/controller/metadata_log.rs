@@ -8,21 +8,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_log::disk::{self, Access, Disk, File};
-use klamm_log::{Log, LogDirs, StorageError, TopicPartition};
+use klamm_log::{FileSlice, Log, LogDirs, ReadError, StorageError, TopicPartition};
 use klamm_metadata::log_batch::{LogBatch, LogBatchError, decode_batch};
 use klamm_metadata::snapshot::{Snapshot, SnapshotError, SnapshotId};
 use klamm_quorum::election_state::ElectionStateError;
 use klamm_quorum::log_state::EpochStart;
-use klamm_quorum::{ElectionState, LogState};
+use klamm_quorum::{ElectionState, LogState, OffsetAndEpoch};
 use klamm_records::{BatchError, batches};
+use parking_lot::Mutex;
 
+use super::stored::{
+    Contents, Damage, LEDGER_FILE, LedgerFile, Reached, Survey, is_evidence, is_same_election,
+    keep_aside,
+};
 use crate::limits::SNAPSHOT_BYTES_MAX;
 
 /// The folder's name.
 pub(crate) const FOLDER: &str = "__cluster_metadata-0";
 /// What Kafka's formatting leaves in the metadata directory of a cluster that never ran.
 pub(crate) const KAFKA_BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
-const QUORUM_STATE_FILE: &str = "quorum-state";
+pub(crate) const QUORUM_STATE_FILE: &str = "quorum-state";
 const QUORUM_STATE_BYTES_MAX: u64 = 1024 * 1024;
 /// The end of a snapshot's name while it is being loaded.
 const UNFINISHED_SUFFIX: &str = ".part";
@@ -75,6 +80,20 @@ pub enum MetadataLogError {
         /// The first offset behind the gap.
         found: i64,
     },
+    /// A batch has another offset or epoch than the log has at its place.
+    #[error("{}: the batch at offset {offset} of the metadata log is out of order", dir.display())]
+    Misplaced {
+        /// The log's folder.
+        dir: PathBuf,
+        /// Everything before it is intact.
+        offset: i64,
+    },
+    /// The indexes or checkpoints contradict the batches.
+    #[error("{}: an index or a checkpoint of the metadata log does not fit its batches", dir.display())]
+    Derived {
+        /// The log's folder.
+        dir: PathBuf,
+    },
     /// A batch's records are of newer software, or never were what a controller writes.
     #[error("{}: the metadata log cannot be read: {source}", dir.display())]
     Records {
@@ -111,6 +130,48 @@ pub enum MetadataLogError {
     },
 }
 
+impl MetadataLogError {
+    pub(crate) fn file(path: &Path, source: io::Error) -> Self {
+        Self::File {
+            path: path.to_owned(),
+            source,
+        }
+    }
+
+    /// Whether a file's content or an unreadable part of it may be the cause, so that writing it again may help.
+    pub(crate) fn may_be_damage(&self) -> bool {
+        match self {
+            Self::Storage(error) | Self::Read(ReadError::Storage(error)) => {
+                is_evidence(&error.source)
+                    && (error.is_damage()
+                        || error.operation == "read"
+                        || error.postpones_truncation()
+                        || error.source.kind() == io::ErrorKind::NotFound)
+            }
+            Self::File { source, .. } => is_evidence(source),
+            Self::Append(_) | Self::Records { .. } => false,
+            _ => true,
+        }
+    }
+}
+
+/// Why the files are to be checked at once.
+#[derive(Clone, Copy)]
+pub(crate) enum Doubt {
+    /// The batches from this offset on could not be read for another node.
+    Batches(i64),
+    /// A snapshot could not be read.
+    Snapshot,
+}
+
+/// What the files must have at least. Appends go on during a check.
+pub(super) struct Expected {
+    pub(super) end_offset: i64,
+    pub(super) log_bytes: u64,
+    pub(super) snapshot: Option<SnapshotId>,
+    pub(super) doubt: Option<Doubt>,
+}
+
 /// A snapshot as it lies on disk.
 pub(crate) struct SnapshotFile {
     pub(crate) file: Box<dyn File>,
@@ -126,6 +187,9 @@ pub(crate) struct MetadataLog {
     /// Where its recovery point is checkpointed: at once when the log is cut, since what comes next is not on
     /// the device.
     dirs: Arc<LogDirs>,
+    /// Locked while `quorum-state` is written too, so that a check finds both in step.
+    ledger: Mutex<LedgerFile>,
+    doubt: Mutex<Option<Doubt>>,
 }
 
 impl MetadataLog {
@@ -137,6 +201,7 @@ impl MetadataLog {
         disk: Arc<dyn Disk>,
         dirs: Arc<LogDirs>,
         log: Arc<Log>,
+        ledger: LedgerFile,
         now_ms: i64,
     ) -> Result<Self, MetadataLogError> {
         let log = Self {
@@ -144,6 +209,8 @@ impl MetadataLog {
             dir: log.dir(),
             log,
             dirs,
+            ledger: Mutex::new(ledger),
+            doubt: Mutex::new(None),
         };
         log.remove_unfinished_snapshots()?;
         let Some(latest) = log.snapshots()?.last().copied() else {
@@ -244,6 +311,145 @@ impl MetadataLog {
         Ok(self.log.flush(self.log.log_end_offset())?.recovery_point)
     }
 
+    /// Flushes the log, and then notes in the ledger how far it had `reached` before the call.
+    pub(super) fn flush_to(
+        &self,
+        reached: Reached,
+        committed_offset: i64,
+    ) -> Result<(), MetadataLogError> {
+        self.flush()?;
+        self.ledger.lock().note_flush(reached, committed_offset)
+    }
+
+    /// Keeps this node from voting and leading after its next start, until it has caught up with a leader.
+    pub(super) fn withdraw_vote(&self) -> Result<(), MetadataLogError> {
+        self.ledger.lock().forget_end()
+    }
+
+    /// Returns the next steps for a node whose copy the active controller does not continue.
+    pub(super) fn last_copy_advice(&self) -> String {
+        format!(
+            "If the controllers were formatted again or have lost records, {} may be the last copy of the metadata: \
+             stop them, and run `klamm quorum recover --from` with it. To give the copy up instead, move it and {} away",
+            self.dir.display(),
+            self.dir.with_file_name(LEDGER_FILE).display()
+        )
+    }
+
+    /// Has the driver check the files.
+    pub(crate) fn doubt(&self, doubt: Doubt) {
+        *self.doubt.lock() = Some(doubt);
+    }
+
+    pub(super) fn take_doubt(&self) -> Option<Doubt> {
+        self.doubt.lock().take()
+    }
+
+    /// Reads all files, and returns the first damage.
+    pub(super) fn check(&self, expected: Expected) -> Result<Option<Damage>, MetadataLogError> {
+        let survey = Survey::of(&*self.disk, &self.dir, None)?;
+        let damaged = |what: String| Ok(Some(Damage::new(&self.dir, what)));
+        if survey.damage.is_some() {
+            return Ok(survey.damage);
+        }
+        if let Some(gone) = expected
+            .snapshot
+            .filter(|id| survey.snapshot_id() < Some(*id))
+        {
+            return damaged(format!("{gone} is gone"));
+        }
+        // Bad bytes behind all that is expected are those of an append that is under way.
+        if survey.end.offset < expected.end_offset || survey.intact_bytes < expected.log_bytes {
+            return match survey.tail {
+                Some(tail) => Ok(Some(tail)),
+                None => damaged("a segment is gone or too short".to_owned()),
+            };
+        }
+
+        // The survey uses no index.
+        if let Some(Doubt::Batches(offset)) = expected.doubt {
+            match self.read(offset, READ_BYTES) {
+                Err(MetadataLogError::Read(ReadError::OffsetOutOfRange { .. })) | Ok(_) => {}
+                Err(error) if error.may_be_damage() => return damaged(error.to_string()),
+                Err(error) => return Err(error),
+            }
+        }
+        self.check_election_state()
+    }
+
+    fn check_election_state(&self) -> Result<Option<Damage>, MetadataLogError> {
+        let mut ledger = self.ledger.lock();
+        if ledger.restore()? {
+            tracing::info!("{LEDGER_FILE} was missing or damaged, and is written again");
+        }
+
+        let what = match read_election_state(&*self.disk, &self.dir) {
+            Ok(stored) => {
+                let stored = stored.unwrap_or_default();
+                if is_same_election(&stored, &ledger.ledger().election) {
+                    return Ok(None);
+                }
+                "it is gone, or has been changed".to_owned()
+            }
+            Err(MetadataLogError::ElectionState { source, .. }) => source.to_string(),
+            Err(MetadataLogError::File { source, .. }) if is_evidence(&source) => {
+                source.to_string()
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Some(Damage::new(&self.dir.join(QUORUM_STATE_FILE), what)))
+    }
+
+    /// Does the part of a rewrite that needs room: writes the snapshot, and keeps the old files aside. Returns their
+    /// folder. The log is as usable as before after an error.
+    pub(super) fn prepare_rewrite(
+        &self,
+        contents: &Contents,
+        unique: u128,
+        reason: &str,
+    ) -> Result<Option<PathBuf>, MetadataLogError> {
+        let Some((id, bytes)) = &contents.snapshot else {
+            return keep_aside(&*self.disk, &self.dir, unique, reason);
+        };
+
+        // A damaged snapshot may have the new one's name.
+        let unfinished = format!("{id}.new{UNFINISHED_SUFFIX}");
+        self.replace_file(&unfinished, bytes)?;
+        let kept = keep_aside(&*self.disk, &self.dir, unique, reason)?;
+
+        let name = id.to_string();
+        self.disk
+            .rename(&self.dir.join(unfinished), &self.dir.join(&name))
+            .and_then(|()| self.disk.sync_dir(&self.dir))
+            .map_err(|source| self.file_error(&name, source))?;
+        Ok(kept)
+    }
+
+    /// Replaces the segments by the batches behind the prepared snapshot. A crash in between loses them, which the
+    /// ledger then shows.
+    pub(super) fn rewrite(
+        &self,
+        contents: &Contents,
+        epoch: i32,
+        now_ms: i64,
+    ) -> Result<(), MetadataLogError> {
+        let start = contents.offsets.start;
+        self.log.truncate_fully_and_start_at(start, start, now_ms)?;
+        self.dirs.checkpoint_offsets()?;
+
+        // One append for each batch, since no append may exceed a segment.
+        for batch in batches(&contents.batches) {
+            let batch = batch.map_err(|source| self.damaged(start, source))?;
+            self.append(batch.bytes(), epoch, now_ms)?;
+        }
+        self.flush()?;
+
+        match &contents.snapshot {
+            Some((id, _)) => self.remove_snapshots_before(*id),
+            None => Ok(()),
+        }
+    }
+
     /// Reads and decodes every batch from `offset` on. A clean stop leaves nothing to recover, so each is
     /// verified here.
     pub(crate) fn batches_from(&self, mut offset: i64) -> Result<Vec<LogBatch>, MetadataLogError> {
@@ -301,9 +507,44 @@ impl MetadataLog {
         let Some(data) = slice.data else {
             return Ok(Vec::new());
         };
+        self.read_checked(offset, &data)
+    }
+
+    /// Reads the batches that the log has found from `offset` on. The log itself trusts what it has just appended, but
+    /// a follower that meets a wrong byte would never get past it.
+    pub(crate) fn read_checked(
+        &self,
+        offset: i64,
+        data: &FileSlice,
+    ) -> Result<Vec<u8>, MetadataLogError> {
         let mut bytes = vec![0; data.length];
         disk::read_exact_at(&*data.file, &mut bytes, data.position)
             .map_err(|source| self.file_error("", source))?;
+
+        let misplaced = |offset| MetadataLogError::Misplaced {
+            dir: self.dir.clone(),
+            offset,
+        };
+        let mut next = offset;
+        let mut all = batches(&bytes);
+        for batch in &mut all {
+            let intact = batch.and_then(|batch| batch.check_crc().map(|()| batch));
+            let header = *intact
+                .map_err(|source| self.damaged(next, source))?
+                .header();
+
+            // Only the first batch may begin before the offset.
+            let is_in_place = header.base_offset == next
+                || next == offset && (header.base_offset..header.next_offset()).contains(&offset);
+            let epoch = self.log.epoch_for_offset(next);
+            if !is_in_place || epoch.is_some_and(|epoch| epoch != header.partition_leader_epoch) {
+                return Err(misplaced(next));
+            }
+            next = header.next_offset();
+        }
+        if !all.rest().is_empty() {
+            return Err(misplaced(next));
+        }
         Ok(bytes)
     }
 
@@ -339,12 +580,22 @@ impl MetadataLog {
         id: SnapshotId,
         bytes: &[u8],
     ) -> Result<(), MetadataLogError> {
-        let name = id.to_string();
-        let saved = disk::replace_file(&*self.disk, &self.dir.join(&name), bytes, true);
+        self.replace_file(&id.to_string(), bytes)
+    }
+
+    /// Replaces a file of the folder, durably. A folder that somebody has removed is made again.
+    fn replace_file(&self, name: &str, bytes: &[u8]) -> Result<(), MetadataLogError> {
+        let replace = || disk::replace_file(&*self.disk, &self.dir.join(name), bytes, true);
+        let saved = match replace() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                create_folder(&*self.disk, &self.dir).and_then(|()| replace())
+            }
+            saved => saved,
+        };
         if saved.is_err() {
             let _ = self.disk.remove(&self.dir.join(format!("{name}.tmp")));
         }
-        saved.map_err(|source| self.file_error(&name, source))
+        saved.map_err(|source| self.file_error(name, source))
     }
 
     /// A file for a snapshot that is being loaded, empty.
@@ -377,6 +628,11 @@ impl MetadataLog {
         id: SnapshotId,
         now_ms: i64,
     ) -> Result<(), MetadataLogError> {
+        self.note_cut(OffsetAndEpoch {
+            offset: id.end_offset,
+            epoch: id.epoch,
+        })?;
+
         let name = id.to_string();
         let unfinished = format!("{id}{UNFINISHED_SUFFIX}");
         let renamed = self
@@ -407,6 +663,12 @@ impl MetadataLog {
         }
     }
 
+    /// Whether a snapshot's file is there and has the right checksums.
+    pub(crate) fn is_snapshot_intact(&self, id: SnapshotId) -> Result<bool, MetadataLogError> {
+        let path = self.dir.join(id.to_string());
+        Ok(Survey::check_snapshot(&*self.disk, &path)?.is_none())
+    }
+
     /// Bytes of all snapshots. One that goes meanwhile, because another takes its place, has none.
     pub(crate) fn snapshot_bytes(&self) -> Result<u64, MetadataLogError> {
         let size = |id: SnapshotId| {
@@ -434,10 +696,17 @@ impl MetadataLog {
             return Ok(None);
         };
         let mut bytes = vec![0; SNAPSHOT_HEADER_BYTES];
-        let read = disk::read_up_to_at(&*file, &mut bytes, 0)
-            .map_err(|source| self.file_error(&oldest.to_string(), source))?;
+        let Ok(read) = disk::read_up_to_at(&*file, &mut bytes, 0) else {
+            self.doubt(Doubt::Snapshot);
+            return Ok(None);
+        };
         let header = batches(&bytes[..read]).next().and_then(Result::ok);
         Ok(header.and_then(|batch| Snapshot::timestamp_of(&batch)))
+    }
+
+    /// Lowers the ledger to the end that the log is about to get.
+    pub(super) fn note_cut(&self, end: OffsetAndEpoch) -> Result<(), MetadataLogError> {
+        self.ledger.lock().note_cut(end)
     }
 
     /// Cuts the log: it ends at `offset`.
@@ -471,26 +740,15 @@ impl MetadataLog {
         Ok(())
     }
 
-    /// Reads the election state; the default where there is none yet.
-    pub(crate) fn load_election_state(&self) -> Result<ElectionState, MetadataLogError> {
-        let path = self.dir.join(QUORUM_STATE_FILE);
-        match disk::read_file(&*self.disk, &path, QUORUM_STATE_BYTES_MAX) {
-            Ok(text) => ElectionState::from_json(&text)
-                .map_err(|source| MetadataLogError::ElectionState { path, source }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ElectionState::default()),
-            Err(source) => Err(MetadataLogError::File { path, source }),
-        }
-    }
-
-    /// Writes the election state, durable on return.
-    pub(crate) fn save_election_state(&self, text: &str) -> Result<(), MetadataLogError> {
-        let saved = disk::replace_file(
-            &*self.disk,
-            &self.dir.join(QUORUM_STATE_FILE),
-            text.as_bytes(),
-            true,
-        );
-        saved.map_err(|source| self.file_error(QUORUM_STATE_FILE, source))
+    /// Writes the election state, whose file has `text`. It is durable on return.
+    pub(crate) fn save_election_state(
+        &self,
+        state: ElectionState,
+        text: &str,
+    ) -> Result<(), MetadataLogError> {
+        let mut ledger = self.ledger.lock();
+        self.replace_file(QUORUM_STATE_FILE, text.as_bytes())?;
+        ledger.note_election(state)
     }
 
     fn file_error(&self, name: &str, source: io::Error) -> MetadataLogError {
@@ -501,11 +759,31 @@ impl MetadataLog {
     }
 }
 
+/// Reads the election state of a folder. `None` if it has none.
+pub(crate) fn read_election_state(
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<Option<ElectionState>, MetadataLogError> {
+    let path = dir.join(QUORUM_STATE_FILE);
+    match disk::read_file(disk, &path, QUORUM_STATE_BYTES_MAX) {
+        Ok(text) => ElectionState::from_json(&text)
+            .map(Some)
+            .map_err(|source| MetadataLogError::ElectionState { path, source }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(MetadataLogError::File { path, source }),
+    }
+}
+
+fn create_folder(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    disk.create_dir(dir)?;
+    make_private(disk, dir);
+    disk.sync_dir(dir.parent().unwrap_or(dir))
+}
+
 fn snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotId>, MetadataLogError> {
-    let entries = disk.list(dir).map_err(|source| MetadataLogError::File {
-        path: dir.to_owned(),
-        source,
-    })?;
+    let entries = disk
+        .list(dir)
+        .map_err(|source| MetadataLogError::file(dir, source))?;
     let mut ids: Vec<_> = entries
         .iter()
         .filter_map(|entry| SnapshotId::from_file_name(&entry.name))
@@ -525,9 +803,7 @@ pub(crate) fn format(
         path: dir.clone(),
         source,
     };
-    disk.create_dir(&dir).map_err(error)?;
-    make_private(disk, &dir);
-    disk.sync_dir(log_dir).map_err(error)?;
+    create_folder(disk, &dir).map_err(error)?;
     let path = dir.join(SnapshotId::BOOTSTRAP.to_string());
     if disk.open(&path, Access::Read).is_err() {
         disk::replace_file(disk, &path, snapshot, true).map_err(error)?;
@@ -552,6 +828,7 @@ mod tests {
     use klamm_records::{BatchBuilder, NewRecord};
 
     use super::*;
+    use crate::controller::stored::Ledger;
 
     const CLUSTER: &str = "cluster";
 
@@ -571,6 +848,13 @@ mod tests {
             .unwrap();
         dirs.begin(&directory).unwrap();
         (dirs, log)
+    }
+
+    fn metadata_log(disk: &SimulatedDisk, dirs: Arc<LogDirs>, log: Arc<Log>) -> MetadataLog {
+        let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+        let ledger = Ledger::new(CLUSTER, klamm_protocol::Uuid::ZERO);
+        let ledger = LedgerFile::new(disk.clone(), Path::new("/data"), ledger, false);
+        MetadataLog::new(disk, dirs, log, ledger, 0).unwrap()
     }
 
     fn batch(offset: i64, epoch: i32) -> Vec<u8> {
@@ -608,7 +892,7 @@ mod tests {
             }
             .to_string();
             disk::replace_file(&disk, &log.dir().join(name), b"replaces the log", true).unwrap();
-            let log = MetadataLog::new(Arc::new(disk.clone()), dirs, log, 0).unwrap();
+            let log = metadata_log(&disk, dirs, log);
             assert_eq!(
                 (log.log().log_start_offset(), log.log().log_end_offset()),
                 (begin, 10)
@@ -634,7 +918,7 @@ mod tests {
         drop((dirs, log));
         disk.restart(Crash::Power);
         let (dirs, log) = open(&disk);
-        let log = MetadataLog::new(Arc::new(disk.clone()), dirs, log, 0).unwrap();
+        let log = metadata_log(&disk, dirs, log);
         assert_eq!(
             (log.log().log_start_offset(), log.log().log_end_offset()),
             (10, 10)

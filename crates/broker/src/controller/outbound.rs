@@ -107,6 +107,8 @@ pub(super) enum Answered {
     SnapshotProgress,
     /// Nothing usable.
     Failed,
+    /// It belongs to another cluster.
+    OtherCluster,
     /// Nothing: its process is gone.
     Gone,
 }
@@ -273,6 +275,7 @@ impl ExchangeError {
         tracing::debug!("a request to node {to} of the metadata quorum failed: {self}");
         match self {
             Self::Peer(PeerError::Refused { .. }) => Answered::Gone,
+            Self::Refused(ErrorCode::INCONSISTENT_CLUSTER_ID) => Answered::OtherCluster,
             _ => Answered::Failed,
         }
     }

@@ -90,6 +90,12 @@ impl SnapshotPolicy {
         self.has_new = true;
     }
 
+    /// The log has only the records behind a new snapshot now.
+    pub(super) fn on_log_rewritten(&mut self) {
+        self.size_at_last = 0;
+        self.has_new = false;
+    }
+
     /// What is to be done on disk now: a snapshot of what is committed, files to be removed, or nothing. The
     /// two times are the one for intervals and the one that is written down.
     pub(super) fn next_job(
@@ -133,18 +139,9 @@ impl SnapshotPolicy {
 
     fn take(&mut self, quorum: &Quorum, image: &MetadataImage) -> DueSnapshot {
         self.last_offset = image.provenance.last_offset;
-        let end_offset = image.provenance.last_offset + 1;
-        let kraft_version = quorum.kraft_version_before(end_offset);
-        let voters = quorum
-            .voters_before(end_offset)
-            .filter(|_| kraft_version > 0);
-        let quorum = QuorumRecords {
-            kraft_version,
-            voters: voters.map(VoterSet::to_record),
-        };
         DueSnapshot {
             image: image.clone(),
-            quorum,
+            quorum: quorum_records(quorum, image.provenance.last_offset + 1),
             retention: self.retention,
         }
     }
@@ -153,6 +150,18 @@ impl SnapshotPolicy {
         let grown = log.log().size().saturating_sub(self.size_at_last);
         let is_old = self.interval_ms > 0 && now_ms - self.last_ms >= self.interval_ms;
         self.has_new && (grown >= self.bytes_max || is_old)
+    }
+}
+
+/// Returns the quorum's part of a snapshot that ends at `end_offset`.
+pub(super) fn quorum_records(quorum: &Quorum, end_offset: i64) -> QuorumRecords {
+    let kraft_version = quorum.kraft_version_before(end_offset);
+    let voters = quorum
+        .voters_before(end_offset)
+        .filter(|voters| kraft_version > 0 && !voters.is_empty());
+    QuorumRecords {
+        kraft_version,
+        voters: voters.map(VoterSet::to_record),
     }
 }
 

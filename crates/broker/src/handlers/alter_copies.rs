@@ -19,6 +19,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let configured = replicas.node().config().klamm_scrub_bytes_per_second as u64;
         let rate = u64::try_from(request.scrub_bytes_per_second).unwrap_or(configured);
         replicas.repairs().scrubs.request(rate);
+        context.broker.controller().check_log();
     }
 
     let hosted = replicas.hosted();

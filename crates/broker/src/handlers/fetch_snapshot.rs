@@ -17,7 +17,7 @@ use klamm_quorum::wire::{SnapshotPiece, SnapshotRequest, check_cluster_id};
 
 use super::fetch::warm;
 use crate::broker::Broker;
-use crate::controller::{MetadataLog, ReplicaRequest, SnapshotFile, Told};
+use crate::controller::{Doubt, MetadataLog, ReplicaRequest, SnapshotFile, Told};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 
@@ -109,6 +109,13 @@ async fn run(
 fn find(log: &MetadataLog, wanted: &SnapshotRequest) -> Result<(i64, FileSlice), ErrorCode> {
     let opened = match wanted.id {
         SnapshotId::BOOTSTRAP => None,
+        // A download that fails begins again with the first piece.
+        id if wanted.position == 0
+            && log.is_snapshot_intact(id).is_ok_and(|is_intact| !is_intact) =>
+        {
+            log.doubt(Doubt::Snapshot);
+            None
+        }
         id => log.open_snapshot(id).map_err(|error| {
             tracing::error!("a metadata snapshot cannot be read for another node: {error}");
             ErrorCode::UNKNOWN_SERVER_ERROR

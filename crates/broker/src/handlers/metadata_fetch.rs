@@ -2,23 +2,23 @@
 //! metadata log.
 //!
 //! A request that finds nothing new is held back until the log has grown, more of it is committed than the
-//! asking replica knows, or the lead has changed; at most as long as the request says. Records go from the
-//! log's file to the socket.
+//! asking replica knows, or the lead has changed; at most as long as the request says. Records are checked
+//! before they are sent, and damage makes the driver repair the log.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_net::FileSlice;
 use klamm_protocol::messages::{FetchRequest as WireRequest, FetchResponse as WireResponse};
 use klamm_protocol::{ErrorCode, Reader, Records};
 use klamm_quorum::message::{FetchAnswer, FetchReply, FetchRequest};
 use klamm_quorum::wire::check_cluster_id;
 use tokio::time::{Instant, timeout_at};
 
-use super::fetch::warm;
 use crate::broker::Broker;
-use crate::controller::{MetadataLog, ReplicaRequest, ReplicaStatus, Told};
-use crate::replicas::partition::LogFile;
+use crate::controller::{
+    Doubt, MetadataLog, MetadataLogError, ReplicaRequest, ReplicaStatus, Told,
+};
+use crate::limits::METADATA_FETCH_BYTES_MAX;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 
@@ -118,42 +118,46 @@ impl MetadataFetch {
             leader.on(&self.listener).as_ref(),
         );
 
-        let mut slices = Vec::new();
         let partition = response
             .responses
             .first_mut()
             .and_then(|topic| topic.partitions.first_mut());
         if let (FetchAnswer::Records { end_offset }, Some(partition)) = (reply.answer, partition) {
-            match self.read(&log, end_offset) {
-                Ok(slice) => slices.extend(slice),
-                Err(error_code) => partition.error_code = error_code,
-            }
-            partition.records = Some(Records::External(
-                slices.iter().map(|slice| slice.length).sum(),
-            ));
+            let bytes = match self.read(&log, end_offset).await? {
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    // The driver says what is wrong, once it has checked the files.
+                    tracing::debug!("the metadata log cannot be read for another node: {error}");
+                    log.doubt(Doubt::Batches(self.fetch.offset));
+                    partition.error_code = ErrorCode::UNKNOWN_SERVER_ERROR;
+                    Vec::new()
+                }
+            };
+            partition.records = Some(Records::Bytes(bytes.into()));
         }
-
-        let cold = slices
-            .iter()
-            .filter(|slice| !slice.is_cached())
-            .cloned()
-            .collect();
-        warm(&self.broker, cold).await?;
-        self.responder.encode_with_slices(&response, slices)
+        self.responder.encode(&response)
     }
 
-    fn read(&self, log: &MetadataLog, end_offset: i64) -> Result<Option<FileSlice>, ErrorCode> {
-        let slice = log
-            .log()
-            .read(self.fetch.offset, end_offset, self.bytes_max, true, None);
-        let slice = slice.map_err(|error| {
-            tracing::error!("the metadata log cannot be read for another node: {error}");
-            ErrorCode::UNKNOWN_SERVER_ERROR
-        })?;
-        Ok(slice.data.map(|data| FileSlice {
-            source: Arc::new(LogFile(data.file)),
-            position: data.position,
-            length: data.length,
-        }))
+    async fn read(
+        &self,
+        log: &Arc<MetadataLog>,
+        end_offset: i64,
+    ) -> Result<Result<Vec<u8>, MetadataLogError>, RequestError> {
+        let offset = self.fetch.offset;
+        let bytes_max = self.bytes_max.min(METADATA_FETCH_BYTES_MAX);
+        let slice = log.log().read(offset, end_offset, bytes_max, true, None);
+        let data = match slice.map(|slice| slice.data) {
+            Ok(Some(data)) => data,
+            Ok(None) => return Ok(Ok(Vec::new())),
+            Err(error) => return Ok(Err(error.into())),
+        };
+        if data.file.is_cached(data.position, data.length) {
+            return Ok(log.read_checked(offset, &data));
+        }
+
+        let log = log.clone();
+        let read = move || log.read_checked(offset, &data);
+        let read = self.broker.environment().blocking(read).await;
+        read.map_err(|_| RequestError::Stopping)
     }
 }

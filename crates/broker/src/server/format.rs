@@ -253,6 +253,9 @@ pub fn format_with_users(
             .or(own_directory.filter(|_| is_metadata))
             .unwrap_or_else(|| random_uuid(environment));
         if directory.meta().is_none() {
+            if is_metadata {
+                metadata_start::remove_ledger(&*environment.disk, directory.path())?;
+            }
             if is_metadata && node.roles.controller {
                 write_snapshot(environment, directory, &snapshot, version, now_ms)?;
             }

@@ -2,7 +2,7 @@
 //! machine on top.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_config::{BrokerConfig, Listener, NodeConfig};
@@ -17,10 +17,13 @@ use klamm_quorum::{
 };
 use klamm_text::endpoint::HostPort;
 
+use crate::controller::history::last_change;
 use crate::controller::metadata_name;
+use crate::controller::stored::LEDGER_FILE;
 use crate::controller::{DriverError, MetadataLog, MetadataLogError, bootstrap_ids};
 use crate::environment::Environment;
 use crate::server::StartError;
+use crate::server::metadata_repair::Checked;
 use crate::server::storage::DirectoryError;
 
 /// The levels of `kraft.version` that this node supports.
@@ -36,6 +39,10 @@ pub(crate) struct Metadata {
     pub(crate) batches: Vec<LogBatch>,
     /// What a cluster without records begins with.
     pub(crate) bootstrap: Vec<MetadataRecord<'static>>,
+    /// The offset before which an earlier run has seen the records committed.
+    pub(crate) committed_offset: i64,
+    /// What was wrong with the folder, and what was done about it.
+    pub(crate) repair: Option<String>,
 }
 
 /// Writes the snapshot that a new cluster begins with: a static quorum where the settings name voters, else
@@ -81,6 +88,15 @@ fn remove_unfinished(disk: &dyn Disk, dir: &Path) -> Result<(), DriverError> {
     let path = dir
         .join(metadata_name().to_string())
         .join(SnapshotId::BOOTSTRAP.to_string());
+    remove(disk, path)
+}
+
+/// Removes the ledger from a directory that is being formatted. `rm *` leaves it, and it would ask for the old records.
+pub(crate) fn remove_ledger(disk: &dyn Disk, dir: &Path) -> Result<(), DriverError> {
+    remove(disk, dir.join(LEDGER_FILE))
+}
+
+fn remove(disk: &dyn Disk, path: PathBuf) -> Result<(), DriverError> {
     match disk.remove(&path) {
         Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
             Err(MetadataLogError::File { path, source }.into())
@@ -90,23 +106,35 @@ fn remove_unfinished(disk: &dyn Disk, dir: &Path) -> Result<(), DriverError> {
 }
 
 /// Reads the folder and starts the quorum.
-pub(crate) fn open(
+pub(super) fn open(
     environment: &Environment,
     log: &MetadataLog,
     node: &NodeConfig,
     broker: &BrokerConfig,
     ports: &BTreeMap<String, u16>,
     directory_id: Uuid,
+    checked: Checked,
 ) -> Result<Metadata, StartError> {
+    let Checked {
+        batches,
+        election,
+        is_election_unsaved,
+        loss,
+        committed_offset,
+        repair,
+    } = checked;
     let snapshots = log.snapshots()?;
-    let bootstrap = bootstrap_records(log, &snapshots)?;
     let latest = snapshots.last().copied().unwrap_or(SnapshotId::BOOTSTRAP);
-    check_contiguous(log, latest)?;
-    let (image, quorum_records) = load(log, &snapshots, latest)?;
-    let batches = log.batches_from(latest.end_offset.max(log.log().log_start_offset()))?;
     let is_formatting = latest == SnapshotId::BOOTSTRAP;
+    let has_begun = !is_formatting || last_change(&batches, committed_offset).is_some();
+    let bootstrap = bootstrap_records(log, &snapshots, has_begun)?;
+    let (image, quorum_records) = load(log, &snapshots, latest)?;
+
+    let last_change = last_change(&batches, committed_offset);
     let mut start = QuorumStart {
-        election: log.load_election_state()?,
+        election: election.clone(),
+        loss,
+        committed_offset: last_change.map_or(0, |batch| batch.last_offset + 1),
         log: log.state()?,
         kraft_version: quorum_records.kraft_version,
         older_kraft_version: None,
@@ -128,7 +156,9 @@ pub(crate) fn open(
         .iter()
         .for_each(|batch| note_control_records(batch, &mut start));
     let local = local_voter(environment, node, ports, directory_id);
-    if !start.voters.contains(local.key) && !finds_others(node, ports, &start.voters) {
+    // A damaged log may have lost the voters. Their leader finds this node.
+    let is_alone = loss.is_none() && !finds_others(node, ports, &start.voters);
+    if is_alone && !start.voters.contains(local.key) {
         let path = log.log().dir();
         let node_id = node.node_id;
         return Err(DirectoryError::NoVoter {
@@ -139,13 +169,18 @@ pub(crate) fn open(
         .into());
     }
     let config = quorum_config(environment, node, broker, local);
-    let (quorum, outputs) = Quorum::open(config, start, environment.clock.monotonic_ms());
+    let (quorum, mut outputs) = Quorum::open(config, start, environment.clock.monotonic_ms());
+    if is_election_unsaved {
+        outputs.insert(0, Output::PersistElectionState(election));
+    }
     Ok(Metadata {
         quorum,
         outputs,
         image,
         batches,
         bootstrap,
+        committed_offset,
+        repair,
     })
 }
 
@@ -154,6 +189,7 @@ pub(crate) fn open(
 fn bootstrap_records(
     log: &MetadataLog,
     snapshots: &[SnapshotId],
+    has_begun: bool,
 ) -> Result<Vec<MetadataRecord<'static>>, MetadataLogError> {
     if snapshots.first() == Some(&SnapshotId::BOOTSTRAP) {
         let records = log.load_snapshot(SnapshotId::BOOTSTRAP)?.records;
@@ -161,7 +197,13 @@ fn bootstrap_records(
             return Ok(records);
         }
     }
-    let chosen = log.load_kafka_bootstrap()?;
+    let chosen = match log.load_kafka_bootstrap() {
+        Err(error) if has_begun => {
+            tracing::warn!("{error}; the cluster needs that file no more, so it can be removed");
+            None
+        }
+        loaded => loaded?,
+    };
     let newest = || Snapshot::bootstrap(MetadataVersion::LATEST, 0, QuorumRecords::default());
     Ok(chosen.unwrap_or_else(newest).records)
 }
@@ -174,12 +216,16 @@ fn finds_others(node: &NodeConfig, ports: &BTreeMap<String, u16>, voters: &Voter
     voters.ids().any(|id| id != node.node_id) || foreign > 0 || doubtful > doubtful_max
 }
 
+/// Whether the settings name another controller.
+pub(super) fn names_others(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> bool {
+    let has_other_voter = node.voters.iter().any(|voter| voter.id != node.node_id);
+    has_other_voter || !matches!(other_servers(node, ports), (0, 0 | 1))
+}
+
 /// Whether a node is a cluster of its own, as far as the settings tell: a cluster of several must not be
 /// begun by each of its nodes.
 pub(crate) fn stands_alone(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> bool {
-    let is_only_voter = node.voters.iter().all(|voter| voter.id == node.node_id);
-    let is_only_server = matches!(other_servers(node, ports), (0, 0 | 1));
-    node.roles.broker && node.roles.controller && is_only_voter && is_only_server
+    node.roles.broker && node.roles.controller && !names_others(node, ports)
 }
 
 /// Counts the bootstrap servers that are not this node, and those that may be. A listener without a host may
@@ -223,21 +269,6 @@ fn quorum_config(
         retry_backoff_ms: i64::from(broker.controller_quorum_retry_backoff_ms),
         seed: environment.random.next_u128() as u64,
     }
-}
-
-/// Checks that no record is missing between the newest snapshot and the log.
-fn check_contiguous(log: &MetadataLog, latest: SnapshotId) -> Result<(), DirectoryError> {
-    let log_start_offset = log.log().log_start_offset();
-    let snapshot_end_offset = latest.end_offset;
-    if log_start_offset > snapshot_end_offset {
-        let path = log.log().dir();
-        return Err(DirectoryError::MetadataGap {
-            path,
-            log_start_offset,
-            snapshot_end_offset,
-        });
-    }
-    Ok(())
 }
 
 /// The image of a snapshot. The formatting snapshot is no part of it: its records come again as the log's

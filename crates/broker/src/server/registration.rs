@@ -129,7 +129,10 @@ impl Registration {
                         error_code,
                     });
                 }
-                Err(unavailable) => unavailable.to_string(),
+                Err(unavailable) => {
+                    let obstacle = broker.controller().status().obstacle();
+                    obstacle.unwrap_or_else(|| unavailable.to_string())
+                }
             };
             if Instant::now() >= deadline {
                 return Err(RegistrationError::TimedOut {

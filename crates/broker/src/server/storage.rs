@@ -2,7 +2,7 @@
 //!
 //! A start must never take data for nothing and begin anew on top of it. So a directory is formatted only
 //! when there is no partition in it, a cluster is begun only when no directory belongs to one, and where one
-//! does, the metadata log must be there.
+//! does, the metadata log must be there or come from the other controllers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,10 +23,11 @@ use parking_lot::Mutex;
 
 use crate::condition::reserve::ReserveDisk;
 use crate::controller::config_rules::values;
-use crate::controller::{KAFKA_BOOTSTRAP_FILE, MetadataLog, metadata_name};
+use crate::controller::{MetadataLog, metadata_name};
 use crate::environment::{Environment, random_uuid};
 use crate::limits::{LOAD_THREADS_MAX, OPEN_FILES_MAX};
 use crate::replicas::partition::PartitionSettings;
+use crate::server::metadata_repair::Opening;
 use crate::server::progress::StartProgress;
 use crate::server::{StartError, metadata_start};
 
@@ -44,14 +45,12 @@ pub enum DirectoryError {
         expected: i32,
     },
     /// A directory belongs to a cluster, whose metadata is not there.
-    #[error("log directory {} belongs to a cluster, but the metadata directory {} has {what}", path.display(), metadata_dir.display())]
+    #[error("log directory {} belongs to a cluster, but the metadata directory {} has no meta.properties", path.display(), metadata_dir.display())]
     MetadataMissing {
         /// A directory that is formatted.
         path: PathBuf,
         /// Where the metadata log should be.
         metadata_dir: PathBuf,
-        /// What is missing.
-        what: &'static str,
     },
     /// The metadata log is in a directory that is not the metadata directory.
     #[error("log directory {} has the metadata log, but metadata.log.dir is {}", path.display(), metadata_dir.display())]
@@ -69,15 +68,17 @@ pub enum DirectoryError {
         /// A folder in it.
         folder: String,
     },
-    /// Records of the metadata are lost.
-    #[error("{}: the metadata log begins at {log_start_offset}, but the newest snapshot ends at {snapshot_end_offset}", path.display())]
-    MetadataGap {
-        /// The metadata log's folder.
-        path: PathBuf,
-        /// Its first offset.
-        log_start_offset: i64,
-        /// Where the newest snapshot ends.
-        snapshot_end_offset: i64,
+    /// Records of the metadata are lost, and no other controller has them.
+    #[error(
+        "{finding}. This node is the only voter, so it cannot fetch the metadata from offset {end_offset} on again. \
+         Run `klamm quorum recover` with its settings, and with `--from` for the directory of each other node{}",
+        if *end_offset == 0 { ". If the cluster has never run, empty the directory instead" } else { "" }
+    )]
+    OnlyVoterDamaged {
+        /// The file, and what is wrong with it.
+        finding: String,
+        /// Where the usable records end.
+        end_offset: i64,
     },
     /// A new node of a cluster of several has to be told which cluster that is.
     #[error("log directory {} is not formatted: a node of a cluster of several is formatted with the cluster's id first (klamm format)", path.display())]
@@ -138,7 +139,10 @@ pub(crate) fn open(
     if let Some(error) = metadata_dir.error() {
         return Err(error.into());
     }
-    let cluster_id = identify(
+    let Identity {
+        cluster_id,
+        has_partitions,
+    } = identify(
         environment,
         node,
         &dirs,
@@ -149,14 +153,17 @@ pub(crate) fn open(
     )?;
     dirs.format(&cluster_id, node.node_id, || random_uuid(environment))?;
     let name = metadata_name();
-    let log_config = metadata_start::log_config(config);
-    let (log, report) = of_metadata.open_separately(&metadata_dir, &name, log_config, now_ms)?;
-    if !report.is_empty() {
-        tracing::warn!("{name} was recovered: {report}");
-    }
-    crate::controller::make_private(&*environment.disk, &log.dir());
-    let metadata_log =
-        MetadataLog::new(of_metadata.disk().clone(), of_metadata.clone(), log, now_ms)?;
+    let opening = Opening {
+        environment,
+        node,
+        dirs: of_metadata,
+        directory: &metadata_dir,
+        cluster_id: &cluster_id,
+        log_config: metadata_start::log_config(config),
+        has_partitions,
+        names_others: metadata_start::names_others(node, ports),
+    };
+    let (metadata_log, checked) = opening.open()?;
     let directory_id = metadata_dir.id().unwrap_or(Uuid::ZERO);
     let metadata = metadata_start::open(
         environment,
@@ -165,6 +172,7 @@ pub(crate) fn open(
         config,
         ports,
         directory_id,
+        checked,
     )?;
     of_metadata.begin(&metadata_dir)?;
     let settings = StoredSettings::new(
@@ -234,6 +242,12 @@ pub(crate) fn open_files_max(disk: &dyn Disk) -> usize {
     (disk.open_files_max() / 2).clamp(1, OPEN_FILES_MAX) as usize
 }
 
+/// What the directories are, before their logs are opened.
+struct Identity {
+    cluster_id: String,
+    has_partitions: bool,
+}
+
 /// The cluster that the directories belong to; directories without one are the beginning of a new cluster.
 fn identify(
     environment: &Environment,
@@ -243,7 +257,7 @@ fn identify(
     metadata_dir: &LogDirectory,
     ports: &BTreeMap<String, u16>,
     progress: &StartProgress,
-) -> Result<String, StartError> {
+) -> Result<Identity, StartError> {
     let disk = &*environment.disk;
     let mut all: Vec<&LogDirectory> = vec![metadata_dir];
     let others = dirs
@@ -257,8 +271,12 @@ fn identify(
         .collect::<Result<Vec<_>, _>>()?;
     check(disk, node, &found)?;
     progress.begin_loading(found.iter().map(|found| found.folders.len()).sum());
+    let has_partitions = found.iter().any(|found| !found.folders.is_empty());
     if let Some(meta) = metadata_dir.meta() {
-        return Ok(meta.cluster_id);
+        return Ok(Identity {
+            cluster_id: meta.cluster_id,
+            has_partitions,
+        });
     }
     if !metadata_start::stands_alone(node, ports) {
         return Err(DirectoryError::Unformatted {
@@ -277,7 +295,10 @@ fn identify(
         "formatted {} for a new cluster {cluster_id}",
         metadata_dir.path().display()
     );
-    Ok(cluster_id)
+    Ok(Identity {
+        cluster_id,
+        has_partitions,
+    })
 }
 
 /// What is in a directory, the metadata directory or another one.
@@ -286,7 +307,6 @@ struct Found<'d> {
     /// The names of its partition folders, without those that wait for their removal.
     folders: Vec<String>,
     has_metadata_log: bool,
-    has_kafka_bootstrap: bool,
 }
 
 impl<'d> Found<'d> {
@@ -296,7 +316,6 @@ impl<'d> Found<'d> {
             directory,
             folders: Vec::new(),
             has_metadata_log: false,
-            has_kafka_bootstrap: false,
         };
         for entry in list(disk, directory.path())? {
             match entry.is_dir {
@@ -307,7 +326,7 @@ impl<'d> Found<'d> {
                         found.folders.push(entry.name);
                     }
                 }
-                false => found.has_kafka_bootstrap |= entry.name == KAFKA_BOOTSTRAP_FILE,
+                false => {}
             }
         }
         Ok(found)
@@ -357,27 +376,13 @@ fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), 
         let path = other.directory.path().to_owned();
         return Err(DirectoryError::MetadataElsewhere { path, metadata_dir }.into());
     }
-    let content = metadata_content(disk, metadata)?;
-    let is_new = metadata.has_kafka_bootstrap && found.iter().all(|found| found.folders.is_empty());
     let formatted = found.iter().find(|found| found.directory.meta().is_some());
-    let missing = |formatted: &Found<'_>, what| {
-        let path = formatted.directory.path().to_owned();
-        Err(DirectoryError::MetadataMissing {
-            path,
-            metadata_dir: metadata_dir.clone(),
-            what,
-        }
-        .into())
-    };
     match formatted {
         Some(formatted) if metadata.directory.meta().is_none() => {
-            missing(formatted, "no meta.properties")
+            let path = formatted.directory.path().to_owned();
+            Err(DirectoryError::MetadataMissing { path, metadata_dir }.into())
         }
-        // A broker that is no controller gets the metadata log from those.
-        Some(formatted) if node.roles.controller && content == Content::Nothing && !is_new => {
-            missing(formatted, "no metadata log")
-        }
-        None if content == Content::Records => {
+        None if has_records(disk, metadata)? => {
             let folder = metadata_name().to_string();
             Err(DirectoryError::NotFormatted {
                 path: metadata_dir,
@@ -389,38 +394,18 @@ fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), 
     }
 }
 
-/// What the metadata log's folder has.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Content {
-    /// No folder, or nothing in it.
-    Nothing,
-    /// The snapshot that formatting wrote.
-    Formatted,
-    /// More than that.
-    Records,
-}
-
-fn metadata_content(disk: &dyn Disk, metadata: &Found<'_>) -> Result<Content, StorageError> {
+/// Whether the metadata log's folder has more than the snapshot that formatting wrote.
+fn has_records(disk: &dyn Disk, metadata: &Found<'_>) -> Result<bool, StorageError> {
     if !metadata.has_metadata_log {
-        return Ok(Content::Nothing);
+        return Ok(false);
     }
     let dir = metadata.directory.path().join(metadata_name().to_string());
-    let mut content = Content::Nothing;
-    for entry in list(disk, &dir)? {
-        let holds = match (
-            SnapshotId::from_file_name(&entry.name),
-            parse_file_name(&entry.name),
-        ) {
-            (Some(SnapshotId::BOOTSTRAP), _) => Content::Formatted,
-            (Some(_), _) => Content::Records,
-            (None, Some((_, FileKind::Log, _))) if has_bytes(disk, &dir.join(&entry.name)) => {
-                Content::Records
-            }
-            _ => Content::Nothing,
-        };
-        content = content.max(holds);
-    }
-    Ok(content)
+    let holds_records = |name: &str| match parse_file_name(name) {
+        Some((_, FileKind::Log, _)) => has_bytes(disk, &dir.join(name)),
+        _ => SnapshotId::from_file_name(name).is_some_and(|id| id != SnapshotId::BOOTSTRAP),
+    };
+    let entries = list(disk, &dir)?;
+    Ok(entries.iter().any(|entry| holds_records(&entry.name)))
 }
 
 fn has_bytes(disk: &dyn Disk, path: &Path) -> bool {

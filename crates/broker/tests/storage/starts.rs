@@ -55,20 +55,51 @@ fn lost_metadata_is_no_new_cluster() {
     disk.rename(folder, lost).unwrap();
     assert_eq!(
         refused(&disk, TWO),
-        "log directory /b has the metadata log, but metadata.log.dir is /a"
+        "log directory /b has the metadata log, but metadata.log.dir is /a. Set metadata.log.dir to /b"
     );
     disk.rename(lost, Path::new("/lost")).unwrap();
-    let error =
-        "log directory /a belongs to a cluster, but the metadata directory /a has no metadata log";
+    let error = "/a/__cluster_metadata-0: the metadata log is gone. This node is the only voter, so it cannot fetch \
+        the metadata from offset 0 on again. Run `klamm quorum recover` with its settings, and with `--from` for the \
+        directory of each other node. If the cluster has never run, empty the directory instead";
     assert_eq!(refused(&disk, TWO), error);
     disk.create_dir(folder).unwrap();
     assert_eq!(refused(&disk, TWO), error);
+    disk.remove(Path::new("/a/.klamm-quorum")).unwrap();
+    assert_eq!(refused(&disk, TWO), error);
+
     disk.remove_dir(folder).unwrap();
     disk.remove(Path::new("/a/meta.properties")).unwrap();
     assert_eq!(
         refused(&disk, TWO),
-        "log directory /b belongs to a cluster, but the metadata directory /a has no meta.properties"
+        "log directory /b belongs to a cluster, but the metadata directory /a has no meta.properties. If it is a new \
+         disk, run `klamm format --ignore-formatted`. Otherwise write /a/meta.properties again, with the lines \
+         version=1, node.id=1 and the cluster.id of the other nodes"
     );
+}
+
+#[test]
+fn a_damaged_identity_is_written_again_as_the_refusal_says() {
+    let disk = used(DYNAMIC);
+    replace(&disk, "/a/meta.properties", "");
+    let error = refused(&disk, DYNAMIC);
+    let (_, lines) = error.split_once("with the lines ").expect(&error);
+
+    let text = lines.replace(", ", "\n").replace(" and ", "\n");
+    replace(&disk, "/a/meta.properties", &text);
+    Node::on_disk(&disk, DYNAMIC).started().stop();
+}
+
+#[test]
+fn a_damaged_bootstrap_checkpoint_is_named_with_the_next_step() {
+    let disk = used(ONE);
+    replace(&disk, "/a/bootstrap.checkpoint", "no snapshot");
+    disk.erase(Path::new("/a/__cluster_metadata-0")).unwrap();
+    disk.erase(Path::new("/a/.klamm-quorum")).unwrap();
+    disk.erase(Path::new("/a/recovery-point-offset-checkpoint"))
+        .unwrap();
+    let error = refused(&disk, ONE);
+    assert!(error.starts_with("/a/bootstrap.checkpoint: "), "{error}");
+    assert!(error.ends_with("or format the node again"), "{error}");
 }
 
 #[test]
@@ -76,18 +107,23 @@ fn directories_with_partitions_are_not_formatted() {
     let disk = SimulatedDisk::seeded(1);
     disk.create_dir(Path::new("/a/topic-0")).unwrap();
     let error = "log directory /a has no meta.properties, but is not empty: it has topic-0";
-    assert_eq!(refused(&disk, ONE), error);
+    assert_unformatted(&refused(&disk, ONE), error);
 
     let disk = used(ONE);
     disk.remove(Path::new("/a/meta.properties")).unwrap();
     let error =
         "log directory /a has no meta.properties, but is not empty: it has __cluster_metadata-0";
-    assert_eq!(refused(&disk, ONE), error);
+    assert_unformatted(&refused(&disk, ONE), error);
 
     let disk = used(ONE);
     disk.create_dir(Path::new("/b/topic-0")).unwrap();
     let error = "log directory /b has no meta.properties, but is not empty: it has topic-0";
-    assert_eq!(refused(&disk, TWO), error);
+    assert_unformatted(&refused(&disk, TWO), error);
+}
+
+fn assert_unformatted(refusal: &str, cause: &str) {
+    let advised = format!("{cause}. If it is this node's, write ");
+    assert!(refusal.starts_with(&advised), "{refusal}");
 }
 
 /// Wherever the power fails during the first start, the next one succeeds.
@@ -131,17 +167,17 @@ fn directories_of_several_clusters_are_refused() {
 }
 
 #[test]
-fn a_gap_between_snapshot_and_metadata_log_is_named() {
+fn a_wrong_log_start_in_the_checkpoint_deletes_no_metadata() {
     let disk = used(ONE);
-    replace(
-        &disk,
-        "/a/log-start-offset-checkpoint",
-        "0\n1\n__cluster_metadata 0 5\n",
-    );
-    assert_eq!(
-        refused(&disk, ONE),
-        "/a/__cluster_metadata-0: the metadata log begins at 5, but the newest snapshot ends at 0"
-    );
+    let segment = Path::new("/a/__cluster_metadata-0/00000000000000000000.log");
+    for offset in [5, 5000] {
+        let before = disk::read_file(&disk, segment, 100_000).unwrap();
+        let checkpoint = format!("0\n1\n__cluster_metadata 0 {offset}\n");
+        replace(&disk, "/a/log-start-offset-checkpoint", &checkpoint);
+        Node::on_disk(&disk, ONE).started().stop();
+        let after = disk::read_file(&disk, segment, 100_000).unwrap();
+        assert!(after.starts_with(&before));
+    }
 }
 
 /// A node that stopped while a loaded snapshot took the log's place: to followers the older one would stand
@@ -178,7 +214,8 @@ fn a_node_that_is_no_voter_does_not_wait_for_ever() {
     );
     assert_eq!(
         refused(&disk, DYNAMIC),
-        "/a/__cluster_metadata-0: node 1 with directory id AAAAAAAAAAAAAAAAAAAABw is not a voter of the metadata quorum"
+        "/a/__cluster_metadata-0: node 1 with directory id AAAAAAAAAAAAAAAAAAAABw is not a voter of the metadata quorum. \
+         Name the other controllers in controller.quorum.bootstrap.servers. If none is left, run `klamm quorum recover`"
     );
 }
 

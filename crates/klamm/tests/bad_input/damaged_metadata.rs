@@ -1,11 +1,11 @@
-//! Damaged files that the node itself lives by: what must not be guessed is refused, a torn end is recovered.
+//! Damaged files that the node itself lives by: what must not be guessed is refused, and the rest is repaired.
 
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
 use crate::bad_input::folder::{assert_refused, copy, flip};
-use crate::binary::Broker;
+use crate::binary::{Broker, klamm};
 
 const LOG: &str = "__cluster_metadata-0/00000000000000000000.log";
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
@@ -22,21 +22,47 @@ fn stopped(data: &Path) {
 fn what_cannot_be_trusted_is_named_and_left_alone() {
     let base = tempfile::tempdir().unwrap();
     stopped(base.path());
-    let table: [(&str, &[u8]); 7] = [
+    let table: [(&str, &[u8]); 4] = [
         ("meta.properties", b"\xff\x00"),
         ("meta.properties", b""),
         ("meta.properties", b"version=1\nnode.id=1\n"),
         ("meta.properties", b"version=99\nnode.id=1\ncluster.id=x\n"),
-        ("__cluster_metadata-0/quorum-state", b"{\"leaderId\":"),
-        ("__cluster_metadata-0/quorum-state", b""),
-        (SNAPSHOT, b""),
     ];
     for (file, bytes) in table {
         let data = tempfile::tempdir().unwrap();
         copy(base.path(), data.path());
         let path = data.path().join(file);
         fs::write(&path, bytes).unwrap();
-        assert_refused(data.path(), &[], &[path.to_str().unwrap()]);
+        let advice = "again, with the lines version=1, node.id=1, cluster.id=";
+        assert_refused(data.path(), &[], &[path.to_str().unwrap(), advice]);
+    }
+}
+
+#[test]
+fn what_has_cost_no_record_is_named_and_repaired() {
+    let base = tempfile::tempdir().unwrap();
+    stopped(base.path());
+    let mut snapshot = fs::read(base.path().join(SNAPSHOT)).unwrap();
+    snapshot[100] ^= 1;
+    let table: [(&str, &[u8]); 4] = [
+        ("__cluster_metadata-0/quorum-state", b"{\"leaderId\":"),
+        ("__cluster_metadata-0/quorum-state", b""),
+        (SNAPSHOT, b""),
+        (SNAPSHOT, &snapshot),
+    ];
+    for (file, bytes) in table {
+        let data = tempfile::tempdir().unwrap();
+        copy(base.path(), data.path());
+        let path = data.path().join(file);
+        fs::write(&path, bytes).unwrap();
+
+        let broker = Broker::start(data.path());
+        let [warning] = &broker.warnings_of_start()[..] else {
+            panic!("{:?}", broker.warnings_of_start())
+        };
+        assert!(warning.contains("repaired without a loss"), "{warning}");
+        assert!(warning.contains(path.to_str().unwrap()), "{warning}");
+        assert_eq!(broker.consume("kept"), ["0 a", "1 b"]);
     }
 }
 
@@ -44,39 +70,32 @@ fn what_cannot_be_trusted_is_named_and_left_alone() {
 fn a_changed_byte_of_metadata_is_never_believed() {
     let base = tempfile::tempdir().unwrap();
     stopped(base.path());
-    for (file, named) in [(SNAPSHOT, SNAPSHOT), (LOG, "__cluster_metadata-0")] {
-        let bytes = fs::read(base.path().join(file)).unwrap();
-        for batch in batches(&bytes) {
-            // The batch's length, a timestamp, the first record's length, and the end of the last record.
-            for at in [
-                batch.start + 10,
-                batch.start + 30,
-                batch.start + 61,
-                batch.end - 1,
-            ] {
-                assert_change_refused(base.path(), file, bytes.len() - at, named);
-            }
+    let bytes = fs::read(base.path().join(LOG)).unwrap();
+    for batch in batches(&bytes) {
+        // The batch's length, a timestamp, the first record's length, and the end of the last record.
+        for at in [
+            batch.start + 10,
+            batch.start + 30,
+            batch.start + 61,
+            batch.end - 1,
+        ] {
+            assert_change_refused(base.path(), bytes.len() - at);
         }
     }
     // The offset is not covered by the CRC: the last batch claims to be far behind the others.
-    let bytes = fs::read(base.path().join(LOG)).unwrap();
     let last = batches(&bytes).pop().unwrap();
-    assert_change_refused(
-        base.path(),
-        LOG,
-        bytes.len() - last.start - 5,
-        "__cluster_metadata-0",
-    );
+    assert_change_refused(base.path(), bytes.len() - last.start - 5);
 }
 
-fn assert_change_refused(base: &Path, file: &str, from_end: usize, named: &str) {
+fn assert_change_refused(base: &Path, from_end: usize) {
     let data = tempfile::tempdir().unwrap();
     copy(base, data.path());
-    flip(&data.path().join(file), from_end);
+    let path = data.path().join(LOG);
+    flip(&path, from_end);
     assert_refused(
         data.path(),
         &[],
-        &[data.path().join(named).to_str().unwrap()],
+        &[path.to_str().unwrap(), "klamm quorum recover"],
     );
 }
 
@@ -110,7 +129,10 @@ fn tear(data: &Path) {
 fn a_torn_end_of_the_metadata_log_is_cut_off_and_said() {
     let data = tempfile::tempdir().unwrap();
     stopped(data.path());
-    tear(data.path());
+    let mut bytes = fs::read(data.path().join(LOG)).unwrap();
+    let last = batches(&bytes).pop().unwrap();
+    bytes.extend_from_within(last.start..last.end - 7);
+    fs::write(data.path().join(LOG), bytes).unwrap();
     fs::remove_file(data.path().join(".kafka_cleanshutdown")).unwrap();
     let broker = Broker::start(data.path());
     let warnings = broker.warnings_of_start();
@@ -126,13 +148,35 @@ fn a_torn_end_of_the_metadata_log_is_cut_off_and_said() {
     assert_eq!(broker.consume("kept"), ["0 a", "1 b"]);
 }
 
-/// A clean stop leaves nothing torn, so what is missing was lost otherwise, and with it perhaps more.
+/// The ledger tells a flushed batch from a torn one, also after a crash.
 #[test]
-fn an_end_of_the_metadata_log_that_is_missing_after_a_clean_stop_is_refused() {
-    let data = tempfile::tempdir().unwrap();
-    stopped(data.path());
-    tear(data.path());
-    assert_refused(data.path(), &[], &[data.path().join(LOG).to_str().unwrap()]);
+fn a_flushed_end_of_the_metadata_log_is_given_up_only_by_a_person() {
+    for was_clean in [true, false] {
+        let data = tempfile::tempdir().unwrap();
+        stopped(data.path());
+        tear(data.path());
+        if !was_clean {
+            for file in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
+                fs::remove_file(data.path().join(file)).unwrap();
+            }
+        }
+        assert_refused(data.path(), &[], &[data.path().join(LOG).to_str().unwrap()]);
+
+        let run = klamm(&[
+            "quorum",
+            "recover",
+            "--data",
+            data.path().to_str().unwrap(),
+            "--execute",
+        ]);
+        assert!(
+            run.code == 0 && run.out.contains("Lost: the offsets"),
+            "{}{}",
+            run.out,
+            run.err
+        );
+        assert_eq!(Broker::start(data.path()).consume("kept"), ["0 a", "1 b"]);
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod damaged_partition;
 mod descriptors;
 mod folder;
 mod full_disk;
+mod lost_quorum;
 mod sigkill;
 mod start;
 mod trash;

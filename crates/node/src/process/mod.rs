@@ -5,12 +5,13 @@ pub(crate) mod keytab;
 mod opentelemetry;
 pub mod supervisor;
 
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use klamm_broker::environment::Place;
 use klamm_broker::{
-    FormatOptions, FormattedDirectory, LogLevel, Server, StartProgress, format_with_users,
+    FormatOptions, FormattedDirectory, LogLevel, Recovery, Server, StartProgress, format_with_users,
 };
 use klamm_config::NodeConfig;
 use klamm_config::load::{Loaded, Options, load};
@@ -49,6 +50,18 @@ pub fn format(
     let formatted = format_with_users(&environment, node, options, users);
     threads.stop();
     formatted.map_err(Error::new)
+}
+
+/// Plans the recovery of the metadata quorum on the real disk, and with `execute` carries it out.
+pub fn recover_quorum(
+    node: &NodeConfig,
+    from: &[PathBuf],
+    execute: bool,
+) -> Result<Recovery, Error> {
+    let (environment, threads) = environment::start(1, Arc::default())?;
+    let recovery = klamm_broker::recover_quorum(&environment, node, from, execute);
+    threads.stop();
+    recovery.map_err(Error::new)
 }
 
 /// Runs a node on threads of its own until `stop`, or until it cannot go on. Calls `ready` once it serves.

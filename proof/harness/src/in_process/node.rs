@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_broker::environment::{Clock, Environment, SystemClock, SystemRandom};
 use klamm_broker::{
-    FormatError, FormatOptions, FormattedDirectory, InitialControllers, StartError, WorkerThreads,
+    FormatError, FormatOptions, FormattedDirectory, InitialControllers, Recovery, RecoveryError,
+    StartError, WorkerThreads,
 };
 use klamm_config::Listener;
 use klamm_config::load::{Loaded, Options, load};
@@ -116,6 +117,16 @@ impl Node {
     pub fn format(&self, options: &FormatOptions) -> Result<Vec<FormattedDirectory>, FormatError> {
         let (environment, _threads) = self.environment();
         klamm_broker::format(&environment, &self.load().node, options)
+    }
+
+    /// Plans the recovery of the quorum on it, from folders on its own disk. With `execute`, it carries that out.
+    pub fn recover_quorum(
+        &self,
+        from: &[PathBuf],
+        execute: bool,
+    ) -> Result<Recovery, RecoveryError> {
+        let (environment, _threads) = self.environment();
+        klamm_broker::recover_quorum(&environment, &self.load().node, from, execute)
     }
 
     /// Starts it, and returns it when it is ready.

@@ -2,6 +2,7 @@
 
 mod add_voter;
 mod describe;
+mod recover;
 mod remove_voter;
 
 use clap::{Args, Subcommand};
@@ -10,13 +11,14 @@ use klamm_client::Admin;
 use crate::connection::Connection;
 use crate::terminal::failure::Failure;
 
-/// Describe the metadata quorum, add and remove voters
+/// Describe the metadata quorum, add and remove voters, recover it
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  klamm quorum describe")]
 pub(crate) enum QuorumCommand {
     Describe(describe::Describe),
     AddVoter(add_voter::AddVoter),
     RemoveVoter(remove_voter::RemoveVoter),
+    Recover(recover::Recover),
 }
 
 impl QuorumCommand {
@@ -25,6 +27,7 @@ impl QuorumCommand {
             Self::Describe(command) => command.run().await,
             Self::AddVoter(command) => command.run().await,
             Self::RemoveVoter(command) => command.run().await,
+            Self::Recover(command) => command.run(),
         }
     }
 }

@@ -1,0 +1,202 @@
+//! `klamm quorum recover`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use klamm_broker::{CopySummary, Recovery};
+use klamm_config::load::{Options, load};
+use klamm_node::process;
+use klamm_operations::time::format_time;
+
+use crate::commands::start::all_problems;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::question::Consent;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+Examples:
+  # compares this controller's copy with those of two brokers
+  klamm quorum recover --config controller.properties \\
+      --from /mnt/broker-4 --from /mnt/broker-5
+  klamm quorum recover --config controller.properties --from /mnt/broker-4 \\
+      --execute
+  # a single node whose metadata log is damaged
+  klamm quorum recover --data klamm-data --execute
+
+Use it only if a majority of the voters has lost its metadata log for good. It
+works on files: stop all nodes first, and run it on one controller, which is
+formatted with the cluster's id. Give it the copy of every node that still has
+one. Those folders are only read, and the controller's own files are kept.";
+
+/// Make the quorum again from the best surviving copy of the metadata, also a broker's
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Recover {
+    /// The server.properties of the controller that is to lead
+    #[arg(short, long, value_name = "FILE", required_unless_present_any = ["data", "set"])]
+    config: Option<PathBuf>,
+
+    /// A setting; may be repeated
+    #[arg(short, long, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+
+    /// The controller's folder for all data, as for klamm start
+    #[arg(short, long, value_name = "DIR")]
+    data: Option<PathBuf>,
+
+    /// Another node's metadata.log.dir, or a copy of it; may be repeated
+    #[arg(short, long, value_name = "DIR")]
+    from: Vec<PathBuf>,
+
+    /// Carry the plan out
+    #[arg(short = 'x', long)]
+    execute: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+}
+
+impl Recover {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        let options = Options {
+            file: self.config.clone(),
+            set: self.set.clone(),
+            data: self.data.clone(),
+            listen: None,
+        };
+        let node = load(&options).map_err(all_problems)?.node;
+        let plan = process::recover_quorum(&node, &self.from, false)?;
+
+        let mut output = Output::stdout();
+        output.bytes(copies(&plan).as_bytes())?;
+        output.line("")?;
+        for line in consequences(&plan, node.node_id) {
+            output.line(line)?;
+        }
+        if !self.execute {
+            output.line("Nothing was changed; add --execute to do it.")?;
+            return output.flush();
+        }
+
+        output.flush()?;
+        self.consent.confirm(|| {
+            "Changes of the metadata that the chosen copy lacks are lost for the cluster."
+                .to_owned()
+        })?;
+        let done = process::recover_quorum(&node, &self.from, true)?;
+        if let Some(kept) = &done.kept {
+            output.line(format!("The former files are kept in {}.", kept.display()))?;
+        }
+        output.line(next_step(&done, node.node_id))?;
+        output.flush()
+    }
+}
+
+fn copies(plan: &Recovery) -> String {
+    let header = [
+        "COPY",
+        ">NODE",
+        ">EPOCH",
+        ">END",
+        "LAST RECORD",
+        ">TOPICS",
+        "STATE",
+    ];
+    let mut table = Table::new(&header);
+    for (index, copy) in plan.copies.iter().enumerate() {
+        table.row([
+            copy.path.display().to_string(),
+            copy.node_id.map_or("-".to_owned(), |id| id.to_string()),
+            copy.epoch.to_string(),
+            copy.end_offset.to_string(),
+            copy.last_timestamp_ms.map_or("-".to_owned(), format_time),
+            copy.topic_count.to_string(),
+            state(copy, index == plan.chosen).to_owned(),
+        ]);
+    }
+    table.render()
+}
+
+fn state(copy: &CopySummary, is_chosen: bool) -> &'static str {
+    match (is_chosen, copy.damage.is_some()) {
+        (true, true) => "chosen, damaged",
+        (true, false) => "chosen",
+        (false, true) => "damaged",
+        (false, false) if copy.end_offset == 0 => "empty",
+        (false, false) => "intact",
+    }
+}
+
+/// Returns what the plan does and what it may lose, as sentences.
+fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
+    let chosen = &plan.copies[plan.chosen];
+    let damage = plan.copies.iter().filter_map(|copy| copy.damage.as_ref());
+    let mut lines: Vec<String> = damage.map(|damage| format!("Damage: {damage}")).collect();
+
+    lines.push(format!(
+        "Controller {node_id} goes on from offset {} of the chosen copy, in epoch {}, which fences the old voters.",
+        chosen.end_offset, plan.epoch
+    ));
+    if !plan.removed_voters.is_empty() {
+        lines.push(format!(
+            "It becomes the only voter; removed voters: {}.",
+            listed(&plan.removed_voters)
+        ));
+    }
+    if chosen.node_id.is_none() {
+        lines.push(
+            "The chosen copy has no meta.properties, so make sure that it is this cluster's."
+                .to_owned(),
+        );
+    }
+    if plan.gives_up_own {
+        lines.push(format!(
+            "Lost: the records of controller {node_id} itself, which have another history."
+        ));
+    }
+    if let Some(former_end_offset) = plan.former_end_offset {
+        lines.push(format!(
+            "Lost: the offsets {} to {}, which were written and are in no usable copy.",
+            chosen.end_offset,
+            former_end_offset - 1
+        ));
+    }
+
+    let since = chosen
+        .last_timestamp_ms
+        .map_or("its end".to_owned(), format_time);
+    lines.push(format!(
+        "May be lost: all changes after {since}, to topics, settings, users, ACLs and ISRs. The partitions of lost \
+         topics are set aside, and not deleted."
+    ));
+    if !plan.unseen_nodes.is_empty() {
+        lines.push(format!(
+            "Nodes whose copies were not compared, and may have more: {}.",
+            listed(&plan.unseen_nodes)
+        ));
+    }
+    lines
+}
+
+fn next_step(done: &Recovery, node_id: i32) -> String {
+    if done.voters.len() > 1 {
+        let majority = done.voters.len() / 2 + 1;
+        format!(
+            "Done. Run this command on other voters too, with --from a copy of this node's directory, until {majority} of \
+             the voters {} are recovered. Start those first, and then all other nodes.",
+            listed(&done.voters)
+        )
+    } else if done.removed_voters.is_empty() {
+        format!("Done. Start node {node_id}, and then all other nodes.")
+    } else {
+        format!(
+            "Done. Start node {node_id}, and then all other nodes. Give controllers their votes with klamm quorum add-voter."
+        )
+    }
+}
+
+fn listed(ids: &[i32]) -> String {
+    let ids: Vec<_> = ids.iter().map(ToString::to_string).collect();
+    ids.join(", ")
+}
