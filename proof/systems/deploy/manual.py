@@ -36,6 +36,7 @@ TESTS = {
         TRASH + "a_deleted_topic_comes_back_after_a_restart_with_its_settings_and_offsets",
         TRASH + "a_deleted_topic_comes_back_after_a_restart_with_its_settings_and_offsets",
         TRASH + "a_stray_stays_until_a_person_removes_it",
+        "crates/klamm/tests/bad_input/lost_quorum.rs::a_new_controller_gets_the_metadata_from_a_broker",
     ],
     "filters.md": [PAGES + "test_filters_select_records"],
     "from-kafka.md": [OPERATING + "test_migrate.py::test_from_kraft_with_all_definitions"] * 6,
