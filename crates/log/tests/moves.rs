@@ -423,7 +423,7 @@ fn finish_during(
 #[test]
 fn a_move_that_is_given_up_while_it_is_finished_leaves_the_replica_alone() {
     let meanwhile: [Meanwhile; 3] = [
-        |dirs| assert!(dirs.cancel_move(&partition(0), 0).unwrap()),
+        |dirs| dirs.give_up_move(&moving(dirs), 0).unwrap(),
         |dirs| {
             assert!(
                 !dirs

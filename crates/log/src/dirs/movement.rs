@@ -115,22 +115,6 @@ impl LogDirs {
         Ok(true)
     }
 
-    /// Gives a move up. Whether there was one.
-    pub fn cancel_move(
-        &self,
-        partition: &TopicPartition,
-        now_ms: i64,
-    ) -> Result<bool, StorageError> {
-        let removed = {
-            let _changing = self.changing.lock();
-            self.contents.write().futures.remove(partition)
-        };
-        match &removed {
-            Some(future) => self.retire(partition, future, now_ms).map(|()| true),
-            None => Ok(false),
-        }
-    }
-
     /// Gives this move up, unless it is over or another has taken its place.
     pub fn give_up_move(&self, moving: &Move, now_ms: i64) -> Result<(), StorageError> {
         let removed = {
