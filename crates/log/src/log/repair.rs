@@ -49,6 +49,9 @@ pub struct Offer {
     pub purged_offset: i64,
 }
 
+/// A checked batch of an [`Offer`], and its bytes.
+type Offered<'o> = (BatchEntry, &'o [u8]);
+
 /// What has become of an [`Offer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Filled {
@@ -235,7 +238,7 @@ impl Log {
         &self,
         hole: &Hole,
         offer: &'o Offer,
-    ) -> Result<(Vec<(BatchEntry, &'o [u8])>, i64), Filled> {
+    ) -> Result<(Vec<Offered<'o>>, i64), Filled> {
         // The leader epochs within a gap are a guess, so without a witness behind it only committed records count.
         let is_proven = hole.kind != FlawKind::Gap || offer.witness_offset == hole.offsets.end;
         let limit = if is_proven {
@@ -283,7 +286,7 @@ impl Log {
     fn insert(
         &self,
         hole: &Hole,
-        batches: &[(BatchEntry, &[u8])],
+        batches: &[Offered<'_>],
         now_ms: i64,
     ) -> Result<bool, StorageError> {
         let mut replacements = Replacements::default();
@@ -309,7 +312,7 @@ impl Log {
     }
 
     /// Takes the leader epochs within `offsets` from the batches, since a recovery may have rebuilt them without.
-    fn merge_epochs(&self, batches: &[(BatchEntry, &[u8])], offsets: Range<i64>) {
+    fn merge_epochs(&self, batches: &[Offered<'_>], offsets: Range<i64>) {
         let starts = batches.iter().filter_map(|(entry, _)| {
             Some(EpochStart {
                 epoch: entry.leader_epoch()?,

@@ -15,7 +15,6 @@ use crate::limits::{
     DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL,
     RETRY_PAUSE, RETRY_PAUSE_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX,
 };
-use crate::runtime::active::Active;
 use crate::runtime::application::Application;
 use crate::runtime::lookup::{Role, unknown};
 use crate::runtime::purge::{Processed, purge};

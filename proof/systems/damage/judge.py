@@ -1,0 +1,234 @@
+"""Writes the records of a trial with librdkafka, and later judges what each leader makes of them."""
+
+import logging
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from confluent_kafka import KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
+
+from damage.cells import Outcome
+from damage.cluster import Cluster
+from damage.reader import STALL_SECONDS, Values, read
+from harness.waiting import PATIENCE_SECONDS, until
+
+VALUE_BYTES = 1000
+DAY_MS = 86_400_000
+# The records of each segment are a day later than those of the one before, which makes every replica roll there.
+TOPIC_SETTINGS = {
+    "segment.ms": DAY_MS // 2,
+    "message.timestamp.after.max.ms": 100 * DAY_MS,
+    "retention.ms": -1,
+    "index.interval.bytes": 500,
+    "segment.index.bytes": 4096,
+}
+# Nodes are down on purpose, and librdkafka would report each refused connection.
+QUIET = logging.getLogger("librdkafka")
+QUIET.disabled = True
+
+
+@dataclass
+class Topic:
+    replicas: list[int]
+    # The acknowledged and committed values, by offset.
+    values: dict[int, bytes] = field(default_factory=dict)
+    # The offsets of some timestamps.
+    times: dict[int, int] = field(default_factory=dict)
+    # The offsets that a consumer has not got.
+    missed: set[int] = field(default_factory=set)
+    outcome: Outcome = Outcome.WHOLE
+    reason: str = ""
+    # Further waits for it would only cost time.
+    is_given_up: bool = False
+
+    def give_up(self, outcome: Outcome, reason: str) -> None:
+        self.note(outcome, reason)
+        self.is_given_up = True
+
+    def note(self, outcome: Outcome, reason: str) -> None:
+        if outcome > self.outcome:
+            self.outcome = outcome
+            self.reason = reason
+
+
+class Judge:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.topics: dict[str, Topic] = {}
+        self.settings: dict[str, Any] = {
+            "bootstrap.servers": cluster.bootstrap,
+            "logger": QUIET,
+            "reconnect.backoff.max.ms": 500,
+        }
+        self.first_ms = int(time.time() * 1000) + DAY_MS
+        self.visits = 0
+
+    def create(self, replicas: Mapping[str, list[int]]) -> None:
+        admin = AdminClient(self.settings)
+        settings = {name: str(value) for name, value in TOPIC_SETTINGS.items()}
+
+        def count_brokers() -> int:
+            with suppress(KafkaException):
+                return len(admin.list_topics(timeout=5).brokers)
+            return 0
+
+        until(count_brokers, lambda count: count == len(self.cluster.brokers), 300, what="all brokers")
+        new = [NewTopic(name, 1, replica_assignment=[order], config=settings) for name, order in replicas.items()]
+        for created in admin.create_topics(new, request_timeout=PATIENCE_SECONDS).values():
+            created.result()
+        self.topics |= {name: Topic(order) for name, order in replicas.items()}
+
+    def write_segment(self, number: int, in_the_middle: Callable[[], None]) -> None:
+        """Writes two committed transactions and an aborted one to each topic, each record in a batch of its own."""
+        own = {"transactional.id": "judge", "batch.num.messages": 1, "transaction.timeout.ms": 600_000}
+        producer = Producer(self.settings | own)
+        producer.init_transactions(PATIENCE_SECONDS)
+        errors = []
+
+        def acknowledged(topic: Topic, error: Any, record: Any) -> None:
+            if error:
+                errors.append(error)
+            elif record.value().startswith(b"kept"):
+                topic.values[record.offset()] = record.value()
+                if record.timestamp()[1] % 10 == 5:
+                    topic.times[record.timestamp()[1]] = record.offset()
+
+        def transact(word: str, indexes: Iterable[int], end: Callable[[float], None]) -> None:
+            producer.begin_transaction()
+            for index in indexes:
+                value = f"{word} {number} {index} ".ljust(VALUE_BYTES, ".")
+                timestamp = (self.first_ms + number * DAY_MS) // 10 * 10 + index
+                for name, topic in self.topics.items():
+                    producer.produce(name, value, timestamp=timestamp, on_delivery=partial(acknowledged, topic))
+            assert producer.flush(300) == 0 and not errors, errors
+            end(PATIENCE_SECONDS)
+
+        transact("kept", range(3), producer.commit_transaction)
+        in_the_middle()
+        transact("aborted", [3], producer.abort_transaction)
+        transact("kept", range(4, 7), producer.commit_transaction)
+
+    def living(self) -> dict[str, Topic]:
+        """Returns the topics that are still worth waiting for."""
+        return {name: topic for name, topic in self.topics.items() if not topic.is_given_up}
+
+    def wait(self, names: Iterable[str], step: Callable[[set[str]], Iterable[str]]) -> set[str]:
+        """Repeats a step that returns the topics that are done. Returns those that were never done."""
+        left = set(names)
+        deadline = time.monotonic() + STALL_SECONDS
+        while left and time.monotonic() < deadline and not self.cluster.ended():
+            if done := left.intersection(step(left)):
+                left -= done
+                deadline = time.monotonic() + STALL_SECONDS
+        # An ended node explains the rest, and the trial judges that.
+        return set() if self.cluster.ended() else left
+
+    def let_lead(self, turn: int) -> None:
+        """Waits until all replicas are in sync, and the one with this index leads."""
+        topics = self.living()
+        orders = {name: topic.replicas[turn:] + topic.replicas[:turn] for name, topic in topics.items()}
+        admin = AdminClient(self.settings)
+        seen = {}
+
+        def step(left: set[str]) -> Iterable[str]:
+            with suppress(KafkaException):
+                known = admin.list_topics(timeout=5).topics
+                partitions = {
+                    name: known[name].partitions[0] for name in left if name in known and known[name].partitions
+                }
+                seen.update({name: f"leader {state.leader}, ISR {state.isrs}" for name, state in partitions.items()})
+                led = {name for name, state in partitions.items() if state.leader == orders[name][0]}
+                if done := {name for name in led if len(partitions[name].isrs) == len(orders[name])}:
+                    return done
+
+                if misordered := {
+                    name: orders[name] for name, state in partitions.items() if state.replicas != orders[name]
+                }:
+                    self.cluster.reorder(misordered)
+                if unled := partitions.keys() - led:
+                    self.cluster.klamm("partition", "elect-leader", *unled)
+            time.sleep(0.2)
+            return []
+
+        for name in self.wait(topics, step):
+            if name in seen:
+                topics[name].give_up(
+                    Outcome.NOT_REPAIRED, f"broker {orders[name][0]} should lead, and there is {seen[name]}"
+                )
+            else:
+                topics[name].give_up(Outcome.SILENT_LOSS, "the topic is gone")
+
+    def visit(self) -> None:
+        """Writes a record to each topic, reads up to it, and searches by time."""
+        self.visits += 1
+        last = f"visit {self.visits}".encode()
+        ends = self.append(last)
+        for name, values in read(self.cluster.bootstrap, sorted(ends), last).items():
+            self.compare(name, values, ends[name], last)
+        self.search({name for name, topic in self.living().items() if not topic.missed})
+
+    def append(self, value: bytes) -> dict[str, int]:
+        """Returns the offsets of the topics that have taken the record."""
+        producer = Producer(self.settings | {"acks": "all", "topic.metadata.refresh.interval.ms": 1000})
+        offsets = {}
+
+        def acknowledged(error: Any, record: Any) -> None:
+            if not error:
+                offsets[record.topic()] = record.offset()
+
+        def step(_: set[str]) -> Iterable[str]:
+            producer.poll(0.1)
+            return offsets
+
+        topics = self.living()
+        for name in topics:
+            producer.produce(name, value, on_delivery=acknowledged)
+        for name in self.wait(topics, step):
+            topics[name].give_up(Outcome.STUCK, "it takes no write")
+        producer.purge()
+        return offsets
+
+    def compare(self, name: str, values: Values | None, end: int, last: bytes) -> None:
+        """Judges what a consumer got from a topic, whose last record has the offset `end` and the value `last`."""
+        topic = self.topics[name]
+        if values is None:
+            topic.give_up(Outcome.WRONG_DATA, "a batch makes librdkafka abort")
+            return
+
+        # A repeated write may have put the same visit in twice.
+        records = {at: value for at, value in values.items() if not value.startswith(b"visit")}
+        wrong = [at for at, value in records.items() if value != topic.values.get(at)]
+        if wrong:
+            topic.note(Outcome.WRONG_DATA, f"offset {wrong[0]} has {values[wrong[0]][:16]!r}")
+
+        if last in values.values():
+            topic.missed |= {at for at, value in topic.values.items() if at not in wrong and values.get(at) != value}
+            topic.values[end] = last
+        elif not self.cluster.ended():
+            topic.give_up(Outcome.STUCK, f"a consumer stays behind offset {max(values, default=-1)}")
+
+    def search(self, names: set[str]) -> None:
+        admin = AdminClient(self.settings)
+        for timestamp in sorted({timestamp for name in names for timestamp in self.topics[name].times}):
+
+            def step(left: set[str], timestamp: int = timestamp) -> Iterable[str]:
+                asked = {TopicPartition(name, 0): OffsetSpec.for_timestamp(timestamp) for name in left}
+                done = []
+                for partition, answer in admin.list_offsets(asked, request_timeout=10).items():
+                    with suppress(KafkaException):
+                        topic = self.topics[partition.topic]
+                        if (found := answer.result().offset) != topic.times[timestamp]:
+                            topic.note(
+                                Outcome.WRONG_DATA, f"a search finds offset {found}, not {topic.times[timestamp]}"
+                            )
+                        done.append(partition.topic)
+                time.sleep(0 if done else 0.2)
+                return done
+
+            for name in self.wait([name for name in names if timestamp in self.topics[name].times], step):
+                self.topics[name].give_up(Outcome.STUCK, "a search by time gets no answer")
+                names = names - {name}
