@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use klamm_client::{
-    Admin, ClientConfig, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicPartition,
+    Admin, AdminConfig, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicPartition,
 };
 use klamm_harness::waiting::{PATIENCE, equal, soon, until};
 use klamm_operations::trash::{self, Undeletion};
@@ -178,8 +178,7 @@ fn topics_come_and_go_under_all_background_work() {
     while round < ROUNDS_MIN || began.elapsed() < duration || !missing_work.is_empty() {
         runtime.block_on(soon(async {
             let bootstrap = site.cluster.bootstrap();
-            let config = ClientConfig::from_properties([("bootstrap.servers", &*bootstrap)]);
-            let admin = Admin::new(config.unwrap());
+            let admin = Admin::new(AdminConfig::new(&bootstrap).unwrap());
             let churns = TOPICS.map(|(name, settings)| Churn {
                 site: &site,
                 admin: admin.clone(),
