@@ -189,6 +189,7 @@ tests:
     input_series:
       - {series: klamm_suspect_replicas, values: 0x9 1x4 0x15 1x90}
       - {series: klamm_lost_ranges, values: 0x30 1x90}
+      - {series: klamm_unloadable_partitions, values: 0x30 1x90}
       - {series: klamm_repair_findings_total, values: 2x60 3x60}
       - {series: klamm_repair_reindexed_segments_total, values: 0x120}
       - {series: 'klamm_scrub_age_seconds{instance="weekly"}', values: 1207500+60x120}
@@ -203,5 +204,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="KlammReplicasSuspect"}', value: 1}
           - {labels: '{alertname="KlammOffsetsLost"}', value: 1}
+          - {labels: '{alertname="KlammCoordinatorUnloadable"}', value: 1}
           - {labels: '{alertname="KlammDamageFound"}', value: 1}
           - {labels: '{alertname="KlammScrubOverdue", instance="weekly"}', value: 1}

@@ -99,6 +99,13 @@ groups:
           summary: "Replicas on {{ $labels.instance }} have lost {{ $value }} ranges of offsets"
           description: Run klamm partition accept-loss --all, which lists them.
 
+      - alert: KlammCoordinatorUnloadable
+        expr: klamm_unloadable_partitions > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load {{ $value }} coordinators of groups or transactions"
+          description: Run klamm doctor.
+
       - alert: KlammDamageFound
         expr: increase(klamm_repair_findings_total[1h]) + increase(klamm_repair_reindexed_segments_total[1h]) > 0
         labels: {severity: warning}

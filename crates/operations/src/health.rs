@@ -389,6 +389,11 @@ impl Findings {
             "partition has lost offsets",
             "partitions have lost offsets",
         );
+        count(
+            self.copies.load_failures.len(),
+            "coordinator cannot be loaded",
+            "coordinators cannot be loaded",
+        );
         problems
     }
 }

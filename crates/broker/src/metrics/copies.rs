@@ -44,6 +44,11 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         "Partitions whose election waits for the log of a broker.",
         waiting_elections(metrics).len(),
     );
+    page.gauge(
+        "klamm_unloadable_partitions",
+        "Partitions led by this broker whose coordinator cannot replay a record.",
+        load_failures(metrics).len(),
+    );
 
     write_repairs(page, metrics);
     write_scrub(page, metrics);
@@ -119,6 +124,7 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
         "flaw_count": flaw_count,
         "repaired_offsets": counts.repaired_offsets.load(Relaxed),
         "elections": elections,
+        "load_failures": load_failures(metrics),
         "scrub": scrub(metrics),
     })
 }
@@ -186,6 +192,22 @@ fn flawed_copies(metrics: &Metrics) -> Vec<FlawedCopy> {
         })
     });
     copies.collect()
+}
+
+/// Returns a row for each partition whose coordinator serves nobody. Only internal topics have coordinators.
+fn load_failures(metrics: &Metrics) -> Vec<Value> {
+    let hosted = metrics.replicas().hosted();
+    let internal = hosted.partitions_of_topics(|partition| partition.topic().starts_with("__"));
+    let rows = internal.filter_map(|partition| {
+        let cause = partition.load_failure()?;
+        Some(json!({
+            "broker": metrics.node().node_id(),
+            "topic": &**partition.topic(),
+            "partition": partition.index(),
+            "cause": cause,
+        }))
+    });
+    rows.collect()
 }
 
 /// Returns a row for each election that waits. Only the active controller has any.

@@ -165,6 +165,13 @@ impl Census {
             ),
             (
                 Tone::Bad,
+                copies.load_failures.len(),
+                "coordinator",
+                "not loadable",
+                "/doctor",
+            ),
+            (
+                Tone::Bad,
                 copies.waiting_elections.len(),
                 "election",
                 "waiting for a broker",

@@ -37,6 +37,8 @@ pub struct Copies {
     pub repaired_offsets: u64,
     /// The elections that wait, if it is the active controller.
     pub elections: Vec<WaitingElection>,
+    /// The coordinators that it cannot load.
+    pub load_failures: Vec<LoadFailure>,
     /// Its scrub.
     pub scrub: Scrub,
 }
@@ -75,6 +77,20 @@ pub struct WaitingElection {
     pub partition: i32,
     /// The brokers that the controller waits for.
     pub awaited: Vec<i32>,
+}
+
+/// A partition of an internal topic with a record that has a right CRC, and that its coordinator cannot replay.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LoadFailure {
+    /// The partition's leader.
+    pub broker: i32,
+    /// The topic.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// What is wrong with the record.
+    pub cause: String,
 }
 
 /// The state of a broker's scrub.
@@ -121,6 +137,8 @@ pub struct Survey {
     pub unlisted_flaws: usize,
     /// The elections that wait. They are known only if the active controller was asked.
     pub waiting_elections: Vec<WaitingElection>,
+    /// The coordinators that cannot be loaded.
+    pub load_failures: Vec<LoadFailure>,
     /// The scrub of each broker.
     pub scrubs: BTreeMap<i32, Scrub>,
 }
@@ -167,6 +185,9 @@ pub fn survey(answers: &Answers<Copies>) -> Survey {
         survey
             .waiting_elections
             .extend_from_slice(&copies.elections);
+        survey
+            .load_failures
+            .extend_from_slice(&copies.load_failures);
         survey.scrubs.insert(*broker, copies.scrub.clone());
     }
 
@@ -275,6 +296,17 @@ impl fmt::Display for WaitingElection {
             f,
             "{}-{} waits for broker {awaited}",
             self.topic, self.partition
+        )
+    }
+}
+
+/// As `__consumer_offsets-3 on broker 2 (CAUSE)`.
+impl fmt::Display for LoadFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}-{} on broker {} ({})",
+            self.topic, self.partition, self.broker, self.cause
         )
     }
 }

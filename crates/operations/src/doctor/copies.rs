@@ -3,7 +3,7 @@
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, end_of_options, have, names};
 use crate::Error;
-use crate::copies::{self, Flaw, Survey};
+use crate::copies::{self, Flaw, LoadFailure, Survey};
 use crate::health::Picture;
 use crate::time::shown_duration;
 
@@ -24,7 +24,12 @@ pub(super) fn judge(survey: &Survey, picture: &Picture) -> Vec<Finding> {
         judge_elections(survey),
         judge_scrubs(survey),
     ];
-    findings.into_iter().flatten().collect()
+    let load_failures = survey.load_failures.iter().map(judge_load_failure);
+    findings
+        .into_iter()
+        .flatten()
+        .chain(load_failures)
+        .collect()
 }
 
 fn judge_suspects(survey: &Survey, picture: &Picture) -> Option<Finding> {
@@ -124,6 +129,21 @@ fn judge_elections(survey: &Survey) -> Option<Finding> {
             first.partition
         ));
     Some(finding)
+}
+
+fn judge_load_failure(failure: &LoadFailure) -> Finding {
+    let LoadFailure {
+        broker,
+        topic,
+        partition,
+        cause,
+    } = failure;
+    let what = format!("Broker {broker} cannot load the coordinator of {topic}-{partition}");
+    Finding::new(Critical, "coordinator-unloadable", what)
+        .because(format!("The groups or transactions of that partition are not served: {cause}."))
+        .step("no repair helps, since all replicas have that record; if a later release wrote it, run that release again")
+        .step(format!("otherwise look at it on broker {broker}:"))
+        .run(format!("klamm log dump LOG_DIRECTORY/{topic}-{partition}"))
 }
 
 fn judge_scrubs(survey: &Survey) -> Option<Finding> {

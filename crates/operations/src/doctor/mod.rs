@@ -75,7 +75,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 25] = [
+const LATER_CHECKS: [&str; 26] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -100,6 +100,7 @@ const LATER_CHECKS: [&str; 25] = [
     "offsets-lost",
     "election-waits",
     "scrub-overdue",
+    "coordinator-unloadable",
     "trash-stays",
 ];
 

@@ -151,6 +151,9 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
     for election in &findings.copies.waiting_elections {
         output.line(format!("election: {election}"))?;
     }
+    for failure in &findings.copies.load_failures {
+        output.line(format!("unloadable coordinator: {failure}"))?;
+    }
     print_flaws(output, &findings.copies)
 }
 

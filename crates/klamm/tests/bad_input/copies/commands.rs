@@ -229,3 +229,26 @@ fn an_election_names_the_broker_that_it_waits_for_and_a_person_ends_it() {
     );
     site.assert_serves(0..RECORDS);
 }
+
+#[test]
+fn a_coordinator_that_cannot_replay_a_record_is_not_healthy() {
+    let mut site = Site::start(1, &[("offsets.topic.num.partitions", "1")], &[]);
+    site.klamm(&["group", "describe", "billing"]);
+    site.until_healthy();
+
+    // Only this client id may write to an internal topic. The key is too short for a record's type.
+    let produce = [
+        "produce",
+        "__consumer_offsets",
+        "--key",
+        "x",
+        "--property",
+        "client.id=__admin_client",
+    ];
+    let written = site.klamm_with_input(&produce, "y\n");
+    assert_eq!(written.code, 0, "{written:?}");
+    site.stop(1);
+    site.cluster.start_all().unwrap();
+
+    site.until_health_names(&["unloadable coordinator: __consumer_offsets-0 on broker 1"]);
+}

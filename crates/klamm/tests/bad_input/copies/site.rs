@@ -131,7 +131,7 @@ impl Site {
         self.klamm_with_input(arguments, "")
     }
 
-    fn klamm_with_input(&self, arguments: &[&str], input: &str) -> Run {
+    pub(super) fn klamm_with_input(&self, arguments: &[&str], input: &str) -> Run {
         let mut client = command(arguments);
         client.env("KLAMM_BOOTSTRAP", self.cluster.bootstrap());
         let mut client = Process::spawn_with_input(&mut client, input.as_bytes()).unwrap();
