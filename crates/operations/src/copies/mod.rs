@@ -38,6 +38,7 @@ pub struct Copies {
     /// The elections that wait, if it is the active controller.
     pub elections: Vec<WaitingElection>,
     /// The coordinators that it cannot load.
+    #[serde(default)]
     pub load_failures: Vec<LoadFailure>,
     /// Its scrub.
     pub scrub: Scrub,
