@@ -528,14 +528,12 @@ fn records_that_are_missing_in_the_middle_are_noted() {
         let Some(gap) = log.first_missing_offset() else {
             continue;
         };
-        assert_eq!(
-            gap,
-            log.segment_base_offsets()[0]
-                + values(&log, 0).iter().take_while(|it| it.0 < gap).count() as i64
-        );
+        let before_gap = log.read(0, i64::MAX, usize::MAX, true, None).unwrap();
+        assert_eq!(before_gap.end_offset, gap);
+        assert!(log.read(gap, i64::MAX, usize::MAX, true, None).is_err());
+
+        // Appends behind a cut within the gap would hide it.
         log.truncate_to(gap + 1, 0).unwrap();
-        assert_eq!(log.first_missing_offset(), Some(gap));
-        log.truncate_to(gap, 0).unwrap();
         assert_eq!(
             (log.first_missing_offset(), log.log_end_offset()),
             (None, gap)

@@ -107,6 +107,16 @@ fn a_move_takes_along_what_is_known_to_be_missing() {
         .id()
         .unwrap();
     dirs.start_move(&partition(0), to, 0).unwrap();
+    let step = dirs.copy_step(&moving(&dirs), 1 << 20, 0);
+    assert!(
+        matches!(step, Err(MoveError::Suspect)),
+        "the repair comes first"
+    );
+
+    let original = dirs.get(&partition(0)).unwrap().log;
+    let losses = original.give_up_offsets(0..i64::MAX).unwrap();
+    assert_eq!(losses[0].offsets, 1..2);
+    drop(original);
     while !dirs
         .copy_step(&moving(&dirs), 1 << 20, 0)
         .unwrap()
@@ -114,8 +124,8 @@ fn a_move_takes_along_what_is_known_to_be_missing() {
     {}
     let moved = dirs.finish_move(&moving(&dirs), 0).unwrap();
     assert_eq!(
-        (moved.log.first_missing_offset(), moved.log.log_end_offset()),
-        (Some(1), 4)
+        (moved.log.flaws(), moved.log.log_end_offset()),
+        (losses.clone(), 4)
     );
     dirs.close(1, 1).unwrap();
     drop((dirs, moved));
@@ -123,8 +133,8 @@ fn a_move_takes_along_what_is_known_to_be_missing() {
     let dirs = open(&disk, &["/a", "/b"]).unwrap();
     load(&dirs, 1);
     assert_eq!(
-        dirs.get(&partition(0)).unwrap().log.first_missing_offset(),
-        Some(1),
+        dirs.get(&partition(0)).unwrap().log.flaws(),
+        losses,
         "after a stop"
     );
 }

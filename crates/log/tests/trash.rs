@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
-use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
+use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Access, Disk, RealDisk};
 use klamm_log::{
     CompactionError, DeletedTopic, LeaderAppend, LogConfig, LogDirs, Removal, RemovalCause,

@@ -197,7 +197,7 @@ impl LogDirs {
             let _changing = self.changing.lock();
             std::mem::take(&mut self.contents.write().futures)
         };
-        self.save_evidence();
+        self.save_all_evidence();
 
         let mut result = Ok(());
         for directory in self.online() {

@@ -3,37 +3,78 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::flaws::FlawKind;
 use super::recover::ProducerLoader;
 use super::snapshots;
 use super::{Log, Segments, State, floor};
 use crate::error::StorageError;
+use crate::index::AbortedTransaction;
 use crate::producers::ProducerStates;
 use crate::segment::Segment;
 
 impl Log {
-    /// Rebuilds the transaction indexes of the segments with these offsets, and of later ones while a transaction
-    /// from before their end is open.
+    /// Adds the aborts that their batches show to the transaction indexes of the segments with these offsets. The
+    /// entries that are there stay, since the log has written them while it had all its records.
     pub(super) fn index_transactions(
         &self,
         state: &mut State,
         offsets: Range<i64>,
         now_ms: i64,
     ) -> Result<(), StorageError> {
+        self.mark_gaps(state, i64::MIN..offsets.start)?;
+
         let segments = self.segments.load_full();
         let loader = self.loader(&segments, now_ms);
         let concerned = &segments[floor(&segments, offsets.start)..];
         let mut producers = load_at(&loader, state, &concerned[0])?;
 
-        for segment in concerned {
-            let is_open = producers
-                .first_open_offset()
-                .is_some_and(|first| first < offsets.end);
-            if segment.base_offset() >= offsets.end && !is_open {
-                break;
-            }
-            self.index_segment(state, &loader, segment, &mut producers)?;
+        for segment in concerned
+            .iter()
+            .take_while(|segment| segment.base_offset() < offsets.end)
+        {
+            let mut aborted = segment.transaction_index().entries().unwrap_or_default();
+            aborted.extend(loader.aborts_in(segment, &mut producers)?);
+            aborted.sort_by_key(|entry| entry.last_offset);
+            aborted.dedup_by_key(|entry| entry.last_offset);
+            self.store_aborts(state, segment, &aborted)?;
         }
         Ok(())
+    }
+
+    /// Notes that a replay passes over the holes that begin within `offsets`, and has to be repeated after their repair.
+    fn mark_gaps(&self, state: &State, offsets: Range<i64>) -> Result<(), StorageError> {
+        self.change_flaws(state, |flaws| {
+            for flaw in &mut flaws.0 {
+                if flaw.kind == FlawKind::Missing && offsets.contains(&flaw.offsets.start) {
+                    flaw.kind = FlawKind::Gap;
+                }
+            }
+        })
+    }
+
+    /// Takes the aborts from `offset` on out of the segment before it, if a segment begins there and has them.
+    pub(super) fn drop_later_aborts(
+        &self,
+        state: &mut State,
+        offset: i64,
+    ) -> Result<(), StorageError> {
+        let segments = self.segments.load_full();
+        let number = floor(&segments, offset);
+        if number == 0 || segments[number].base_offset() != offset {
+            return Ok(());
+        }
+
+        let before = &segments[number - 1];
+        let Ok(aborted) = before.transaction_index().entries() else {
+            return Ok(());
+        };
+        let kept = aborted.partition_point(|entry| entry.last_offset < offset);
+        if kept == aborted.len() {
+            return Ok(());
+        }
+
+        self.unlist(state, before.base_offset()..before.base_offset() + 1)?;
+        before.transaction_index().replace(&aborted[..kept])
     }
 
     /// Rebuilds all that follows from the producers' batches, from the segment with `offset` to the log end.
@@ -43,6 +84,8 @@ impl Log {
         offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
+        self.mark_gaps(state, i64::MIN..i64::MAX)?;
+
         let segments = self.segments.load_full();
         let loader = self.loader(&segments, now_ms);
         let concerned = &segments[floor(&segments, offset)..];
@@ -75,8 +118,7 @@ impl Log {
         producers: &mut ProducerStates,
     ) -> Result<(), StorageError> {
         let mut aborted = loader.aborts_in(segment, producers)?;
-        let index = segment.transaction_index();
-        let known = index.entries().ok();
+        let known = segment.transaction_index().entries().ok();
 
         // An abort whose marker is missing is known only from the old index.
         let end_offset = segment.end().next_offset;
@@ -90,12 +132,22 @@ impl Log {
             .map(|next| next.base_offset());
         aborted
             .extend(beyond.filter(|entry| next_base.is_some_and(|base| entry.last_offset < base)));
-        if known.as_ref() == Some(&aborted) {
+        self.store_aborts(state, segment, &aborted)
+    }
+
+    fn store_aborts(
+        &self,
+        state: &mut State,
+        segment: &Segment,
+        aborted: &[AbortedTransaction],
+    ) -> Result<(), StorageError> {
+        let index = segment.transaction_index();
+        if index.entries().is_ok_and(|known| known == aborted) {
             return Ok(());
         }
 
         self.unlist(state, segment.base_offset()..segment.base_offset() + 1)?;
-        index.replace(&aborted)
+        index.replace(aborted)
     }
 
     pub(super) fn loader<'a>(&'a self, segments: &'a Segments, now_ms: i64) -> ProducerLoader<'a> {

@@ -182,6 +182,7 @@ impl Log {
         {
             let _withdrawal = self.begin_withdrawal();
             self.merge_epochs(&batches, filled.clone());
+            self.drop_later_aborts(&mut state, filled.start)?;
             if hole.kind == FlawKind::Gap {
                 self.rebuild_producers(&mut state, filled.start, now_ms)?;
             } else {
@@ -295,10 +296,15 @@ impl Log {
         for (entry, bytes) in batches {
             writer.push(bytes, entry.last_offset, entry.max_timestamp)?;
         }
-        writer.finish(&[])?;
+
+        // The segment before the hole has kept the aborts whose markers were missing.
+        let segments = self.segments.load_full();
+        let before = &segments[floor(&segments, hole.base_offset)];
+        let mut aborted = before.transaction_index().entries().unwrap_or_default();
+        aborted.retain(|entry| entry.last_offset >= hole.base_offset);
+        writer.finish(&aborted)?;
 
         // A segment at the hole's start is an empty one that keeps the log's start, or is from an interrupted repair.
-        let segments = self.segments.load_full();
         let old = segments
             .iter()
             .find(|old| old.base_offset() == hole.base_offset);

@@ -136,11 +136,6 @@ impl ProducerStates {
             .min()
     }
 
-    /// Returns the first offset of the oldest open transaction.
-    pub(crate) fn first_open_offset(&self) -> Option<i64> {
-        self.ongoing.keys().next().copied()
-    }
-
     /// Transactions whose markers are below `offset` are stable from now on.
     pub(crate) fn on_high_watermark(&mut self, offset: i64) {
         self.unreplicated

@@ -204,7 +204,8 @@ fn end_of_chain(file: &dyn File, bytes: Range<u64>, anchors: &[u64]) -> Option<u
     let mut headers = Headers::new(file, position, u64::MAX);
     while position < bytes.end && anchors.binary_search(&position).is_err() {
         match headers.next_batch() {
-            Ok(Some(batch)) => position = batch.end(),
+            // Bytes that are off by one often pass for a message of the first format.
+            Ok(Some(batch)) if batch.header.is_some() => position = batch.end(),
             _ => return Some(position),
         }
     }

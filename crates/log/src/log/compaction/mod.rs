@@ -150,23 +150,21 @@ impl Log {
             // It may have read what was being cut, or written to a folder that was being renamed.
             return Err(CompactionError::Interrupted);
         }
-        match &result {
-            Ok(_) => *self.damage.lock() = None,
-            Err(
-                CompactionError::Scan {
-                    base_offset: offset,
-                    ..
-                }
-                | CompactionError::Record { offset, .. },
-            ) => {
-                *self.damage.lock() = Some(Damage {
-                    offset: *offset,
-                    cuts: cleanable.cuts,
-                    found_ms: now_ms,
-                });
+
+        let damaged_offset = match &result {
+            Ok(_) => None,
+            Err(CompactionError::Scan { base_offset, .. }) => Some(*base_offset),
+            Err(CompactionError::Record { offset, .. }) => Some(*offset),
+            Err(CompactionError::Storage(error)) if error.is_damage() => {
+                error.unreadable_file().map(|(base_offset, _)| base_offset)
             }
-            Err(CompactionError::Interrupted | CompactionError::Storage(_)) => {}
-        }
+            Err(CompactionError::Interrupted | CompactionError::Storage(_)) => return result,
+        };
+        *self.damage.lock() = damaged_offset.map(|offset| Damage {
+            offset,
+            cuts: cleanable.cuts,
+            found_ms: now_ms,
+        });
         result
     }
 
