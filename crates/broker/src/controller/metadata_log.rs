@@ -48,7 +48,7 @@ pub enum MetadataLogError {
     Storage(#[from] StorageError),
     /// The log cannot be read.
     #[error("the metadata log cannot be read: {0}")]
-    Read(#[from] klamm_log::ReadError),
+    Read(#[from] ReadError),
     /// The log takes no batch.
     #[error("the metadata log cannot be appended to: {0}")]
     Append(#[from] klamm_log::AppendError),

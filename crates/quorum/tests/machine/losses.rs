@@ -6,10 +6,10 @@ use crate::machine::network::{Accident, Network};
 
 const PATIENCE_MS: i64 = 60_000;
 const ACCIDENTS: [Accident; 4] = [
-    Accident::RecordsLost { kept: 1 },
-    Accident::RecordsLost { kept: 0 },
+    Accident::CutShort { kept: 1 },
+    Accident::CutShort { kept: 0 },
     Accident::VoteLost,
-    Accident::AllLost,
+    Accident::Wiped,
 ];
 
 fn elected(network: &mut Network) -> i32 {
@@ -38,7 +38,7 @@ fn three(seed: u64) -> (Network, [i32; 3]) {
 
 #[test]
 fn a_damaged_voter_does_not_elect_one_that_lacks_committed_records() {
-    for accident in [ACCIDENTS[0], ACCIDENTS[1], Accident::AllLost] {
+    for accident in [ACCIDENTS[0], ACCIDENTS[1], Accident::Wiped] {
         let (mut network, [leader, damaged, behind]) = three(1);
         network.crash(behind);
         commit(&mut network, &[leader, damaged]);
@@ -61,8 +61,8 @@ fn a_damaged_voter_does_not_elect_one_that_lacks_committed_records() {
 #[test]
 fn two_damaged_voters_elect_the_intact_one() {
     let (mut network, [leader, second, intact]) = three(2);
-    network.damage(leader, Accident::RecordsLost { kept: 0 });
-    network.damage(second, Accident::RecordsLost { kept: 1 });
+    network.damage(leader, Accident::CutShort { kept: 0 });
+    network.damage(second, Accident::CutShort { kept: 1 });
     network.start(leader);
     network.start(second);
 
@@ -77,7 +77,7 @@ fn two_damaged_voters_elect_the_intact_one() {
 #[test]
 fn a_damaged_voter_votes_once_its_leader_is_silent() {
     let (mut network, [leader, damaged, intact]) = three(3);
-    network.damage(damaged, Accident::RecordsLost { kept: 1 });
+    network.damage(damaged, Accident::CutShort { kept: 1 });
     network.cut_off = vec![leader];
     network.start(damaged);
 
@@ -95,7 +95,7 @@ fn one_of_two_voters_may_lose_what_only_it_had() {
     assert!(network.append());
     network.run(10);
 
-    network.damage(leader, Accident::RecordsLost { kept: 0 });
+    network.damage(leader, Accident::CutShort { kept: 0 });
     network.start(leader);
     network.start(other);
     assert_eq!(elected(&mut network), other);

@@ -61,12 +61,12 @@ struct Disk {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Accident {
     /// All records but the first ones. The node knows where they have ended.
-    RecordsLost {
+    CutShort {
         kept: usize,
     },
     VoteLost,
     /// The records, the vote, and all that tells of them.
-    AllLost,
+    Wiped,
 }
 
 #[derive(Debug)]
@@ -224,7 +224,7 @@ impl Network {
         let disk = self.disks.get_mut(&id).expect("the node has a disk");
 
         match accident {
-            Accident::RecordsLost { kept } if kept < disk.records.len() => {
+            Accident::CutShort { kept } if kept < disk.records.len() => {
                 let mut log = LogState::default();
                 for record in &disk.records {
                     log.append(record.epoch, 1);
@@ -233,12 +233,12 @@ impl Network {
                 disk.loss.end = Some(LostEnd::At { end, voter_count });
                 disk.records.truncate(kept);
             }
-            Accident::RecordsLost { .. } => {}
+            Accident::CutShort { .. } => {}
             Accident::VoteLost => {
                 disk.election = ElectionState::default();
                 disk.loss.is_vote_lost = true;
             }
-            Accident::AllLost => {
+            Accident::Wiped => {
                 *disk = Disk::default();
                 disk.loss.end = Some(LostEnd::Unknown);
                 disk.loss.is_vote_lost = true;
