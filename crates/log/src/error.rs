@@ -110,6 +110,11 @@ impl StorageError {
             || is_of_race)
     }
 
+    /// Whether the device has failed to deliver a file's bytes.
+    pub(crate) fn may_be_bad_sector(&self) -> bool {
+        self.is_of_broken_disk() && self.source.kind() != io::ErrorKind::PermissionDenied
+    }
+
     /// Whether the volume had no room for a write: a state that passes, unlike a broken disk. A sync that
     /// finds no room is not meant: by then what was written before may be lost, as after any other failed
     /// sync.

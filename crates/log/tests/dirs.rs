@@ -276,7 +276,10 @@ fn kafkas_own_directory_is_read() {
         std::fs::read_to_string(Path::new(GOLDEN).join("log-dir/.kafka_cleanshutdown")).unwrap();
     assert_eq!(written, theirs);
     let starts = std::fs::read_to_string(dir.join("log-start-offset-checkpoint")).unwrap();
-    assert_eq!(starts, "0\n1\ngolden 1 3\n");
+    assert!(
+        starts.starts_with("0\n2\ngolden 1 3\nklamm.checksum -1 "),
+        "{starts}"
+    );
 }
 
 #[test]

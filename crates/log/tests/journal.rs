@@ -261,35 +261,34 @@ fn a_folder_that_has_lost_its_topic_id_gets_its_records_back() {
 }
 
 #[test]
-fn a_damaged_journal_stops_the_start_and_the_lost_records_are_named() {
+fn a_damaged_journal_is_kept_and_the_logs_that_lack_its_records_are_suspect() {
     assert!(try_start(&after_power_loss()).unwrap().losses().is_empty());
-    let (disk, file) = (after_power_loss(), Path::new(JOURNAL_FILES[1]));
-    disk.corrupt(file, 30, b"damage").unwrap();
-    let config_of = |_: &TopicPartition| config();
-    let loading = Loading {
-        config_of: &config_of,
-        except: &metadata(),
-        threads: 1,
-        now_ms: 0,
-    };
-    for _ in 0..2 {
-        let error = open(&disk, &["/a"])
-            .unwrap()
-            .load(&loading)
-            .unwrap_err()
-            .to_string();
+
+    for is_unreadable in [false, true] {
+        let disk = after_power_loss();
+        let file = Path::new(JOURNAL_FILES[1]);
+        if is_unreadable {
+            disk.make_unreadable(file, 30..36);
+        } else {
+            disk.corrupt(file, 30, b"damage").unwrap();
+        }
+
+        let dirs = try_start(&disk).unwrap();
+        let losses = dirs.losses();
+        let kept = format!("{}.kept", file.display());
         assert!(
-            error.contains("damaged at byte 0") && error.contains("truncate --size 0"),
-            "{error}"
+            losses[0].starts_with(&format!("{kept} is damaged at byte 0")),
+            "{losses:?}"
         );
+        assert!(disk.metadata(Path::new(&kept)).unwrap().size > 36);
+
+        assert_eq!(losses.len(), 1 + PARTITIONS as usize);
+        assert_eq!(
+            losses[1],
+            format!("/a/{} lacked the committed offsets 1 to 3", partition(0))
+        );
+        assert!(dirs.get(&partition(0)).unwrap().log.is_short());
     }
-    disk.open(file, Access::Write).unwrap().set_size(0).unwrap();
-    let losses = try_start(&disk).unwrap().losses();
-    assert_eq!(losses.len(), PARTITIONS as usize);
-    assert_eq!(
-        losses[0],
-        format!("/a/{} lacked the committed offsets 1 to 3", partition(0))
-    );
 }
 
 #[test]

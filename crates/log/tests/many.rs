@@ -173,9 +173,9 @@ fn folders_that_changed_during_the_stop_are_read() {
     assert_eq!(
         (
             log(&dirs, 0).log_end_offset(),
-            log(&dirs, 4).log_start_offset()
+            log(&dirs, 4).first_missing_offset()
         ),
-        (0, 3)
+        (0, Some(0))
     );
 }
 

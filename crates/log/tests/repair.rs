@@ -394,6 +394,19 @@ fn segments_that_another_broker_has_deleted_are_not_missing() {
 }
 
 #[test]
+fn a_wrong_digit_in_the_checkpoint_of_log_starts_deletes_nothing() {
+    let node = Node::filled();
+    node.log().advance_log_start(10);
+    let disk = node.stop(true);
+
+    let checkpoint = Path::new("/data/log-start-offset-checkpoint");
+    let text = String::from_utf8(disk::read_file(&disk, checkpoint, u64::MAX).unwrap()).unwrap();
+    disk.corrupt(checkpoint, text.find(" 10\n").unwrap() as u64, b" 50")
+        .unwrap();
+    assert!(Node::start(disk).log().log_start_offset() <= 10);
+}
+
+#[test]
 fn a_batch_inside_a_record_is_not_taken_for_one_of_the_log() {
     let node = Node::start(SimulatedDisk::seeded(1));
     let log = node.log();

@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use super::{read_text, write_text};
+use super::{read_replaceable_text, write_text};
 use crate::disk::Disk;
 use crate::error::{SYNC, StorageError};
 
@@ -43,7 +43,7 @@ impl CleanShutdown {
     }
 
     fn read_named(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, StorageError> {
-        let text = match read_text(disk, path) {
+        let text = match read_replaceable_text(disk, path) {
             Err(error) if error.is_damage() => return Ok(Some(Self { broker_epoch: None })),
             read => read?,
         };

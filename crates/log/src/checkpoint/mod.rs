@@ -23,7 +23,7 @@ pub use offsets::{OffsetCheckpoint, read_offsets};
 pub(crate) use partition_metadata::PARTITION_METADATA_FILE;
 pub use partition_metadata::PartitionMetadata;
 
-use crate::bounds::CHECKPOINT_BYTES_MAX;
+use crate::bounds::{CHECKPOINT_BYTES_MAX, UNREADABLE_ATTEMPTS};
 use crate::disk::{self, Disk};
 use crate::error::StorageError;
 
@@ -59,6 +59,27 @@ fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageErro
         },
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(StorageError::new("read", path, e)),
+    }
+}
+
+/// As [`read_text`], for a file that a log can do without. A bad sector counts as damage to the file, and not as a
+/// failure of the whole disk.
+fn read_replaceable_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
+    let mut attempts = 1;
+    loop {
+        match read_text(disk, path) {
+            Err(error) if error.may_be_bad_sector() && attempts < UNREADABLE_ATTEMPTS => {
+                attempts += 1
+            }
+            Err(error) if error.may_be_bad_sector() => {
+                return Err(StorageError::damaged(
+                    "read",
+                    path,
+                    error.source.to_string(),
+                ));
+            }
+            read => return read,
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use klamm_layout::checkpoint::{VERSION, parse_lines};
 
-use super::{read_text, write_text};
+use super::{read_replaceable_text, write_text};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use klamm_layout::names::TopicPartition;
@@ -23,6 +23,10 @@ pub(crate) const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 /// An entry among the high watermarks that is no partition's. Apache Kafka and releases before 0.3.0 drop it when they
 /// write that file. So it shows that the last broker in a directory has kept the logs' inventories.
 pub(crate) const OWN_ENTRY: (&str, i32) = ("klamm.inventories", -1);
+
+/// The last entry of a checkpoint, whose offset is the CRC-32C of the entries before it. One wrong digit in a log start
+/// would delete records on all replicas. Other brokers drop the entry, and their checkpoints are taken unchecked.
+const CHECKSUM_ENTRY: (&str, i32) = ("klamm.checksum", -1);
 
 /// An offset for each partition.
 pub type OffsetCheckpoint = BTreeMap<TopicPartition, i64>;
@@ -45,32 +49,56 @@ impl OffsetTable {
     /// Reads a checkpoint; empty when there is no such file.
     pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Self, StorageError> {
         let mut table = Self::default();
-        let Some(text) = read_text(disk, path)? else {
+        let Some(text) = read_replaceable_text(disk, path)? else {
             return Ok(table);
         };
         // Kafka creates its checkpoints as empty files, and fills each only once it has something to say.
         if text.is_empty() {
             return Ok(table);
         }
+        let mut checksum = None;
         let parsed = parse_lines(&text, |fields| {
             let [topic, index, offset] = fields else {
                 return None;
             };
-            table.insert(topic, index.parse().ok()?, offset.parse().ok()?);
+            let index = index.parse().ok()?;
+            let offset = offset.parse().ok()?;
+            if (*topic, index) == CHECKSUM_ENTRY {
+                checksum = Some(offset);
+            } else {
+                table.insert(topic, index, offset);
+            }
             Some(())
         });
-        parsed
-            .map(|()| table)
-            .map_err(|error| StorageError::damaged("read", path, error.to_string()))
+        parsed.map_err(|error| StorageError::damaged("read", path, error.to_string()))?;
+
+        if checksum.is_some_and(|checksum| checksum != checksum_of(&table.lines())) {
+            return Err(StorageError::damaged("read", path, "its checksum is wrong"));
+        }
+        Ok(table)
     }
 
     /// Replaces a checkpoint; durable on return.
     pub(crate) fn write(&self, disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-        let mut text = format!("{VERSION}\n{}\n", self.len());
-        for (topic, index, offset) in self.entries() {
-            writeln!(text, "{topic} {index} {offset}").expect("a string takes any text");
-        }
+        let lines = self.lines();
+        let (name, index) = CHECKSUM_ENTRY;
+        let text = match self.len() {
+            0 => format!("{VERSION}\n0\n"),
+            count => format!(
+                "{VERSION}\n{}\n{lines}{name} {index} {}\n",
+                count + 1,
+                checksum_of(&lines)
+            ),
+        };
         write_text(disk, path, &text, true)
+    }
+
+    fn lines(&self) -> String {
+        let mut lines = String::new();
+        for (topic, index, offset) in self.entries() {
+            writeln!(lines, "{topic} {index} {offset}").expect("a string takes any text");
+        }
+        lines
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -119,6 +147,10 @@ impl OffsetTable {
                 .map(|(index, offset)| (topic.as_str(), *index, *offset))
         })
     }
+}
+
+fn checksum_of(lines: &str) -> i64 {
+    crc32c::crc32c(lines.as_bytes()).into()
 }
 
 fn find(offsets: &[(i32, i64)], index: i32) -> Result<usize, usize> {

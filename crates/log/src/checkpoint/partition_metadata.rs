@@ -4,7 +4,7 @@ use std::path::Path;
 
 use klamm_protocol::Uuid;
 
-use super::{property, read_text, write_text};
+use super::{property, read_replaceable_text, write_text};
 use crate::disk::Disk;
 use crate::error::StorageError;
 
@@ -22,7 +22,7 @@ impl PartitionMetadata {
     /// that was not synced, has the id [`Uuid::ZERO`].
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = dir.join(PARTITION_METADATA_FILE);
-        let Some(text) = read_text(disk, &path)? else {
+        let Some(text) = read_replaceable_text(disk, &path)? else {
             return Ok(None);
         };
         if text.bytes().all(|byte| byte == 0) {

@@ -5,7 +5,7 @@
 use std::io::IoSlice;
 use std::path::Path;
 
-use super::{read_text, write_text};
+use super::{read_replaceable_text, write_text};
 use crate::disk::{self, Access, Disk};
 use crate::error::StorageError;
 
@@ -17,7 +17,7 @@ pub(crate) fn read<T>(
     path: &Path,
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<Option<Vec<T>>, StorageError> {
-    let Some(text) = read_text(disk, path)? else {
+    let Some(text) = read_replaceable_text(disk, path)? else {
         return Ok(None);
     };
     let damaged = |what: &str| StorageError::damaged("read", path, what);

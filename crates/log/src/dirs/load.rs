@@ -13,6 +13,7 @@ use super::{FailedReplica, LogDirectory, LogDirs, Replica, in_parallel};
 use crate::checkpoint::{OffsetTable, PartitionMetadata};
 use crate::config::LogConfig;
 use crate::error::StorageError;
+use crate::journal::replay::Replayed;
 use crate::journal::{Journal, replay};
 use crate::log::{Log, LogOpening, RecoveryReport};
 use klamm_layout::names::{FolderKind, TopicPartition, parse_folder_name};
@@ -142,20 +143,22 @@ impl LogDirs {
         directory: &Arc<LogDirectory>,
         replayed: &mut BTreeMap<TopicPartition, String>,
     ) -> Result<bool, StorageError> {
-        let notes = match replay::run(&*self.disk, directory.path(), directory.was_clean()) {
-            Ok(notes) => notes,
-            // A broken disk takes its directory offline. Any other error ends the start, or the directory would
-            // count as online and empty.
-            Err(error) => {
-                self.note(directory, &error);
-                return if directory.is_online() {
-                    Err(error)
-                } else {
-                    Ok(false)
-                };
-            }
-        };
+        let Replayed { notes, losses } =
+            match replay::run(&*self.disk, directory.path(), directory.was_clean()) {
+                Ok(told) => told,
+                // A broken disk takes its directory offline. Any other error ends the start, or the directory would
+                // count as online and empty.
+                Err(error) => {
+                    self.note(directory, &error);
+                    return if directory.is_online() {
+                        Err(error)
+                    } else {
+                        Ok(false)
+                    };
+                }
+            };
         replayed.extend(notes);
+        self.losses.lock().extend(losses);
         self.volume(directory)
             .journal
             .get_or_init(|| Journal::new(directory.path(), self.disk.journal_file_bytes()));
@@ -177,7 +180,8 @@ impl LogDirs {
         }
     }
 
-    /// Returns a sentence for each log with `flush.messages=1` that lacked committed records when it was loaded.
+    /// Returns a sentence for each log with `flush.messages=1` that lacked committed records when it was loaded, and
+    /// for each damaged journal.
     pub fn losses(&self) -> Vec<String> {
         self.losses.lock().clone()
     }

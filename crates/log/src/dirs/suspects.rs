@@ -142,18 +142,19 @@ impl LogDirs {
 
     /// Stores the flaws and inventories that their files lack. One log's error keeps no other from it.
     pub(super) fn save_evidence(&self) {
-        self.save_evidence_after(|_| Ok(()));
+        self.save_evidence_after(|_| {});
     }
 
     /// The same before a stop. An inventory lists only durable segments, so all closed ones are flushed first.
     pub(super) fn save_all_evidence(&self) {
         self.save_evidence_after(|log| {
             let active_base_offset = log.segment_base_offsets().pop().unwrap_or(0);
-            log.flush(active_base_offset).map(drop)
+            // Closing the log meets the same error, and reports it.
+            let _ = log.flush(active_base_offset);
         });
     }
 
-    fn save_evidence_after(&self, prepare: impl Fn(&Log) -> Result<(), StorageError>) {
+    fn save_evidence_after(&self, prepare: impl Fn(&Log)) {
         for directory in self.online() {
             let mut logs = Vec::new();
             self.visit_replicas(directory, |_, replica| {
@@ -164,11 +165,8 @@ impl LogDirs {
 
             for log in logs {
                 let was_suspect = log.is_suspect();
-                let saved = log
-                    .save_flaws()
-                    .and_then(|()| prepare(&log))
-                    .and_then(|()| log.save_inventory());
-                if let Err(error) = saved {
+                prepare(&log);
+                if let Err(error) = log.save_flaws().and_then(|()| log.save_inventory()) {
                     self.note_error(&error);
                 }
                 if log.is_suspect() && !was_suspect {

@@ -25,17 +25,26 @@ pub(super) fn remove(
         path(directory, newest_generation + 1),
         path(directory, newest_generation),
     ] {
-        match disk
-            .remove(&path)
-            .map_err(|e| StorageError::new("remove", &path, e))
-        {
-            Err(error) if error.is_not_found() => continue,
-            removed => removed?,
-        }
-        disk.sync_dir(directory)
-            .map_err(|e| StorageError::new(SYNC, directory, e))?;
+        remove_one(disk, directory, &path)?;
     }
     Ok(())
+}
+
+/// Removes a file for good, if it exists.
+pub(super) fn remove_one(
+    disk: &dyn Disk,
+    directory: &Path,
+    path: &Path,
+) -> Result<(), StorageError> {
+    match disk
+        .remove(path)
+        .map_err(|e| StorageError::new("remove", path, e))
+    {
+        Err(error) if error.is_not_found() => return Ok(()),
+        removed => removed?,
+    }
+    disk.sync_dir(directory)
+        .map_err(|e| StorageError::new(SYNC, directory, e))
 }
 
 /// The open files, and the place of the next entry.

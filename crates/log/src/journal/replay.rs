@@ -11,10 +11,12 @@ use klamm_records::BatchHeader;
 
 use super::entry::{self, Content, Entry, Records};
 use super::files;
-use crate::bounds::JOURNAL_READ_BYTES_MAX;
+use crate::bounds::{JOURNAL_READ_BYTES_MAX, SCAN_BYTES, UNREADABLE_ATTEMPTS};
 use crate::checkpoint::PartitionMetadata;
 use crate::disk::{self, Access, Disk, File};
 use crate::error::{SYNC, StorageError};
+use crate::files::trash::KEPT_SUFFIX;
+use crate::segment::Forgiving;
 use klamm_layout::names::{FileKind, TopicPartition, file_name, parse_file_name};
 
 /// The end of a batch's base offset and length. The length counts the bytes from there on.
@@ -30,19 +32,39 @@ enum Restored {
     Conflict,
 }
 
-/// Replays and removes a directory's journal. Returns a sentence for each partition that was changed or left out.
+/// What a replay has to tell.
+#[derive(Debug, Default)]
+pub(crate) struct Replayed {
+    /// A sentence for each partition that was changed or left out.
+    pub(crate) notes: Vec<(TopicPartition, String)>,
+    /// A sentence for each file whose damage may have taken acknowledged records.
+    pub(crate) losses: Vec<String>,
+}
+
+/// The bytes of a file of the journal, up to its first bad sector.
+#[derive(Default)]
+struct Readable {
+    bytes: Vec<u8>,
+    is_cut_short: bool,
+}
+
+/// Replays and removes a directory's journal. A damaged file is replayed up to its damage, and is kept under another
+/// name. The logs then fetch what they lack from other replicas, since the stop was unclean.
 pub(crate) fn run(
     disk: &dyn Disk,
     directory: &Path,
     was_clean: bool,
-) -> Result<Vec<(TopicPartition, String)>, StorageError> {
+) -> Result<Replayed, StorageError> {
     let paths = [files::path(directory, 0), files::path(directory, 1)];
-    let bytes = [read(disk, &paths[0])?, read(disk, &paths[1])?];
-    let [first, second] = [0, 1].map(|number| parse(&paths[number], &bytes[number]));
+    let readable = [read(disk, &paths[0])?, read(disk, &paths[1])?];
+    let [first, second] = [0, 1].map(|number| parse(&paths[number], &readable[number].bytes));
     let mut contents = [first?, second?];
-    if !was_clean {
-        check_ends(&paths, &bytes, &contents)?;
-    }
+    let damaged_at = [0, 1].map(|number| {
+        let is_damaged =
+            !was_clean && ends_at_damage(&readable[number], &contents[number], &contents);
+        is_damaged.then_some(contents[number].bytes)
+    });
+
     // This gives a full disk the room for the replay.
     for (number, content) in contents.iter().enumerate() {
         let other = &contents[1 - number];
@@ -50,7 +72,7 @@ pub(crate) fn run(
             other.generation > content.generation && other.entries.contains(&Entry::Retired);
         let path = &paths[number];
         let needed_bytes = if is_retired { 0 } else { content.bytes };
-        if needed_bytes < bytes[number].len() {
+        if needed_bytes < readable[number].bytes.len() && damaged_at[number].is_none() {
             let cut = disk
                 .open(path, Access::Write)
                 .and_then(|file| file.set_size(needed_bytes as u64));
@@ -77,15 +99,63 @@ pub(crate) fn run(
             restore_log(disk, &directory.join(folder), &entries)?.map(|note| (partition, note)),
         );
     }
-    files::remove(disk, directory, contents[1].generation)?;
-    Ok(notes)
+
+    // The older file goes first, since it may have entries that the newer one voids.
+    let newest_generation = contents[1].generation;
+    let mut losses = Vec::new();
+    for generation in [newest_generation + 1, newest_generation] {
+        let path = files::path(directory, generation);
+        match damaged_at[(generation % 2) as usize] {
+            Some(position) => losses.push(keep_damaged(disk, &path, position)?),
+            None => files::remove_one(disk, directory, &path)?,
+        }
+    }
+    Ok(Replayed { notes, losses })
 }
 
-fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, StorageError> {
-    match disk::read_file(disk, path, JOURNAL_READ_BYTES_MAX) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        read => read.map_err(|e| StorageError::new("read", path, e)),
+/// Gives a damaged file another name, and returns what it may have cost.
+fn keep_damaged(disk: &dyn Disk, path: &Path, position: usize) -> Result<String, StorageError> {
+    let kept = PathBuf::from(format!("{}{KEPT_SUFFIX}", path.display()));
+    disk.rename(path, &kept)
+        .and_then(|()| disk.sync_dir(path.parent().unwrap_or(path)))
+        .map_err(|e| StorageError::new("set aside", path, e))?;
+    Ok(format!(
+        "{} is damaged at byte {position}, so the logs beside it may lack acknowledged records",
+        kept.display()
+    ))
+}
+
+fn read(disk: &dyn Disk, path: &Path) -> Result<Readable, StorageError> {
+    let error = match disk::read_file(disk, path, JOURNAL_READ_BYTES_MAX) {
+        Ok(bytes) => {
+            return Ok(Readable {
+                bytes,
+                is_cut_short: false,
+            });
+        }
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Readable::default()),
+        Err(e) => StorageError::new("read", path, e),
+    };
+    if !error.may_be_bad_sector() {
+        return Err(error);
     }
+
+    let file = disk
+        .open(path, Access::Read)
+        .map_err(|e| StorageError::new("open", path, e))?;
+    let mut readable = Readable::default();
+    let mut block = [0; SCAN_BYTES];
+    while (readable.bytes.len() as u64) < JOURNAL_READ_BYTES_MAX {
+        let position = readable.bytes.len() as u64;
+        let mut attempts = (0..UNREADABLE_ATTEMPTS).map(|_| file.read_at(&mut block, position));
+        match attempts.find_map(Result::ok) {
+            Some(0) => return Ok(readable),
+            Some(count) => readable.bytes.extend(&block[..count]),
+            None => break,
+        }
+    }
+    readable.is_cut_short = true;
+    Ok(readable)
 }
 
 fn parse<'a>(path: &Path, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> {
@@ -98,28 +168,14 @@ fn parse<'a>(path: &Path, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> 
     })
 }
 
-/// Fails if a file's entries end at damage, behind which are entries that a replay needs.
-fn check_ends(
-    paths: &[PathBuf; 2],
-    bytes: &[Vec<u8>; 2],
-    contents: &[Content<'_>; 2],
-) -> Result<(), StorageError> {
+/// Whether a file's entries end at damage, behind which may be entries that a replay needs.
+fn ends_at_damage(file: &Readable, content: &Content<'_>, contents: &[Content<'_>; 2]) -> bool {
     let newer = &contents[usize::from(contents[1].generation > contents[0].generation)];
     let oldest = newer
         .generation
         .saturating_sub(u64::from(!newer.entries.contains(&Entry::Retired)));
     let needed = oldest.max(1)..=newer.generation + 1;
-    for ((path, bytes), Content { bytes: end, .. }) in paths.iter().zip(bytes).zip(contents) {
-        if entry::has_later_write(&bytes[*end..], &needed) {
-            let what = format!(
-                "it is damaged at byte {end}, and acknowledged records follow. First give each partition that waits for \
-                 this broker another leader, with `klamm partition elect-leader --unclean`, or the other replicas lose \
-                 them too. Then run `truncate --size {end}` on the file"
-            );
-            return Err(StorageError::damaged("read", path, what));
-        }
-    }
-    Ok(())
+    file.is_cut_short || entry::has_later_write(&file.bytes[content.bytes..], &needed)
 }
 
 /// Returns the records that are neither retired nor void, in their order.
@@ -179,7 +235,7 @@ fn restore_log(
         let end_offset = later.min().unwrap_or(i64::MAX);
         let mut conflict = None;
         for records in of_segment {
-            match restore(&*file, records, end_offset)
+            match restore(&Forgiving::new(&*file), records, end_offset)
                 .map_err(|e| StorageError::new(RESTORE, &path, e))?
             {
                 Restored::Bytes(count) => restored_bytes += count,

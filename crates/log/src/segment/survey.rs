@@ -355,13 +355,13 @@ fn out_of_order(batch: &BatchEntry) -> String {
 
 /// A file that reads zeros where its disk returns an error. The checksums then show which batches that has hit.
 #[derive(Debug)]
-pub(super) struct Forgiving<'a> {
+pub(crate) struct Forgiving<'a> {
     file: &'a dyn File,
     has_forgiven: AtomicBool,
 }
 
 impl<'a> Forgiving<'a> {
-    pub(super) fn new(file: &'a dyn File) -> Self {
+    pub(crate) fn new(file: &'a dyn File) -> Self {
         Self {
             file,
             has_forgiven: AtomicBool::new(false),
