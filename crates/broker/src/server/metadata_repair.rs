@@ -81,12 +81,13 @@ impl Opening<'_> {
             (_, Some(tail)) if !is_torn => Some(tail.clone()),
             (damage, _) => damage.clone(),
         };
+        // Missing records matter more than the election state, which a removed folder takes with it.
+        let shortness = lost_end.map(|_| shortness(&dir, &survey));
+        let state_file = dir.join(QUORUM_STATE_FILE);
         let of_election = election.damage.as_ref();
-        let damage =
-            damage.or(of_election.map(|what| Damage::new(&dir.join(QUORUM_STATE_FILE), what)));
-        let mut finding = damage
-            .clone()
-            .or_else(|| lost_end.map(|_| shortness(&dir, &survey)));
+        let of_election = of_election.map(|what| Damage::new(&state_file, what));
+        let mut finding = damage.clone().or(shortness).or(of_election.clone());
+        let damage = damage.or(of_election).and(finding.clone());
 
         if let Some(finding) = finding.as_ref().filter(|_| lost_end.is_some())
             && self.is_only_voter(stored.as_ref())

@@ -90,6 +90,9 @@ pub(crate) fn create_everywhere(cluster: &Cluster, broker: i32, topic: &str) {
         let error_code = cluster.create_topic(broker, topic, 1);
         [ErrorCode::NONE, ErrorCode::TOPIC_ALREADY_EXISTS].contains(&error_code)
     });
+    cluster.until("the broker serves the topic", || {
+        topics(cluster, broker).iter().any(|name| name == topic)
+    });
     for id in cluster.running() {
         cluster.until("the node has the topic", || {
             has_topic(cluster.node(id), topic)
