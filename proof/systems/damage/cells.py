@@ -121,10 +121,9 @@ def all_cells() -> list[Cell]:
 
 
 def kafka_cells() -> list[Cell]:
-    """Returns cells that share a cluster of Apache Kafka: none of them makes it give up a whole log directory."""
+    """Returns cells that share a cluster of Apache Kafka: none of them makes it fail other partitions too."""
     kinds = [
         (File.ACTIVE, Damage.FLIPPED),
-        (File.ACTIVE, Damage.CUT),
         (File.CLOSED, Damage.FLIPPED),
         (File.CLOSED, Damage.ZEROED),
         (File.CLOSED, Damage.REMOVED),

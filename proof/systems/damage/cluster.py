@@ -18,6 +18,11 @@ CONTROLLER = 9
 STOP_SECONDS_MAX = 120
 # Trials run side by side, and only one thread at a time may take ports.
 PORTS_LOCK = threading.Lock()
+KAFKA_LOGGING = {
+    "log4j.rootLogger": "WARN, out",
+    "log4j.appender.out": "org.apache.log4j.ConsoleAppender",
+    "log4j.appender.out.layout": "org.apache.log4j.SimpleLayout",
+}
 SETTINGS = {
     "controller.listener.names": "CONTROLLER",
     "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
@@ -72,7 +77,11 @@ class Cluster:
 
     def start(self) -> None:
         """Starts the nodes that are down, and does not wait for them."""
-        command = [*java_with(KAFKA_VERSION), "kafka.Kafka"] if self.is_kafka else [KLAMM, "start", "--config"]
+        command = [KLAMM, "start", "--config"]
+        if self.is_kafka:
+            logging = properties(self.folder / "log4j.properties", KAFKA_LOGGING)
+            command = [*java_with(KAFKA_VERSION), f"-Dlog4j.configuration={logging.as_uri()}", "kafka.Kafka"]
+
         for node in self.nodes:
             if node not in self.processes:
                 file = self.folder / f"{node}.properties"

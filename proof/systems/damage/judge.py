@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 from damage.cells import Outcome
 from damage.cluster import Cluster
 from damage.reader import STALL_SECONDS, Values, read
+from harness.launcher import START_SECONDS_MAX
 from harness.waiting import PATIENCE_SECONDS, until
 
 VALUE_BYTES = 1000
@@ -67,16 +68,24 @@ class Judge:
         self.first_ms = int(time.time() * 1000) + DAY_MS
         self.visits = 0
 
+    def start(self) -> None:
+        """Starts the nodes that are down. Waits until each broker answers and knows all brokers, or a node has ended."""
+        self.cluster.start()
+        for broker in self.cluster.addresses.values():
+            admin = AdminClient(self.settings | {"bootstrap.servers": broker})
+
+            def is_ready(admin: AdminClient = admin) -> bool:
+                if self.cluster.ended():
+                    return True
+                with suppress(KafkaException):
+                    return len(admin.list_topics(timeout=2).brokers) == len(self.cluster.brokers)
+                return False
+
+            until(is_ready, seconds=START_SECONDS_MAX, what=f"the broker {broker}")
+
     def create(self, replicas: Mapping[str, list[int]]) -> None:
         admin = AdminClient(self.settings)
         settings = {name: str(value) for name, value in TOPIC_SETTINGS.items()}
-
-        def count_brokers() -> int:
-            with suppress(KafkaException):
-                return len(admin.list_topics(timeout=5).brokers)
-            return 0
-
-        until(count_brokers, lambda count: count == len(self.cluster.brokers), 300, what="all brokers")
         new = [NewTopic(name, 1, replica_assignment=[order], config=settings) for name, order in replicas.items()]
         for created in admin.create_topics(new, request_timeout=PATIENCE_SECONDS).values():
             created.result()
@@ -174,21 +183,30 @@ class Judge:
     def append(self, value: bytes) -> dict[str, int]:
         """Returns the offsets of the topics that have taken the record."""
         producer = Producer(self.settings | {"acks": "all", "topic.metadata.refresh.interval.ms": 1000})
+        topics = self.living()
+        unsent = set(topics)
         offsets = {}
+        errors = {}
 
         def acknowledged(error: Any, record: Any) -> None:
-            if not error:
+            if error:
+                errors[record.topic()] = error
+                unsent.add(record.topic())
+            else:
                 offsets[record.topic()] = record.offset()
 
         def step(_: set[str]) -> Iterable[str]:
+            while unsent:
+                name = unsent.pop()
+                try:
+                    producer.produce(name, value, on_delivery=acknowledged)
+                except KafkaException as error:
+                    errors[name] = error
             producer.poll(0.1)
             return offsets
 
-        topics = self.living()
-        for name in topics:
-            producer.produce(name, value, on_delivery=acknowledged)
         for name in self.wait(topics, step):
-            topics[name].give_up(Outcome.STUCK, "it takes no write")
+            topics[name].give_up(Outcome.STUCK, f"it takes no write: {errors.get(name, 'no answer')}")
         producer.purge()
         return offsets
 

@@ -17,6 +17,8 @@ from harness.waiting import until
 SEGMENTS = 5
 # A trial of the metadata log creates this topic after the old copy is taken.
 LATE_TOPIC = "late"
+# No cell damages these topics. They show that the cells of a trial do not affect each other.
+SPARED_TOPICS = {"spared-leader": [1, 2, 3], "spared-follower": [2, 3, 1]}
 
 
 @dataclass
@@ -47,8 +49,9 @@ def try_cells(cells: Sequence[Cell], *, is_kafka: bool) -> dict[Cell, Verdict]:
 
 def fill(judge: Judge, cells: Sequence[Cell]) -> None:
     cluster = judge.cluster
-    cluster.start()
-    judge.create({cell.topic: cell.replicas for cell in cells})
+    judge.start()
+    spared = {} if cells[0].file in NODE_FILES else SPARED_TOPICS
+    judge.create({cell.topic: cell.replicas for cell in cells} | spared)
 
     def take_copies() -> None:
         # A commit returns before its markers are written. A consumer reaches the visit only after them.
@@ -99,12 +102,12 @@ def do_damage(cluster: Cluster, cells: Sequence[Cell]) -> None:
                 harm(disk, cell, place)
         else:
             harm(cluster.disks[victim], cell, 1)
-    cluster.start()
 
 
 def examine(judge: Judge, state: State) -> None:
     """Consumers come first, so they meet the damage before a scrub can. The scrub stands for the weekly one."""
     cluster = judge.cluster
+    judge.start()
     judge.visit()
     if not cluster.is_kafka and not cluster.ended():
         cluster.klamm("cluster", "scrub", "--rate", 0)
@@ -116,7 +119,7 @@ def examine(judge: Judge, state: State) -> None:
             cluster.kill()
         else:
             cluster.stop_brokers()
-        cluster.start()
+        judge.start()
         visit_each_replica(judge)
 
 
@@ -139,6 +142,7 @@ def verdicts(judge: Judge, cells: Sequence[Cell]) -> dict[Cell, Verdict]:
 
     for name, topic in judge.topics.items():
         judge_losses(topic, [offsets for lost_topic, offsets in losses if lost_topic == name])
+        assert name not in SPARED_TOPICS or not topic.outcome, f"{name} has suffered from a cell: {topic.reason}"
 
     def verdict(cell: Cell) -> Verdict:
         topics = [judge.topics[name] for name in (cell.topic, LATE_TOPIC) if name in judge.topics]
