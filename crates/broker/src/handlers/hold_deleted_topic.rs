@@ -7,7 +7,7 @@ use klamm_config::{TopicConfig, Values};
 use klamm_log::HeldReplica;
 use klamm_protocol::extensions::hold_deleted_topic_response::HeldCopy;
 use klamm_protocol::extensions::{HoldDeletedTopicRequest, HoldDeletedTopicResponse};
-use klamm_protocol::{Decode, ErrorCode, IntoStatic, Reader, Uuid};
+use klamm_protocol::{Decode, ErrorCode, Reader, Uuid};
 
 use crate::limits::TRASH_HOLD_MS;
 use crate::replicas::Replicas;

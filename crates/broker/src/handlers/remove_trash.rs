@@ -6,7 +6,7 @@ use std::path::Path;
 
 use klamm_log::TrashError;
 use klamm_protocol::extensions::{RemoveTrashRequest, RemoveTrashResponse};
-use klamm_protocol::{ErrorCode, IntoStatic, Reader};
+use klamm_protocol::{ErrorCode, Reader};
 
 use crate::events::{Event, EventKind};
 use crate::replicas::Replicas;

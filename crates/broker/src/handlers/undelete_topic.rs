@@ -2,7 +2,7 @@
 //! the metadata with its former id, and each broker then takes its replicas out of the trash.
 
 use klamm_protocol::extensions::{UndeleteTopicRequest, UndeleteTopicResponse};
-use klamm_protocol::{ErrorCode, IntoStatic, Reader};
+use klamm_protocol::{ErrorCode, Reader};
 
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;

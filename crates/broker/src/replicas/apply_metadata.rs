@@ -22,7 +22,7 @@ use crate::controller::config_rules::values;
 use crate::events::{Event, EventKind};
 use crate::internal_topics::is_internal;
 use crate::replicas::catching_up::is_announcement;
-use crate::replicas::partition::{HostedTopics, Partition, PartitionSettings};
+use crate::replicas::partition::{HostedTopic, HostedTopics, Partition, PartitionSettings};
 use crate::replicas::replication::key_of;
 use crate::replicas::trash::{self, Leaving};
 use crate::replicas::{
@@ -183,7 +183,7 @@ impl MetadataPublisher {
             let hosted = self.replicas.hosted();
             hosted
                 .topics()
-                .for_each(|topic| self.configure(image, topic.name(), topic.partitions()));
+                .for_each(|topic| self.configure(image, topic));
             return self.replicas.fetchers().spread_again(
                 &self.replicas,
                 image,
@@ -196,7 +196,7 @@ impl MetadataPublisher {
             .filter(|resource| resource.kind == ConfigResourceType::Topic)
         {
             if let Some(topic) = hosted.by_name(&resource.name) {
-                self.configure(image, topic.name(), topic.partitions());
+                self.configure(image, topic);
                 self.replicas
                     .fetchers()
                     .spread_again(&self.replicas, image, topic.partitions());
@@ -261,14 +261,17 @@ impl MetadataPublisher {
         }
     }
 
-    fn configure<'p>(
-        &self,
-        image: &MetadataImage,
-        topic: &str,
-        partitions: impl Iterator<Item = &'p Arc<Partition>>,
-    ) {
-        let settings = self.settings_of(image, topic);
-        partitions.for_each(|partition| partition.set_settings(settings.clone()));
+    /// A topic that the image has deleted keeps its settings. Under the defaults, or those of a new topic with its name,
+    /// its logs would give up their remote segments or old records on their way to the trash.
+    fn configure(&self, image: &MetadataImage, topic: &HostedTopic) {
+        if image.topics.by_id(topic.id()).is_none() {
+            return;
+        }
+
+        let settings = self.settings_of(image, topic.name());
+        for partition in topic.partitions() {
+            partition.set_settings(settings.clone());
+        }
     }
 
     fn settings_of(&self, image: &MetadataImage, topic: &str) -> Arc<PartitionSettings> {

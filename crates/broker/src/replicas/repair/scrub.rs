@@ -202,10 +202,13 @@ async fn scrub_log(
     while let Some(at) = next.filter(|_| !partition.is_retired()) {
         let began = Instant::now();
         let log = Arc::clone(&partition.log());
-        let step = environment
-            .blocking(move || log.scrub(at, SCRUB_STEP_BYTES))
+        let reading = log.clone();
+        let mut step = environment
+            .blocking(move || reading.scrub(at, SCRUB_STEP_BYTES))
             .await
             .ok()?;
+        // The files of a log that was deleted or moved meanwhile may be gone.
+        step.error.take_if(|_| log.has_left());
         if let Some(error) = &step.error {
             replicas.log_dirs().note_error(error);
         }

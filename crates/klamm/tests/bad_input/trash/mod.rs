@@ -40,11 +40,15 @@ impl Site {
         ];
         let cluster = Cluster::create(folder.path(), members, Voters::Static, &usual).unwrap();
         let mut site = Self { cluster, folder };
+        let settings = settings.join("\n");
+        let settings = settings.replace("FOLDER", site.folder.path().to_str().unwrap());
+        for node in site.cluster.nodes() {
+            node.add_settings(&settings).unwrap();
+        }
         for id in BROKERS {
             let [first, second] = site.directories(id).map(|path| path.display().to_string());
-            let lines = format!("log.dirs={first},{second}\n{}", settings.join("\n"));
-            let lines = lines.replace("FOLDER", site.folder.path().to_str().unwrap());
-            site.cluster.node(id).add_settings(&lines).unwrap();
+            let line = format!("log.dirs={first},{second}");
+            site.cluster.node(id).add_settings(&line).unwrap();
         }
 
         fs::create_dir(site.folder.path().join("store")).unwrap();
