@@ -119,7 +119,7 @@ impl History {
 
 /// Whether a snapshot's image cannot have come from the one that a broker has. In one history, somebody would have had to
 /// unregister the broker and to delete every topic.
-pub(super) fn is_unrelated(own: &MetadataImage, loaded: &MetadataImage, node_id: i32) -> bool {
+pub(crate) fn is_unrelated(own: &MetadataImage, loaded: &MetadataImage, node_id: i32) -> bool {
     let mut topics = own.topics.iter();
     own.cluster.broker(node_id).is_some()
         && loaded.cluster.broker(node_id).is_none()

@@ -18,7 +18,7 @@ const THREE_AND_A_BROKER: &[Role] = &[
 ];
 const BROKER: i32 = 4;
 const SNAPSHOTS: &[&str] = &[
-    "metadata.log.max.record.bytes.between.snapshots=1",
+    "metadata.log.max.snapshot.interval.ms=1",
     "metadata.max.retention.bytes=1",
     // Without no-op records the newest snapshot stays the only one.
     "metadata.max.idle.interval.ms=0",

@@ -13,6 +13,7 @@ use klamm_protocol::messages::{
     AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest,
 };
 
+use crate::quorum::accidents::Accident;
 use crate::quorum::leader::{alter_retention, ask_leader, decide, describe, elected, in_step};
 use crate::quorum::stored::{directory_id, log_bytes, snapshots, voter_ports};
 
@@ -199,6 +200,31 @@ fn voters(cluster: &Cluster) -> Vec<i32> {
         .collect();
     ids.sort_unstable();
     ids
+}
+
+/// What is left of its log names it as the only voter, or names no voter, and its settings name no other node.
+#[test]
+fn the_first_voter_does_not_lead_alone_again_after_damage() {
+    const NO_SNAPSHOTS: &[&str] = &["metadata.log.max.record.bytes.between.snapshots=1000000"];
+    let mut cluster = standalone(NO_SNAPSHOTS);
+    for id in [2, 3] {
+        join(&mut cluster, id, NO_SNAPSHOTS);
+        cluster.until("the vote", || add_voter(&cluster, id) == ErrorCode::NONE);
+    }
+
+    for accident in [Accident::Zeroed(".log"), Accident::FolderRemoved] {
+        decide(&cluster, 1);
+        in_step(&cluster);
+        cluster.kill(1);
+        accident.happen(cluster.node(1));
+        cluster.node_mut(1).start();
+
+        decide(&cluster, 2);
+        cluster.until("the voters are back", || {
+            voter_ports(cluster.node(1)).len() == 3
+        });
+        assert_same_logs(&cluster);
+    }
 }
 
 #[test]

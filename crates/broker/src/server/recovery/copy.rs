@@ -11,7 +11,7 @@ use klamm_metadata::{ControlRecord, MetadataImage, Provenance};
 use klamm_records::batches;
 
 use super::{CopySummary, RecoveryError};
-use crate::controller::history::{BatchIdentity, last_change};
+use crate::controller::history::{BatchIdentity, is_unrelated, last_change};
 use crate::controller::stored::{Contents, Ledger, Survey};
 use crate::controller::{
     DriverError, MetadataLogError, apply, control_records, metadata_name, read_election_state,
@@ -141,7 +141,7 @@ impl MetadataCopy {
 
     /// Whether this copy has records that `best` would have too if both were of one history.
     pub(super) fn contradicts(&self, best: &Self) -> bool {
-        if self.committed_offset > best.survey.end.offset {
+        if self.committed_offset > best.survey.end.offset || self.is_unknown_to(best) {
             return true;
         }
         self.batches.iter().any(|batch| {
@@ -160,6 +160,16 @@ impl MetadataCopy {
                 || batch.base_offset == 0 && !self.loader.image().topics.is_empty();
             is_replaced && must_stay
         })
+    }
+
+    /// Whether `best` knows none of this copy's topics, and neither its broker nor any other. That tells a history whose
+    /// snapshot hides the batches to compare.
+    fn is_unknown_to(&self, best: &Self) -> bool {
+        let image = self.loader.image();
+        let is_unknown = |broker_id| is_unrelated(image, best.loader.image(), broker_id);
+        let broker_ids: Vec<i32> = image.cluster.brokers().map(|broker| broker.id).collect();
+        self.node_id().is_some_and(is_unknown)
+            || !broker_ids.is_empty() && broker_ids.into_iter().all(is_unknown)
     }
 
     pub(super) fn summary(&self) -> CopySummary {
