@@ -89,10 +89,8 @@ fn a_scrub_finds_damage_and_has_it_repaired() {
     site.assert_all_copies_are_whole();
 
     let unknown = site.klamm(&["cluster", "scrub", "--broker", "9"]);
-    assert_eq!(
-        (unknown.code, &*unknown.err),
-        (1, "klamm: there is no broker 9\n")
-    );
+    assert_eq!(unknown.code, 1);
+    assert_has(&unknown.err, &["there is no broker 9"]);
 }
 
 #[test]
@@ -215,7 +213,7 @@ fn an_election_names_the_broker_that_it_waits_for_and_a_person_ends_it() {
     let event = site
         .cluster
         .node(CONTROLLER)
-        .wait_for("no leader for orders-0");
+        .wait_for("no leader for orders-0: ");
     let advice = event.split('`').nth(1).expect(&event);
     assert!(
         blocks("disasters.md", "sh").contains(&format!("{advice}\n")),

@@ -79,7 +79,13 @@ impl Site {
         let cluster = Cluster::create(folder.path(), members, Voters::Static, &quick).unwrap();
         for (name, value) in settings {
             let value = value.replace("FOLDER", folder.path().to_str().unwrap());
-            for node in &cluster.nodes()[..broker_count] {
+            // An address can be that of one node only.
+            let node_count = if name.ends_with(".listener") {
+                1
+            } else {
+                broker_count + 1
+            };
+            for node in &cluster.nodes()[..node_count] {
                 node.add_settings(&format!("{name}={value}")).unwrap();
             }
         }
