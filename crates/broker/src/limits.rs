@@ -517,3 +517,5 @@ pub(crate) const REFUSED_FIRST_BATCHES_MAX: usize = 256;
 pub(crate) const TRASH_FOLDERS_LISTED_MAX: usize = 10_000;
 /// How long an undelete keeps a deleted topic from expiring.
 pub(crate) const TRASH_HOLD_MS: i64 = 300_000;
+/// How long a broker waits to hear of a topic's deletion, before it reports that the store lacks one of its objects.
+pub(crate) const TIER_DELETION_NEWS_MS: u64 = 3000;

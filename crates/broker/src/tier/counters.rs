@@ -98,6 +98,11 @@ impl Tier {
             None => troubles.remove(&id_of(partition)),
         };
     }
+
+    pub(super) fn has_trouble(&self, partition: &Partition) -> bool {
+        let troubles = &self.state.counters.lock().troubles;
+        troubles.contains_key(&id_of(partition))
+    }
 }
 
 impl TierState {

@@ -8,6 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_config::TopicConfig;
 use klamm_log::remote::{RemoteFile, SegmentObjects};
 use klamm_log::{ClosedSegment, EpochStart, LocalSegments, Log, SegmentSummary, StorageError};
+use klamm_metadata::MetadataImage;
 use klamm_protocol::Uuid;
 use klamm_replica::tier::{
     Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, SegmentState, Span, Stamp,
@@ -18,12 +19,18 @@ use super::counters::Figure;
 use super::uploads::SegmentUploads;
 use super::{Tier, TierError, epochs_of, id_of};
 use crate::environment::random_uuid;
-use crate::limits::TIER_REQUESTS_PER_REPLICA_MAX;
+use crate::limits::{TIER_DELETION_NEWS_MS, TIER_REQUESTS_PER_REPLICA_MAX};
 use crate::replicas::partition::{Leadership, Partition};
 
 /// Works until there is nothing to do or something fails. The next round starts anew.
 pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
     let outcome = work(&tier, &partition).await;
+    if let Err(error) = &outcome
+        && is_of_deletion(&tier, &partition, error).await
+    {
+        return tracing::debug!("{} has left this broker: {error}", partition.name());
+    }
+
     if let Err(error @ (TierError::Store(_) | TierError::OtherStore { .. })) = &outcome {
         tier.set_trouble(&partition, Some(&error.to_string()));
     }
@@ -39,6 +46,22 @@ pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
         }
         Err(error) => tracing::warn!("{}: tiered storage tries again: {error}", partition.name()),
     }
+}
+
+/// Whether an error is explained by the replica's end. Another broker may remove a deleted topic's objects before this
+/// one has heard of the deletion, so the first object that is missing waits for that news.
+async fn is_of_deletion(tier: &Tier, partition: &Partition, error: &TierError) -> bool {
+    if matches!(error, TierError::OtherStore { .. }) && !tier.has_trouble(partition) {
+        let is_deleted = |image: &MetadataImage| image.topics.by_id(partition.topic_id()).is_none();
+        let node = tier.replicas.node();
+        let deletion = async {
+            while !is_deleted(&node.image()) {
+                node.wait_for_image(is_deleted).await;
+            }
+        };
+        let _ = tokio::time::timeout(Duration::from_millis(TIER_DELETION_NEWS_MS), deletion).await;
+    }
+    partition.is_retired()
 }
 
 async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {

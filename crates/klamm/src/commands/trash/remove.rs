@@ -111,14 +111,22 @@ impl Remove {
             .topics
             .iter()
             .filter(|topic| self.names.iter().any(|name| names_topic(name, topic)));
+        let topics = Vec::from_iter(topics);
+
+        // A topic is not erased while a replica that had moved before is still there.
+        let is_former_replica = |folder: &Folder| {
+            folder.kind == "moved" && topics.iter().any(|topic| folder.topic_id == Some(topic.id))
+        };
         let folders = trash.folders.iter().filter(|folder| {
             self.strays && folder.expires_ms.is_none()
+                || is_former_replica(folder)
                 || self.names.iter().any(|name| names_folder(name, folder))
         });
+        let folders = Vec::from_iter(folders);
         Chosen {
             broker,
-            topics: topics.collect(),
-            folders: folders.collect(),
+            topics,
+            folders,
         }
     }
 

@@ -4,13 +4,14 @@
 //! `KLAMM_CHURN_SECONDS` makes it go on for that long.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use klamm_client::{
     Admin, AdminConfig, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicPartition,
 };
-use klamm_harness::waiting::{PATIENCE, equal, soon, until};
+use klamm_harness::waiting::{PATIENCE, Sighting, equal, soon, until};
 use klamm_operations::trash::{self, Undeletion};
 
 use super::{BROKERS, Site};
@@ -162,6 +163,11 @@ impl Churn<'_> {
     }
 }
 
+fn no_folders(site: &Site, prefix: &str) -> impl Sighting + use<> {
+    let left = BROKERS.map(|id| site.folders(id, prefix)).concat();
+    equal(left, Vec::<PathBuf>::new())
+}
+
 #[test]
 fn topics_come_and_go_under_all_background_work() {
     let seconds = std::env::var("KLAMM_CHURN_SECONDS").map_or(0, |text| text.parse().unwrap());
@@ -191,10 +197,7 @@ fn topics_come_and_go_under_all_background_work() {
 
         until("the topic to be erased on all brokers", || {
             site.klamm(&format!("trash remove {UNDELETED}"));
-            equal(
-                BROKERS.map(|id| site.folders(id, UNDELETED)).concat().len(),
-                0,
-            )
+            no_folders(&site, UNDELETED)
         });
         site.cluster.check_alive().unwrap();
         if !missing_work.is_empty() {
@@ -205,14 +208,7 @@ fn topics_come_and_go_under_all_background_work() {
         }
     }
 
-    until("all folders to go", || {
-        let left = BROKERS.map(|id| site.folders(id, "churn-")).concat();
-        if left.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{left:?}"))
-        }
-    });
+    until("all folders to go", || no_folders(&site, "churn-"));
     site.wait_for_health();
 
     let logs = site.logs();
