@@ -367,6 +367,36 @@ fn offsets_that_nobody_has_are_passed_over_only_once_they_are_named_as_lost() {
 }
 
 #[test]
+fn a_reader_behind_a_lost_abort_marker_is_not_told_of_that_abort() {
+    let node = Node::filled();
+    let abort = node.consume().1[0];
+    let log = node.log();
+    let read_marker = || {
+        log.read(abort.last_offset, i64::MAX, 200, true, None)
+            .unwrap()
+    };
+
+    let base_offsets = log.segment_base_offsets();
+    let segment = base_offsets.partition_point(|base| *base <= abort.last_offset) - 1;
+    let position = read_marker().data.unwrap().position;
+    flip(
+        &node.disk,
+        &files(&node.disk, ".log")[segment],
+        position + 70,
+        1,
+    );
+    node.scrub();
+    while log.inspect(0).unwrap().is_some() {}
+    let losses = log.give_up_offsets(0..i64::MAX).unwrap();
+    assert_eq!(losses[0].offsets.start, abort.last_offset);
+
+    let indexed = log.aborted_transactions(abort.last_offset, i64::MAX);
+    assert!(indexed.unwrap().contains(&abort));
+    let told = log.aborted_transactions_in(abort.last_offset, &read_marker());
+    assert!(!told.unwrap().contains(&abort));
+}
+
+#[test]
 fn a_copy_whose_folder_is_gone_is_short_until_it_has_fetched_its_records_again() {
     let source = Node::filled();
     let disk = Node::filled().stop(true);

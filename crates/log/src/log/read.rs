@@ -249,7 +249,17 @@ impl Log {
     ) -> Result<Vec<AbortedTransaction>, StorageError> {
         // The marker that aborts one of the slice's transactions may be among suspect offsets.
         self.check_whole(offset..i64::MAX)?;
-        let aborted = self.aborted_transactions(offset, slice.end_offset);
+
+        // A read that passes over lost offsets begins in a later segment. A consumer that is told of an abort whose
+        // marker is lost waits for that marker, and drops the producer's committed records until its next abort.
+        let mut start_offset = offset;
+        if !self.flaws.is_empty() {
+            let segments = self.segments.load();
+            let segment = &segments[floor(&segments, slice.end_offset - 1)];
+            start_offset = offset.max(segment.base_offset());
+        }
+
+        let aborted = self.aborted_transactions(start_offset, slice.end_offset);
         if self.is_overtaken(slice) {
             let cause = io::Error::new(
                 io::ErrorKind::Interrupted,
