@@ -102,9 +102,12 @@ class Cell:
         return True
 
     def has_intact_copy(self) -> bool:
-        """Whether each record is still on some disk."""
+        """Whether some disk still has each record, and the id of its topic."""
         if self.role == Role.ONLY:
             return self.file not in (File.ACTIVE, File.CLOSED, File.FOLDER, File.METADATA)
+        # Nothing then shows that the folders are not those of a former topic, so they go to the trash.
+        if self.role == Role.ALL and self.file == File.TOPIC_ID:
+            return self.damage not in (Damage.ZEROED, Damage.CUT)
         if self.role == Role.ALL:
             return not (self.file in (File.ACTIVE, File.FOLDER) and self.damage in END_DAMAGE)
         return True

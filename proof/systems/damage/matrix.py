@@ -42,7 +42,8 @@ def run_trial(cells: Sequence[Cell], *, is_kafka: bool) -> Verdicts:
     try:
         verdicts = try_cells(cells, is_kafka=is_kafka)
     except Exception as error:
-        error.add_note(f"in the trial of: {cells[0]}")
+        # The other trials go on for minutes before this is raised again.
+        print(f"The trial of `{cells[0]}` has failed: {error!r}", flush=True)
         raise
 
     lines = [f"{'Kafka' if is_kafka else 'Klamm'}, {len(cells)} cells in {time.monotonic() - began:.0f} s"]

@@ -76,9 +76,10 @@ def fill(judge: Judge, cells: Sequence[Cell]) -> None:
 
 def is_checkpointed(judge: Judge) -> bool:
     for node, disk in judge.cluster.disks.items():
-        lines = set((disk.folder / "replication-offset-checkpoint").read_text().splitlines())
+        entries = (disk.folder / "replication-offset-checkpoint").read_text().splitlines()[2:]
+        stored = {name: int(offset) for name, _, offset in map(str.split, entries)}
         own = (item for item in judge.topics.items() if node in item[1].replicas)
-        if not all(f"{name} 0 {max(topic.values) + 1}" in lines for name, topic in own):
+        if not all(stored.get(name, 0) > max(topic.values) for name, topic in own):
             return False
     return True
 
