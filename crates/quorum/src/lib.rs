@@ -21,6 +21,7 @@ pub mod role;
 pub mod voters;
 pub mod wire;
 
+mod damaged;
 mod describe;
 mod election;
 mod follower;
