@@ -181,10 +181,11 @@ fn a_directory_that_comes_back_does_not_replace_a_topic_that_was_made_anew() {
     node.stop();
     let mut node = Node::on_disk(&disk, TWO).started();
     assert_eq!(node.produce("topic", "new"), Ok(1));
+    // The metadata log has the deletion, so the old folder is no stray.
     assert!(
         names(&disk, dir)
             .iter()
-            .any(|name| name.ends_with("-stray")),
+            .any(|name| name.ends_with("-delete")),
         "{:?}",
         names(&disk, dir)
     );
@@ -198,11 +199,15 @@ fn a_folder_that_cannot_be_loaded_is_not_written_to() {
     node.create_topic("topic", &[]);
     assert_eq!(node.produce("topic", "value"), Ok(0));
     node.stop();
-    disk.corrupt(Path::new("/a/topic-0/partition.metadata"), 12, b"damage")
-        .unwrap();
     let log_file = Path::new("/a/topic-0/00000000000000000000.log");
     let size = disk.metadata(log_file).unwrap().size;
+    disk.inject(Fault::always(
+        Operation::Look,
+        "/a/topic-0/00000000000000000000.log",
+        io::ErrorKind::InvalidData,
+    ));
     let mut node = Node::on_disk(&disk, ONE).started();
+    disk.heal();
     assert!(node.produce("topic", "value").is_err());
     assert_eq!(disk.metadata(log_file).unwrap().size, size);
     // Deleting the topic takes the folder with it.

@@ -17,8 +17,11 @@ impl Shard {
     #[must_use]
     pub fn offsets_in(&self, topics: &[(Uuid, &str)]) -> Vec<(Uuid, FormerOffset<'static>)> {
         let ids: BTreeMap<&str, Uuid> = topics.iter().map(|(id, name)| (*name, *id)).collect();
+        let mut group_ids = Vec::from_iter(self.groups.keys());
+        group_ids.sort();
+
         let mut found = Vec::new();
-        for group_id in self.groups.keys() {
+        for group_id in group_ids {
             for (name, partitions) in self.offsets.group(group_id).into_iter().flatten() {
                 let Some(&topic_id) = ids.get(&**name) else {
                     continue;
@@ -39,9 +42,6 @@ impl Shard {
                 }));
             }
         }
-
-        // The groups are in no order.
-        found.sort_by(|(_, one), (_, other)| one.group_id.cmp(&other.group_id));
         found
     }
 
