@@ -49,7 +49,7 @@ class Outcome(IntEnum):
     WHOLE = 0
     # Records are gone, and `klamm cluster health` names their offsets.
     LOSS_NAMED = 1
-    # A node has ended, and its last words name the damaged file or its folder.
+    # A node has ended, and its last words name the command that recovers the metadata.
     REFUSED = 2
     # A replica stays suspect or out of sync.
     NOT_REPAIRED = 3
@@ -102,17 +102,20 @@ class Cell:
         return True
 
     def has_intact_copy(self) -> bool:
-        """Whether some disk still has each record, and the id of its topic."""
+        """Whether each record is still on some disk."""
         if self.role == Role.ONLY:
             return self.file not in (File.ACTIVE, File.CLOSED, File.FOLDER, File.METADATA)
-        # Nothing then shows that the folders are not those of a former topic, so they go to the trash.
-        if self.role == Role.ALL and self.file == File.TOPIC_ID:
-            return self.damage not in (Damage.ZEROED, Damage.CUT)
         if self.role == Role.ALL:
             return not (self.file in (File.ACTIVE, File.FOLDER) and self.damage in END_DAMAGE)
         return True
 
     def worst_allowed(self) -> Outcome:
+        # These two are the limits that the manual names beside its table.
+        if self.role == Role.ALL and self.file == File.TOPIC_ID and self.damage in (Damage.ZEROED, Damage.CUT):
+            return Outcome.LOSS_NAMED
+        if self.role == Role.ALL and self.file == File.METADATA and self.state == State.KILLED:
+            return Outcome.REFUSED
+
         if self.has_intact_copy():
             return Outcome.WHOLE
         return Outcome.REFUSED if self.file == File.METADATA else Outcome.LOSS_NAMED

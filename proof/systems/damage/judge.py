@@ -18,6 +18,7 @@ from harness.launcher import START_SECONDS_MAX
 from harness.waiting import PATIENCE_SECONDS, until
 
 VALUE_BYTES = 1000
+TOPICS_IN_REQUEST = 10
 DAY_MS = 86_400_000
 # The records of each segment are a day later than those of the one before, which makes every replica roll there.
 TOPIC_SETTINGS = {
@@ -87,8 +88,11 @@ class Judge:
         admin = AdminClient(self.settings)
         settings = {name: str(value) for name, value in TOPIC_SETTINGS.items()}
         new = [NewTopic(name, 1, replica_assignment=[order], config=settings) for name, order in replicas.items()]
-        for created in admin.create_topics(new, request_timeout=PATIENCE_SECONDS).values():
-            created.result()
+        # A request is answered only after each of its replicas has a folder.
+        for start in range(0, len(new), TOPICS_IN_REQUEST):
+            some = new[start : start + TOPICS_IN_REQUEST]
+            for created in admin.create_topics(some, request_timeout=PATIENCE_SECONDS).values():
+                created.result()
         self.topics |= {name: Topic(order) for name, order in replicas.items()}
 
     def write_segment(self, number: int, in_the_middle: Callable[[], None]) -> None:

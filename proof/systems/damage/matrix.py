@@ -10,7 +10,7 @@ import sys
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 
 from damage.cells import NODE_FILES, Cell, File, Role, all_cells, kafka_cells
@@ -55,6 +55,11 @@ def run_trial(cells: Sequence[Cell], *, is_kafka: bool) -> Verdicts:
 def run_all(cells: Iterable[Cell], *, is_kafka: bool) -> Verdicts:
     with ThreadPoolExecutor(KAFKA_TRIALS_AT_ONCE if is_kafka else KLAMM_TRIALS_AT_ONCE) as pool:
         running = [pool.submit(partial(run_trial, trial, is_kafka=is_kafka)) for trial in trials(cells)]
+        try:
+            wait(running)
+        finally:
+            # After a signal, no further trial begins.
+            pool.shutdown(cancel_futures=True)
     return {cell: verdict for trial in running for cell, verdict in trial.result().items()}
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from damage.cells import NODE_FILES, Cell, File, Outcome, Role, State
 from damage.cluster import Cluster
-from damage.files import METADATA_FOLDER, harm
+from damage.files import harm
 from damage.judge import Judge, Topic
 from harness.waiting import until
 
@@ -134,9 +134,9 @@ def verdicts(judge: Judge, cells: Sequence[Cell]) -> dict[Cell, Verdict]:
     cluster = judge.cluster
     if ended := cluster.ended():
         assert cells[0].file in NODE_FILES, f"a node has ended, and any cell may be the cause: {ended}"
-        names_file = all(METADATA_FOLDER in words or "-checkpoint" in words for words in ended.values())
+        names_remedy = all("klamm quorum recover" in words for words in ended.values())
         for topic in judge.topics.values():
-            topic.note(Outcome.REFUSED if names_file else Outcome.NODE_ENDS, str(ended))
+            topic.note(Outcome.REFUSED if names_remedy else Outcome.NODE_ENDS, str(ended))
         losses = []
     else:
         losses = [] if cluster.is_kafka else named_losses(judge)
