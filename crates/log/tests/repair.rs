@@ -274,6 +274,8 @@ fn any_damage_to_a_stopped_copy_gives_no_wrong_record_and_is_repaired() {
         assert_eq!(without_epochs(&read), without_epochs(&all), "{what}");
         assert_eq!(read_aborted, aborted, "{what}");
         assert!(!node.log().is_suspect(), "{what}: {:?}", node.log().flaws());
+        node.scrub();
+        assert_eq!(node.kinds(), [], "{what}");
         assert_eq!(
             node.log().last_stable_offset(),
             node.log().high_watermark(),
@@ -421,6 +423,31 @@ fn segments_that_another_broker_has_deleted_are_not_missing() {
     let node = Node::start(disk);
     assert_eq!(node.kinds(), []);
     assert!(node.log().log_start_offset() > 0);
+}
+
+#[test]
+fn a_scrub_finds_each_wrong_bit_of_a_time_index_and_of_an_offset_index_position() {
+    for (ending, bytes) in [(".timeindex", 0..8), (".index", 4..8)] {
+        for position in bytes {
+            let node = Node::start(Node::filled().stop(true));
+            flip(&node.disk, &files(&node.disk, ending)[1], position, 2);
+            node.scrub();
+            assert_eq!(node.log().inspect(0).unwrap().unwrap().holes, []);
+            assert_eq!(verify(&node.stop(true), Path::new(FOLDER)).unwrap(), []);
+        }
+    }
+}
+
+#[test]
+fn a_folder_that_is_removed_under_an_open_log_is_made_and_filled_again() {
+    let source = Node::filled();
+    let node = Node::filled();
+    node.disk.erase(Path::new(FOLDER)).unwrap();
+
+    node.dirs.restore_folder(&partition(0)).unwrap();
+    node.repair_from(&source);
+    let node = Node::start(node.stop(true));
+    assert_eq!(node.consume(), source.consume());
 }
 
 #[test]

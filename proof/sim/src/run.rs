@@ -551,7 +551,8 @@ impl Run {
                 lost_by_compaction(&self.held(&folder))?
                     .iter()
                     .for_each(|lost| self.trace.violation(lost));
-                if !self.workload.is_compacting() {
+                // A repair closes a segment, which one replica then compacts.
+                if !self.workload.is_compacting() && self.focus != Focus::Damage {
                     self.compare(&folder, false)?;
                 }
             }

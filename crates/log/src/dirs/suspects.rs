@@ -1,6 +1,7 @@
 //! The evidence against single copies: errors of their segments, and folders that are gone.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 
 use klamm_layout::names::{FileKind, FolderKind, TopicPartition, parse_folder_name};
@@ -8,6 +9,7 @@ use klamm_protocol::Uuid;
 
 use super::checkpoints::Offsets;
 use super::{LogDirs, Replica};
+use crate::checkpoint::{MetaProperties, PartitionMetadata};
 use crate::error::StorageError;
 use crate::log::Log;
 
@@ -103,6 +105,41 @@ impl LogDirs {
         self.remember_copy(partition, high_watermark, cause);
         self.set_aside(partition, |id| id == topic_id, cause, now_ms)
             .map(drop)
+    }
+
+    /// Makes a partition's folder again if somebody has removed it under the open log. Its segments are then doubted,
+    /// and so are fetched from the other replicas.
+    pub fn restore_folder(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        // A deletion or a move renames the folder with this lock held.
+        let _changing = self.changing.lock();
+        let Some(replica) = self.get(partition) else {
+            return Ok(());
+        };
+        let dir = replica.log.dir();
+        let is_gone = self
+            .disk
+            .metadata(&dir)
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        // If the whole volume is gone, the folder would come to lie on another one.
+        if !is_gone || MetaProperties::read(&*self.disk, replica.directory.path())?.is_none() {
+            return Ok(());
+        }
+
+        self.disk
+            .create_dir(&dir)
+            .and_then(|()| self.disk.sync_dir(replica.directory.path()))
+            .map_err(|error| StorageError::new("create", &dir, error))?;
+        for base_offset in replica.log.segment_base_offsets() {
+            self.doubt(
+                &replica.log,
+                base_offset,
+                "the partition's folder was removed",
+            );
+        }
+        if let Some(topic_id) = replica.topic_id {
+            PartitionMetadata { topic_id }.write(&*self.disk, &dir, true)?;
+        }
+        Ok(())
     }
 
     /// Forgets the copies that no new log has replaced. The metadata has no such replicas on this broker.

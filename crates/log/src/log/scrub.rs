@@ -1,15 +1,34 @@
 //! Reads a log step by step, to find damage while other replicas can still repair it.
 
-use super::{Log, floor};
+use std::sync::atomic::Ordering;
+
+use super::{Log, floor, snapshots};
 use crate::error::StorageError;
-use crate::segment::Segment;
+use crate::segment::{IndexCheck, Segment};
 
 /// Where a scrub goes on in a log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct ScrubPosition {
     base_offset: i64,
-    segment_id: u64,
+    progress: Option<Box<Progress>>,
+}
+
+/// How far the scrub of one segment has come.
+#[derive(Clone, Debug)]
+struct Progress {
+    version: Version,
     position: u64,
+    /// The segment's size when its indexes were read.
+    size: u64,
+    indexes: IndexCheck,
+}
+
+/// Changes when a segment is replaced, truncated or indexed again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Version {
+    segment_id: u64,
+    cuts: u64,
+    withdrawals: u64,
 }
 
 /// What a step of a scrub has done.
@@ -29,58 +48,133 @@ impl Log {
         let segments = self.segments.load_full();
         let number = floor(&segments, at.base_offset);
         let segment = &segments[number];
-        let size = segment.size();
-        // A segment that has replaced the one of the last step is read from its start.
-        let start = if segment.id() == at.segment_id {
-            at.position
-        } else {
-            0
-        };
+        let next_segment = segments.get(number + 1).map(|next| ScrubPosition {
+            base_offset: next.base_offset(),
+            progress: None,
+        });
+        if number == 0 && at.progress.is_none() {
+            self.remove_damaged_snapshots();
+        }
 
-        let checked = self.scrub_segment(segment, start..size, bytes_max);
-        let end = checked.as_ref().map_or(size, |end| *end);
-        let next = if end < size {
-            Some(ScrubPosition {
-                base_offset: segment.base_offset(),
-                segment_id: segment.id(),
-                position: end,
-            })
-        } else {
-            segments.get(number + 1).map(|next| ScrubPosition {
-                base_offset: next.base_offset(),
-                ..ScrubPosition::default()
-            })
-        };
+        // A segment that has changed since the last step is read from its start.
+        let version = self.version_of(segment);
+        let progress = at.progress.filter(|progress| progress.version == version);
+        let start = progress.as_ref().map_or(0, |progress| progress.position);
+        let checked = progress
+            .map_or_else(
+                || self.begin_scrub(segment, version, next_segment.is_some()),
+                Ok,
+            )
+            .and_then(|progress| self.scrub_step(segment, progress, bytes_max));
 
-        // A truncation or a deletion during the read explains any error.
-        let is_in_log = || self.while_unchanged(|| self.has_segment(segment));
-        Scrubbed {
-            bytes: end.saturating_sub(start),
-            next,
-            error: checked.err().filter(|_| is_in_log()),
+        match checked {
+            Ok(progress) if progress.position < progress.size => Scrubbed {
+                bytes: progress.position - start,
+                next: Some(ScrubPosition {
+                    base_offset: segment.base_offset(),
+                    progress: Some(progress),
+                }),
+                error: None,
+            },
+            ended => {
+                // A truncation or a deletion during the read explains any error.
+                let is_unchanged =
+                    || self.has_segment(segment) && self.version_of(segment) == version;
+                Scrubbed {
+                    bytes: segment.size().saturating_sub(start),
+                    next: next_segment,
+                    error: ended.err().filter(|_| self.while_unchanged(is_unchanged)),
+                }
+            }
         }
     }
 
-    fn scrub_segment(
+    fn version_of(&self, segment: &Segment) -> Version {
+        Version {
+            segment_id: segment.id(),
+            cuts: self.cuts.load(Ordering::Acquire),
+            withdrawals: self.withdrawals(),
+        }
+    }
+
+    fn begin_scrub(
         &self,
         segment: &Segment,
-        bytes: std::ops::Range<u64>,
-        bytes_max: u64,
-    ) -> Result<u64, StorageError> {
-        if bytes.is_empty() {
-            return Ok(bytes.end);
-        }
-        if bytes.start == 0 {
+        version: Version,
+        is_closed: bool,
+    ) -> Result<Box<Progress>, StorageError> {
+        if segment.size() > 0 {
             segment.check_files()?;
+        }
+
+        // An append between the two would give the indexes an entry beyond the size.
+        let read = || {
+            segment
+                .begin_index_check()
+                .map(|indexes| (indexes, segment.size()))
+        };
+        let (indexes, size) = if is_closed {
+            read()
+        } else {
+            self.while_unchanged(read)
+        }?;
+        Ok(Box::new(Progress {
+            version,
+            position: 0,
+            size,
+            indexes,
+        }))
+    }
+
+    fn scrub_step(
+        &self,
+        segment: &Segment,
+        mut progress: Box<Progress>,
+        bytes_max: u64,
+    ) -> Result<Box<Progress>, StorageError> {
+        let bytes = progress.position..progress.size;
+        if bytes.is_empty() {
+            return Ok(progress);
         }
 
         let file = segment.handle()?;
         let length = (bytes.end - bytes.start).min(bytes_max);
         let was_cached = file.is_cached(bytes.start, length as usize);
-        let checked = segment.check(bytes.clone(), bytes_max, self.latest_epoch());
+        let checked = segment.check(bytes.clone(), bytes_max, self.latest_epoch(), |batch| {
+            progress.indexes.meet(batch)
+        });
         if !was_cached {
             file.evict(bytes.start, length);
         }
-        checked
+
+        progress.position = checked?;
+        if progress.position >= progress.size {
+            progress.indexes.finish(segment)?;
+        }
+        Ok(progress)
+    }
+
+    /// Removes the producer snapshots that cannot be read. A recovery replays the batches in their place.
+    fn remove_damaged_snapshots(&self) {
+        let damage_of = |offset| {
+            let error = snapshots::read(&self.home, offset).err()?;
+            (error.is_damage() || error.may_be_bad_sector()).then_some(error)
+        };
+
+        let offsets = self.lock().snapshots.offsets();
+        for offset in offsets
+            .into_iter()
+            .filter(|offset| damage_of(*offset).is_some())
+        {
+            // The snapshot may have been written again during the first read.
+            let mut state = self.lock();
+            let Some(damage) = damage_of(offset).filter(|_| !state.is_closed) else {
+                continue;
+            };
+            match state.snapshots.remove(&self.home, offset) {
+                Ok(()) => tracing::warn!("{damage}: the snapshot is removed"),
+                Err(error) => tracing::warn!("{damage}, and {error}"),
+            }
+        }
     }
 }

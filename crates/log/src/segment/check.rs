@@ -96,7 +96,7 @@ impl Segment {
         let Some(start) = self.checked.first_unchecked(&bytes) else {
             return Ok(());
         };
-        self.check(start..bytes.end, u64::MAX, epoch_max())?;
+        self.check(start..bytes.end, u64::MAX, epoch_max(), |_| {})?;
         self.checked.note(start..bytes.end);
         Ok(())
     }
@@ -107,6 +107,7 @@ impl Segment {
         bytes: Range<u64>,
         bytes_max: u64,
         epoch_max: Option<i32>,
+        mut visit: impl FnMut(&BatchEntry),
     ) -> Result<u64, StorageError> {
         let end = self.end();
         let file = self.handle()?;
@@ -119,6 +120,7 @@ impl Segment {
                 break;
             };
             self.check_order(previous.as_ref(), &batch, end, epoch_max)?;
+            visit(&batch);
             position = batch.end();
             previous = Some(batch);
         }

@@ -6,6 +6,7 @@
 
 mod append;
 mod check;
+mod index_check;
 mod recover;
 mod salvage;
 mod search;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 pub(crate) use append::{Appender, NewBatch};
+pub(crate) use index_check::IndexCheck;
 pub(crate) use recover::{RecoveryStart, Verified};
 pub(crate) use salvage::Replacements;
 pub use search::RecordPosition;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use klamm_log::{Flaw, FlawKind, Hole, Inspected, Log, StorageError};
+use klamm_log::{Flaw, FlawKind, Hole, Inspected, Log, StorageError, TopicPartition};
 use klamm_metadata::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -211,6 +211,10 @@ struct Repair<'a> {
 impl Repair<'_> {
     /// Repairs as much as the disk and the other replicas allow now.
     async fn go_on(&mut self) -> Result<(), Stopping> {
+        let dirs = Arc::clone(self.replicas.log_dirs());
+        let name = TopicPartition::new(&**self.partition.topic(), self.partition.index());
+        self.on_log(move |_, _| dirs.restore_folder(&name)).await?;
+
         while let Some(inspected) = self
             .on_log(|log, now_ms| log.inspect(now_ms))
             .await?
