@@ -22,6 +22,7 @@ pub(super) fn add(disk: &dyn Disk, node: &NodeConfig, error: StartError) -> Star
         StartError::Metadata(DriverError::Log(error)) => for_metadata(error),
         _ => None,
     };
+
     match advice {
         Some(advice) => StartError::Advised {
             error: Box::new(error),
@@ -41,10 +42,12 @@ fn for_file(disk: &dyn Disk, node: &NodeConfig, error: &StorageError) -> Option<
             identity(disk, node, error.path.parent()?)
         ));
     }
+
     // The errors of a damaged journal name their own steps.
-    (!error.is_damage()).then(|| {
-        "Check the disk. If it is lost, give the node an empty directory in its place, and run `klamm format`".to_owned()
-    })
+    if error.is_damage() {
+        return None;
+    }
+    Some("Check the disk. If it is lost, give the node an empty directory in its place, and run `klamm format`".to_owned())
 }
 
 fn for_directory(disk: &dyn Disk, node: &NodeConfig, error: &DirectoryError) -> Option<String> {

@@ -46,12 +46,14 @@ pub(super) async fn watch(broker: Arc<Broker>, mut answers: watch::Receiver<()>)
             },
             () = isolated(&broker) => set(&broker, true),
         }
+
         let mut images = broker.image_changes();
         tokio::select! {
             biased;
             _ = answers.changed() => {}
             never = ask_again_and_again(&broker) => match never {},
         }
+
         if broker.is_cut_off() {
             // The heartbeat may be answered before the metadata arrives that says what this broker has lost.
             let _ = timeout(session(&broker) / 3, images.changed()).await;
@@ -65,6 +67,7 @@ async fn isolated(broker: &Broker) {
     loop {
         broker.condition().isolation.notified().await;
         let limit = Duration::from_millis(broker.config().klamm_cut_off_timeout_ms as u64) / 3;
+
         let image = broker.image().clone();
         let others = image
             .cluster
@@ -78,11 +81,13 @@ async fn isolated(broker: &Broker) {
                 Reach::Silent => Witness::Silent,
             }
         }));
+
         let ((witnesses, reaches_controller), ()) = join(
             join(witnesses, reaches_controller(broker, limit)),
             sleep(limit),
         )
         .await;
+
         let leads_quorum = broker.controller().leader_id() == broker.node_id();
         if is_cut_off(&witnesses)
             && !reaches_controller
@@ -119,6 +124,7 @@ async fn ask(broker: &Broker, other_id: i32) -> Witness {
     let Some((host, port)) = broker.peer_address(other_id) else {
         return Witness::Gone;
     };
+
     let request = DescribeClusterRequest::default();
     match broker
         .replicas()
@@ -143,7 +149,8 @@ async fn ask(broker: &Broker, other_id: i32) -> Witness {
     }
 }
 
-/// Brokers that confirm may be cut off together with this one, so they and this one have to be the majority.
+/// Whether this broker is cut off. Brokers that confirm may be cut off together with it, so they
+/// and this broker have to be the majority.
 fn is_cut_off(witnesses: &[Witness]) -> bool {
     let count = |kind| witnesses.iter().filter(|witness| **witness == kind).count();
     count(Witness::Denies) > 0 || count(Witness::Silent) > count(Witness::Confirms)

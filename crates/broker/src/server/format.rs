@@ -27,12 +27,12 @@ use crate::environment::{Environment, random_uuid};
 use crate::server::metadata_start::{self, KRAFT_VERSIONS};
 use crate::server::storage::open_files_max;
 
-/// What a formatting is asked for.
+/// The options of a formatting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FormatOptions {
     /// The cluster's id, the same on all nodes.
     pub cluster_id: String,
-    /// Who votes first.
+    /// The initial voters.
     pub controllers: InitialControllers,
     /// The release (`4.4`) or metadata version (`4.4-IV2`) that features begin with; the latest if none is
     /// given.
@@ -46,13 +46,14 @@ pub struct FormatOptions {
 /// The voters that a metadata log begins with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InitialControllers {
-    /// Those of `controller.quorum.voters`; nobody where that is empty and the node is only a broker.
+    /// The voters of `controller.quorum.voters`. None if that is empty and the node is only a
+    /// broker.
     Configured,
     /// This node alone.
     Standalone,
-    /// These.
+    /// The listed controllers.
     Named(Vec<InitialController>),
-    /// Nobody yet: this node finds the others by `controller.quorum.bootstrap.servers`.
+    /// No voters yet. This node finds the others by `controller.quorum.bootstrap.servers`.
     Nobody,
 }
 
@@ -67,7 +68,7 @@ pub struct InitialController {
     pub directory_id: Uuid,
 }
 
-/// Text that is no initial controller.
+/// Text that cannot be parsed as an initial controller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is not of the form id@host:port:directory")]
 pub struct NoInitialController(String);
@@ -91,7 +92,7 @@ impl FromStr for InitialController {
     }
 }
 
-/// What became of one directory.
+/// The outcome of formatting one directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FormattedDirectory {
     /// The directory.
@@ -117,7 +118,7 @@ pub enum FormatError {
         "controller.quorum.voters is set: remove it, and set controller.quorum.bootstrap.servers, to have the voters in the metadata log"
     )]
     TwoVoterSets,
-    /// Nothing says who votes.
+    /// Neither the settings nor the options name the voters.
     #[error(
         "controller.quorum.voters is not set on this controller: give --standalone, --initial-controllers or --no-initial-controllers"
     )]
@@ -191,12 +192,12 @@ fn known_features() -> String {
     FEATURES.map(|feature| feature.name).join(", ")
 }
 
-/// Formats the directories of a node that are not formatted yet. Returns all of them, in the order of the
-/// settings, the metadata directory last where it is one of its own. The node must not be running.
+/// Formats the directories of a node that are not formatted yet. Returns all of them, in the order
+/// of the settings. A separate metadata directory comes last. The node must not be running.
 ///
 /// # Errors
-/// What is wrong with the options or the directories. What was formatted before a disk refused stays
-/// formatted.
+/// Fails if the options or the directories are invalid. Directories that were formatted before a
+/// disk error stay formatted.
 pub fn format(
     environment: &Environment,
     node: &NodeConfig,
@@ -205,8 +206,9 @@ pub fn format(
     format_with_users(environment, node, options, &[])
 }
 
-/// The same for a cluster that begins with SCRAM users, so that its nodes and its administrator can log in.
-/// Only controllers store them; every initial controller needs the same names and passwords.
+/// Like [`format()`], for a cluster that begins with SCRAM users, so that its nodes and its
+/// administrator can log in. Only controllers store them; every initial controller needs the same
+/// names and passwords.
 ///
 /// # Errors
 /// As [`format()`].
@@ -224,6 +226,7 @@ pub fn format_with_users(
     if !users.is_empty() && !version.supports_scram() {
         return Err(FormatError::ScramVersion);
     }
+
     let mut records = feature_records(version, options)?;
     records.extend(
         users
@@ -231,8 +234,10 @@ pub fn format_with_users(
             .map(|user| MetadataRecord::UserScramCredential(user.to_record())),
     );
     let voters = initial_voters(environment, node, &options.controllers)?;
+
     let dirs = open(environment, node)?;
     check_owner(&dirs, node, options)?;
+
     let own_voter = voters.as_ref().and_then(|voters| voters.get(node.node_id));
     let own_directory = own_voter.and_then(|voter| voter.key.directory_id);
     let voters = voters.as_ref().map(VoterSet::to_record);
@@ -246,12 +251,14 @@ pub fn format_with_users(
         quorum,
         records,
     };
+
     let format_one = |directory: &LogDirectory| -> Result<FormattedDirectory, FormatError> {
         let is_metadata = directory.path() == node.metadata_log_dir;
         let known = directory.id();
         let directory_id = known
             .or(own_directory.filter(|_| is_metadata))
             .unwrap_or_else(|| random_uuid(environment));
+
         if directory.meta().is_none() {
             if is_metadata {
                 metadata_start::remove_ledger(&*environment.disk, directory.path())?;
@@ -261,6 +268,7 @@ pub fn format_with_users(
             }
             dirs.format_directory(directory, &options.cluster_id, node.node_id, directory_id)?;
         }
+
         let path = directory.path().to_owned();
         let was_formatted = known.is_some();
         Ok(FormattedDirectory {
@@ -271,6 +279,7 @@ pub fn format_with_users(
             metadata_version: version,
         })
     };
+
     dirs.directories()
         .iter()
         .map(|directory| format_one(directory))
@@ -327,6 +336,7 @@ fn feature_records(
     for (name, &level) in &options.features {
         check_feature(name, level, version)?;
     }
+
     let mut records = vec![record(MetadataVersion::FEATURE_NAME, version.level())];
     for feature in FEATURES
         .into_iter()
@@ -345,6 +355,7 @@ fn check_feature(name: &str, level: i16, version: MetadataVersion) -> Result<(),
     if name == MetadataVersion::FEATURE_NAME {
         return Ok(());
     }
+
     let feature =
         Feature::from_name(name).ok_or_else(|| FormatError::UnknownFeature(name.to_owned()))?;
     let name = name.to_owned();
@@ -376,6 +387,7 @@ fn initial_voters(
     if is_named && !node.voters.is_empty() {
         return Err(FormatError::TwoVoterSets);
     }
+
     match controllers {
         InitialControllers::Configured if node.roles.controller && node.voters.is_empty() => {
             Err(FormatError::NoVoterSet)
@@ -409,6 +421,7 @@ fn named_voters(node: &NodeConfig, named: &[InitialController]) -> Result<VoterS
             return Err(FormatError::Repeated(one.node_id));
         }
     }
+
     Ok(VoterSet::new(named.iter().map(|controller| {
         let HostPort { host, port } = controller.address.clone();
         VoterNode {
@@ -434,6 +447,7 @@ fn open(environment: &Environment, node: &NodeConfig) -> Result<LogDirs, FormatE
         &paths,
         open_files_max(&*environment.disk),
     )?;
+
     match dirs
         .directories()
         .iter()

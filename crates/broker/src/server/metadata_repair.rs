@@ -146,7 +146,8 @@ impl Opening<'_> {
         self.directory.id().unwrap_or(Uuid::ZERO)
     }
 
-    /// A hidden file may outlive the emptying of its directory.
+    /// Reads the ledger, unless it is of another cluster or directory. It is a hidden file, which
+    /// may outlive the emptying of its directory.
     fn own_ledger(&self) -> Result<Option<Ledger>, MetadataLogError> {
         let ledger = Ledger::read(&**self.dirs.disk(), self.directory.path())?;
         Ok(ledger.filter(|ledger| {
@@ -182,6 +183,7 @@ impl Opening<'_> {
                 _ => return Some(LostEnd::Unknown),
             }
         }
+
         if self.lacks_beginning(survey) {
             return Some(LostEnd::Unknown);
         }
@@ -324,6 +326,7 @@ impl Election {
                 ..Self::default()
             };
         };
+
         let copy = &ledger.election;
         let file = match file {
             Some(file) => file,
@@ -358,6 +361,7 @@ impl Election {
                 voted: voted.or(Some(local)),
             }
         };
+
         let went_back = || {
             format!(
                 "it has the epoch {}, and has had {}",

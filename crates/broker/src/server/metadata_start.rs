@@ -69,6 +69,7 @@ pub(crate) fn format(
     } else {
         QuorumRecords::default()
     };
+
     let snapshot = Snapshot::bootstrap(version, now_ms, quorum);
     begin_log(
         &*environment.disk,
@@ -83,7 +84,7 @@ pub(crate) fn begin_log(disk: &dyn Disk, dir: &Path, snapshot: &[u8]) -> Result<
     Ok(crate::controller::format(disk, dir, snapshot)?)
 }
 
-/// Removes the snapshot of a formatting that did not come to its end: it names a voter that never was.
+/// Removes the snapshot of an unfinished formatting, which names a voter that never existed.
 fn remove_unfinished(disk: &dyn Disk, dir: &Path) -> Result<(), DriverError> {
     let path = dir
         .join(metadata_name().to_string())
@@ -152,9 +153,10 @@ pub(super) fn open(
             latest.end_offset - 1
         };
     }
-    batches
-        .iter()
-        .for_each(|batch| note_control_records(batch, &mut start));
+    for batch in &batches {
+        note_control_records(batch, &mut start);
+    }
+
     let local = local_voter(environment, node, ports, directory_id);
     // A damaged log may have lost the voters. Their leader finds this node.
     let is_alone = loss.is_none() && !finds_others(node, ports, &start.voters);
@@ -168,6 +170,7 @@ pub(super) fn open(
         }
         .into());
     }
+
     let config = quorum_config(environment, node, broker, local);
     let (quorum, mut outputs) = Quorum::open(config, start, environment.clock.monotonic_ms());
     if is_election_unsaved {
@@ -184,8 +187,8 @@ pub(super) fn open(
     })
 }
 
-/// What a new cluster begins with: as the folder was formatted, by this software or by Kafka's, whose
-/// snapshot may hold the voters alone.
+/// Returns the records that a new cluster begins with, as Klamm or Apache Kafka formatted the
+/// folder. Kafka's snapshot may hold only the voters.
 fn bootstrap_records(
     log: &MetadataLog,
     snapshots: &[SnapshotId],
@@ -197,6 +200,7 @@ fn bootstrap_records(
             return Ok(records);
         }
     }
+
     let chosen = match log.load_kafka_bootstrap() {
         Err(error) if has_begun => {
             tracing::warn!("{error}; the cluster needs that file no more, so it can be removed");
@@ -208,7 +212,7 @@ fn bootstrap_records(
     Ok(chosen.unwrap_or_else(newest).records)
 }
 
-/// Whether a node that does not vote has somebody to follow.
+/// Whether a node that does not vote knows another controller to follow.
 fn finds_others(node: &NodeConfig, ports: &BTreeMap<String, u16>, voters: &VoterSet) -> bool {
     let (foreign, doubtful) = other_servers(node, ports);
     // A node that was formatted without voters is meant to join, so a doubtful server is another node.
@@ -234,13 +238,16 @@ fn other_servers(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> (usize, us
     let is_loopback = |host: &str| matches!(host, "localhost" | "127.0.0.1" | "::1");
     let mut foreign = 0;
     let mut doubtful = 0;
+
     for HostPort { host, port } in &node.bootstrap_servers {
         let listeners = node
             .controller_listeners
             .iter()
             .chain(&node.advertised_controller_listeners);
-        let listeners = listeners.filter(|it| it.port == *port || port_of(it, ports) == *port);
+        let listeners = listeners
+            .filter(|listener| listener.port == *port || port_of(listener, ports) == *port);
         let hosts: Vec<_> = listeners.map(|listener| listener.host.as_deref()).collect();
+
         let is_same = |own: &Option<&str>| {
             *own == Some(host) || is_loopback(host) && own.is_none_or(is_loopback)
         };
@@ -271,8 +278,8 @@ fn quorum_config(
     }
 }
 
-/// The image of a snapshot. The formatting snapshot is no part of it: its records come again as the log's
-/// first.
+/// Returns the image of a snapshot. The formatting snapshot gives an empty image, because its
+/// records come again at the start of the log.
 fn load(
     log: &MetadataLog,
     snapshots: &[SnapshotId],
@@ -285,6 +292,7 @@ fn load(
     if latest == SnapshotId::BOOTSTRAP {
         return Ok((MetadataImage::default(), snapshot.quorum));
     }
+
     let provenance = Provenance {
         last_offset: latest.end_offset - 1,
         last_epoch: latest.epoch,
@@ -304,9 +312,8 @@ fn note_control_records(batch: &LogBatch, start: &mut QuorumStart) {
         match record {
             ControlRecord::Voters(record) => {
                 let older = std::mem::replace(&mut start.voters, VoterSet::from_record(record));
-                start
-                    .older_voters
-                    .push((std::mem::replace(&mut start.voters_offset, offset), older));
+                let older_offset = std::mem::replace(&mut start.voters_offset, offset);
+                start.older_voters.push((older_offset, older));
             }
             ControlRecord::KRaftVersion(record) if record.kraft_version != start.kraft_version => {
                 start.older_kraft_version = Some((offset, start.kraft_version));

@@ -59,9 +59,9 @@ mod watch;
 use self::progress::StartProgress;
 use self::sockets::Socket;
 
-/// How often a start that waits for a controller says so.
+/// How often a start logs that it is waiting for a controller.
 const CONTROLLER_WAIT_MS: u64 = 10_000;
-/// How often it is looked whether the directories are there that the broker needs.
+/// How often the broker checks that the directories it needs are online.
 const DIRECTORY_CHECK_MS: u64 = 1000;
 
 /// A running broker.
@@ -133,7 +133,7 @@ impl From<MetadataLogError> for StartError {
 /// Starts a broker; it accepts connections on return.
 ///
 /// # Errors
-/// What keeps it from starting, naming it. Nothing on disk is lost by trying again.
+/// Returns the reason why the broker cannot start. Trying again loses nothing on disk.
 pub async fn start(loaded: Loaded, environment: Environment) -> Result<Server, StartError> {
     start_with_store(loaded, environment, None).await
 }
@@ -166,14 +166,17 @@ pub async fn start_with_progress(
         broker: config,
         ..
     } = loaded;
-    let tier = node
-        .roles
-        .broker
-        .then(|| TierState::configured(&mut layers, store, environment.executors.workers()))
-        .flatten();
+    let tier = if node.roles.broker {
+        TierState::configured(&mut layers, store, environment.executors.workers())
+    } else {
+        None
+    };
     let security = SecuritySetup::read(&layers, &node).await?;
+
+    // The sockets are bound first, so that a taken port changes nothing on disk.
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;
+
     let opened = {
         let opening = environment.clone();
         let node = node.clone();
@@ -192,6 +195,7 @@ pub async fn start_with_progress(
         };
         environment.blocking(open).await??
     };
+
     Starting {
         layers,
         node,
@@ -260,9 +264,11 @@ impl Starting {
             opened.dirs.clone(),
             tier,
         ));
+
         offline_directories::cordon(broker.replicas());
         offline_directories::watch(broker.replicas(), broker.clone());
         transport::watch(broker.security());
+
         let metrics_address = metrics_socket
             .as_ref()
             .and_then(|socket| socket.local_addr().ok());
@@ -270,6 +276,7 @@ impl Starting {
             let asked = broker.metrics().clone();
             environment.spawn(Place::Watch, move || metrics::serve(asked, socket));
         }
+
         if broker.roles().controller {
             let looking = broker.controller_client().clone();
             environment.spawn(Place::Control, move || {
@@ -284,6 +291,7 @@ impl Starting {
             });
             environment.spawn(Place::Control, move || unreachable_brokers::watch(looking));
         }
+
         let mut ended = run_controller(
             &broker,
             &node,
@@ -292,6 +300,7 @@ impl Starting {
             opened.metadata,
             requests,
         );
+
         let registration = Arc::new(Registration {
             previous_broker_epoch: previous_epoch(&opened.dirs),
             ports: sockets::ports(&sockets),
@@ -305,24 +314,28 @@ impl Starting {
         let (of_controller, of_broker): (Vec<_>, Vec<_>) = sockets
             .into_iter()
             .partition(|socket| socket.role == ListenerRole::Controller);
+
         // The other controllers need this one to elect a leader, and without a leader no broker registers.
-        of_controller
-            .into_iter()
-            .for_each(|socket| socket.accept(&broker));
+        for socket in of_controller {
+            socket.accept(&broker);
+        }
         progress.accept_controllers();
+
         if let Err(error) = join(&broker, &registration, &mut ended).await {
             broker.begin_stop();
             return Err(error);
         }
+
         if broker.roles().broker {
             start_broker_tasks(&broker, registration);
         }
         watch::start(&broker, opened.metadata_dir.clone());
         token_expiry::start(broker.security(), broker.controller().clone());
         log_maintenance::start(broker.replicas(), opened.metadata_dirs.clone());
-        of_broker
-            .into_iter()
-            .for_each(|socket| socket.accept(&broker));
+        for socket in of_broker {
+            socket.accept(&broker);
+        }
+
         let Storage {
             metadata_dirs,
             metadata_dir,
@@ -339,8 +352,8 @@ impl Starting {
     }
 }
 
-/// The epoch at the last clean stop of all directories, −1 if there is one that was never stopped cleanly.
-/// The controller knows whether the broker has had another one since.
+/// Returns the broker epoch at the last clean stop of all directories, or −1 if one of them was not
+/// stopped cleanly. The controller knows whether the broker has had another epoch since.
 fn previous_epoch(dirs: &LogDirs) -> i64 {
     let epochs = dirs
         .directories()
@@ -401,6 +414,7 @@ fn run_controller(
         requests,
         stopping: broker.stopping(),
     };
+
     let publisher = MetadataPublisher::new(broker.replicas().clone(), broker.clone());
     let (report, ended) = channel(None);
     broker
@@ -433,8 +447,8 @@ fn controller_config(
     }
 }
 
-/// Registers what this node is, and waits until the cluster has taken it in. Says now and then that it still
-/// waits.
+/// Registers this node in each of its roles, and waits until the controller has accepted it. Logs
+/// periodically that it is still waiting.
 async fn join(
     broker: &Arc<Broker>,
     registration: &Registration,
@@ -453,6 +467,7 @@ async fn join(
             Ok(())
         }
     };
+
     let mut joined = std::pin::pin!(async { tokio::try_join!(as_controller, as_broker).map(drop) });
     loop {
         tokio::select! {
@@ -477,6 +492,7 @@ fn say_what_is_waited_for(broker: &Broker) {
         Some(obstacle) => format!(": {obstacle}"),
         None => errors,
     };
+
     match broker.controller().leader_id() {
         -1 => tracing::warn!("waiting for an active controller{errors}"),
         controller_id => {
@@ -487,8 +503,9 @@ fn say_what_is_waited_for(broker: &Broker) {
     }
 }
 
-/// The metadata is known now: what it does not know of is set aside, and moves that were interrupted go on. A
-/// topic that is made just then is left alone: its folders are there before its image is.
+/// Sets aside the folders that the metadata does not know, and resumes interrupted replica moves.
+/// The metadata is held meanwhile, because the folders of a new topic exist before its image is
+/// published.
 async fn settle(broker: &Arc<Broker>) -> Result<(), StartError> {
     let _following = broker.replicas().hold_metadata().await;
     let settling = broker.replicas().clone();
@@ -513,10 +530,12 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
         .coordinators()
         .machines()
         .start_timers(broker.environment());
+
     let locking = broker.shared_partitions().clone();
     broker
         .environment()
         .spawn(Place::Control, move || locking.run_timers());
+
     let alive = broker.clone();
     let watching = broker.clone();
     let (answered, answers) = channel(());
@@ -528,6 +547,7 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
             .environment()
             .spawn(Place::Control, move || cut_off::watch(watching, answers));
     }
+
     replication::start(broker.replicas());
     repair::start(broker.replicas());
     relay::start_sweeps(broker.replicas());
@@ -535,7 +555,7 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
 }
 
 impl Server {
-    /// Returns the place for the schema registry that validates this broker's records.
+    /// Returns the slot for the schema registry that validates this broker's records.
     pub fn schemas(&self) -> crate::schemas::SchemasSlot {
         self.broker.validation().slot().clone()
     }
@@ -571,7 +591,7 @@ impl Server {
         self.broker.security().transport().reload_all();
     }
 
-    /// A look into the node, for as long as it runs.
+    /// Returns a view of the node's state, which works for as long as the node runs.
     pub fn observer(&self) -> Observer {
         Observer::new(&self.broker)
     }
@@ -595,13 +615,14 @@ impl Server {
                 reason = end_of_controller(&mut self.ended) => return reason,
                 () = wait => {}
             }
+
             if let Some(reason) = self.lost_directory() {
                 return reason;
             }
         }
     }
 
-    /// Why the broker can no longer go on, if that is so already.
+    /// Returns why the broker can no longer go on, or `None` if it can.
     pub fn failure(&self) -> Option<String> {
         self.ended
             .borrow()
@@ -609,7 +630,7 @@ impl Server {
             .or_else(|| self.lost_directory())
     }
 
-    /// Whether a log directory is offline that the broker cannot go on without.
+    /// Whether a log directory that the broker needs is offline.
     pub fn has_lost_directory(&self) -> bool {
         self.lost_directory().is_some()
     }
@@ -635,13 +656,16 @@ impl Server {
             mut ended,
             ..
         } = self;
+
         if broker.roles().broker && broker.config().controlled_shutdown_enable {
             registration::leave(&broker).await;
         }
         resign(&broker).await;
+
         broker.begin_stop();
         let snapshot_time = Duration::from_millis(STOP_SNAPSHOT_MS_MAX);
         let _ = tokio::time::timeout(snapshot_time, end_of_controller(&mut ended)).await;
+
         let closing = broker.clone();
         let closed = broker
             .environment()
@@ -651,7 +675,7 @@ impl Server {
     }
 }
 
-/// Gives up the lead of the quorum. The only voter still leads after that, and waits longer for its
+/// Resigns as the quorum's leader. The only voter still leads after that, and waits longer for its
 /// observers.
 async fn resign(broker: &Broker) {
     let mut resigned = std::pin::pin!(broker.controller().resign());

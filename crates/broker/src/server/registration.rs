@@ -1,4 +1,4 @@
-//! This node's place in the cluster: it registers, says that it lives, and takes its leave.
+//! This node's membership in the cluster: registration, heartbeats and controlled shutdown.
 //!
 //! Invariants: a broker is unfenced only once it knows the metadata that was there when it registered; and an
 //! answer of the controller is believed whichever node it comes from, because requests carry the broker's
@@ -29,14 +29,14 @@ use crate::limits::{CONTROLLED_SHUTDOWN_ALONE_MS_MAX, CONTROLLED_SHUTDOWN_PARTIT
 use crate::replicas::catching_up::leave_only_complete_followers;
 use crate::replicas::{offline_directories, repair};
 
-/// How long to wait before asking again for what takes others a moment.
+/// The pause between heartbeats while the broker waits for a certain answer.
 const RETRY_MS: u64 = 10;
 /// How long to wait before registering again while an earlier incarnation counts as alive.
 const DUPLICATE_RETRY_MS: u64 = 100;
 /// The time between heartbeats while the broker is fenced although it could serve.
 const FENCED_RETRY_MS: u64 = 100;
 
-/// What a broker says of itself.
+/// What a node tells the controller about itself when it registers.
 pub(crate) struct Registration {
     pub(crate) node: NodeConfig,
     pub(crate) previous_broker_epoch: i64,
@@ -44,10 +44,10 @@ pub(crate) struct Registration {
     pub(crate) ports: BTreeMap<String, u16>,
 }
 
-/// Why a broker is not taken into the cluster.
+/// Why a broker could not register.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistrationError {
-    /// The controller does not want it.
+    /// The controller refused the registration.
     #[error("the controller refuses to register broker {broker_id}: {error_code}")]
     Refused {
         /// The broker.
@@ -88,8 +88,8 @@ impl Registration {
         Ok(())
     }
 
-    /// Registers, and waits until the broker knows the metadata that was there when it did; registers anew if
-    /// that is forgotten meanwhile.
+    /// Registers, and waits until the broker knows the metadata that existed at that time.
+    /// Registers again if the controller forgets the registration meanwhile.
     async fn catch_up(&self, broker: &Arc<Broker>) -> Result<(), RegistrationError> {
         loop {
             self.register_incarnation(broker).await?;
@@ -99,8 +99,9 @@ impl Registration {
         }
     }
 
-    /// Has the controller give this incarnation its epoch, within `initial.broker.registration.timeout.ms`.
-    /// One that died without a word may still count as alive: its session is waited for.
+    /// Gets this incarnation's epoch from the controller, within
+    /// `initial.broker.registration.timeout.ms`. An earlier incarnation that crashed may still
+    /// count as alive, so this waits for its session to expire.
     async fn register_incarnation(&self, broker: &Arc<Broker>) -> Result<(), RegistrationError> {
         let broker_id = broker.node_id();
         let patience_ms = broker
@@ -108,6 +109,7 @@ impl Registration {
             .initial_broker_registration_timeout_ms
             .max(0) as u64;
         let deadline = Instant::now() + Duration::from_millis(patience_ms);
+
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let asked = broker
@@ -134,6 +136,7 @@ impl Registration {
                     obstacle.unwrap_or_else(|| unavailable.to_string())
                 }
             };
+
             if Instant::now() >= deadline {
                 return Err(RegistrationError::TimedOut {
                     broker_id,
@@ -157,6 +160,7 @@ impl Registration {
                 break response;
             }
         };
+
         if answer.error_code.is_error() {
             let reason = answer.error_message.as_deref().unwrap_or_default();
             tracing::warn!(
@@ -176,6 +180,7 @@ impl Registration {
         let mut wait_ms = heartbeat_interval_ms(&broker);
         let mut departures = Departures::new(&broker);
         let mut answered_at = Instant::now();
+
         loop {
             let due_at = Instant::now() + Duration::from_millis(wait_ms);
             tokio::select! {
@@ -184,10 +189,12 @@ impl Registration {
                 () = broker.heartbeat_due() => {}
                 () = departures.next(&broker) => {}
             }
+
             // A wish to serve would unfence a broker that led nothing when it left.
             if broker.condition().hand_over().is_for_good() {
                 return std::future::pending().await;
             }
+
             let late_by = due_at.elapsed();
             wait_ms = heartbeat_interval_ms(&broker);
             if lacks_directories(&broker.image(), broker.node_id())
@@ -195,6 +202,7 @@ impl Registration {
             {
                 self.name_directories(&broker).await;
             }
+
             let Some(response) = heartbeat(&broker, Wish::Serve).await else {
                 continue;
             };
@@ -204,6 +212,7 @@ impl Registration {
                 std::mem::replace(&mut answered_at, Instant::now()).elapsed(),
                 late_by,
             );
+
             match response.error_code {
                 ErrorCode::NONE if response.is_fenced => wait_ms = wait_ms.min(FENCED_RETRY_MS),
                 ErrorCode::NONE => {}
@@ -215,8 +224,8 @@ impl Registration {
         }
     }
 
-    /// Amends the registration: at a metadata.version that has no room for log directories the controller
-    /// left them out.
+    /// Registers again with the log directories. The controller left them out while
+    /// metadata.version did not support them.
     async fn name_directories(&self, broker: &Arc<Broker>) {
         tracing::info!(
             "metadata.version supports log directories now; registering this broker's directories"
@@ -251,6 +260,7 @@ impl Registration {
                 min_supported_version: range.min,
                 max_supported_version: range.max,
             });
+
         BrokerRegistrationRequest {
             broker_id: broker.node_id(),
             cluster_id: broker.cluster_id().to_owned().into(),
@@ -282,6 +292,7 @@ impl Registration {
                 min_supported_version: range.min,
                 max_supported_version: range.max,
             });
+
         ControllerRegistrationRequest {
             controller_id: broker.node_id(),
             incarnation_id: broker.incarnation_id(),
@@ -307,6 +318,7 @@ fn explain_silence(broker: &Broker, silence: Duration, late_by: Duration) {
     if silence <= session {
         return;
     }
+
     let reason = if late_by > session / 2 {
         format!(
             "its process was paused, or its control thread was held up, for {} ms",
@@ -323,7 +335,7 @@ fn explain_silence(broker: &Broker, silence: Duration, late_by: Duration) {
     broker.tell(Event::new(EventKind::Condition, broker.node_id(), &text).warning_if(true));
 }
 
-/// Whether a broker is registered without log directories although there is room for them.
+/// Whether a broker is registered without log directories although metadata.version supports them.
 fn lacks_directories(image: &MetadataImage, broker_id: i32) -> bool {
     let lacks_them = image
         .cluster
@@ -350,7 +362,7 @@ impl Departures {
         }
     }
 
-    /// Waits until one more wants to stop.
+    /// Waits until another broker begins its controlled shutdown.
     async fn next(&mut self, broker: &Broker) {
         while self.images.changed().await.is_ok() {
             let image = broker.image();
@@ -382,8 +394,8 @@ enum Wish {
     ShutDown,
 }
 
-/// Heartbeats until an answer is as wanted. False when the controller does not know the broker under its
-/// epoch: then none ever is.
+/// Heartbeats until an answer is as wanted. Returns false if the broker's epoch is stale, since no
+/// answer can then be as wanted.
 async fn heartbeat_until(
     broker: &Broker,
     wish: Wish,
@@ -400,7 +412,7 @@ async fn heartbeat_until(
     }
 }
 
-/// Tells the controller that this broker lives, and what it wants. None when no controller answers.
+/// Sends one heartbeat. Returns `None` if no controller answers.
 async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatResponse> {
     let offline = offline_directories::offline(broker.replicas());
     let request = BrokerHeartbeatRequest {
@@ -416,6 +428,7 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
         klamm_reports_logs: true,
         klamm_logs: repair::log_reports(broker.replicas()),
     };
+
     let timeout = match wish {
         Wish::ShutDown => Duration::from_millis(2 * election_timeout_ms(broker)),
         // So that an answer that got lost does not cost the session.
@@ -428,6 +441,7 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
     let answer = asked
         .inspect_err(|unavailable| tracing::debug!("no heartbeat: {unavailable}"))
         .ok()?;
+
     if !answer.error_code.is_error() {
         broker.replicas().offline_directories().reported(&offline);
     }
@@ -449,6 +463,7 @@ pub(crate) async fn leave(broker: &Broker) {
     } else {
         session(broker)
     };
+
     // It lasts until the process ends, since this broker may never hear of its successors.
     broker.condition().hand_over().hold_for_good();
     let leaving = async {
@@ -461,6 +476,7 @@ pub(crate) async fn leave(broker: &Broker) {
             sleep_ms(RETRY_MS).await;
         }
     };
+
     if tokio::time::timeout(grace, leaving).await.is_err() && !is_alone {
         tracing::warn!(
             "stopping although this broker still leads partitions: they were not moved within {} ms",
@@ -469,12 +485,13 @@ pub(crate) async fn leave(broker: &Broker) {
     }
 }
 
-/// How long the controller takes a broker for alive that it does not hear of.
+/// Returns how long the controller counts a broker as alive without a heartbeat.
 pub(super) fn session(broker: &Broker) -> Duration {
     Duration::from_millis(broker.config().broker_session_timeout_ms.max(1) as u64)
 }
 
-/// Two of these without a controller, and none will be there soon.
+/// Returns the quorum's election time-out. After twice that time without a controller, none is
+/// expected soon.
 fn election_timeout_ms(broker: &Broker) -> u64 {
     broker.config().controller_quorum_election_timeout_ms.max(1) as u64
 }

@@ -48,11 +48,13 @@ pub(super) async fn open(
         .controller_listeners
         .iter()
         .map(|listener| (listener, ListenerRole::Controller));
+
     let mut sockets = Vec::new();
     for (listener, role) in brokers.chain(controllers) {
         let host = listener.host.as_deref().unwrap_or("0.0.0.0");
         let wanted = bind_address(environment, &listener.name, host, listener.port).await?;
         let socket = listener::open(environment, &listener.name, wanted, backlog).await?;
+
         let address = socket.local_addr().unwrap_or(wanted);
         let is_only = node.broker_listeners.len() == 1;
         sockets.push(Socket {
@@ -71,13 +73,13 @@ pub(super) fn warn_of_exposure(sockets: &[Socket], security: &Security) {
     let is_open = |socket: &&Socket| {
         !security
             .listener(&socket.name)
-            .is_some_and(|it| it.authenticates())
+            .is_some_and(|listener| listener.authenticates())
     };
     if let Some(warning) = exposure(
         sockets
             .iter()
             .filter(is_open)
-            .map(|it| (&*it.name, it.address)),
+            .map(|socket| (&*socket.name, socket.address)),
     ) {
         tracing::warn!("{warning}");
     }
@@ -138,14 +140,15 @@ async fn bind_address(
 }
 
 impl Socket {
-    /// Whether `max.connections` holds here: for clients, never for controllers, and not for brokers where
-    /// they have a listener of their own, so that clients cannot cut them off.
+    /// Whether `max.connections` applies to this socket. It applies to clients, and never to
+    /// controllers. Brokers with a listener of their own are exempt, so that clients cannot cut
+    /// them off.
     fn is_limited(&self, broker: &Broker) -> bool {
         let is_for_brokers = self.name == broker.inter_broker_listener() && !self.is_only;
         self.role == ListenerRole::Broker && !is_for_brokers
     }
 
-    /// Serves whoever connects, from now on.
+    /// Starts to accept connections.
     pub(super) fn accept(self, broker: &Arc<Broker>) {
         let accepting = broker.clone();
         let is_limited = self.is_limited(broker);

@@ -1,8 +1,8 @@
 //! The log directories at a start: whose they are, whether they belong together, and the logs in them.
 //!
-//! A start must never take data for nothing and begin anew on top of it. So a directory is formatted only
-//! when there is no partition in it, a cluster is begun only when no directory belongs to one, and where one
-//! does, the metadata log must be there or come from the other controllers.
+//! A start must never overlook existing data and begin again on top of it. So a directory is
+//! formatted only if it has no partition, and a cluster is begun only if no directory belongs to
+//! one. If one does, the metadata log must be present or come from the other controllers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ use crate::server::metadata_repair::Opening;
 use crate::server::progress::StartProgress;
 use crate::server::{StartError, metadata_start};
 
-/// The log directories are not such that this node may start on them.
+/// Why this node may not start on its log directories.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// The directory belongs to another node.
@@ -86,7 +86,7 @@ pub enum DirectoryError {
         /// The metadata directory.
         path: PathBuf,
     },
-    /// The metadata log says that others decide.
+    /// The metadata log does not have this node as a voter.
     #[error("{}: node {node_id} with directory id {directory_id} is not a voter of the metadata quorum", path.display())]
     NoVoter {
         /// The metadata log's folder.
@@ -130,6 +130,7 @@ pub(crate) fn open(
     if let Some(metadata_dirs) = &metadata_dirs {
         dirs.check_same_node_as(metadata_dirs)?;
     }
+
     dirs.make_room(&metadata_name());
     let metadata_dir = of_metadata
         .directories()
@@ -139,6 +140,7 @@ pub(crate) fn open(
     if let Some(error) = metadata_dir.error() {
         return Err(error.into());
     }
+
     let Identity {
         cluster_id,
         has_partitions,
@@ -152,6 +154,7 @@ pub(crate) fn open(
         progress,
     )?;
     dirs.format(&cluster_id, node.node_id, || random_uuid(environment))?;
+
     let name = metadata_name();
     let opening = Opening {
         environment,
@@ -164,6 +167,7 @@ pub(crate) fn open(
         names_others: metadata_start::names_others(node, ports),
     };
     let (metadata_log, checked) = opening.open()?;
+
     let directory_id = metadata_dir.id().unwrap_or(Uuid::ZERO);
     let metadata = metadata_start::open(
         environment,
@@ -175,6 +179,7 @@ pub(crate) fn open(
         checked,
     )?;
     of_metadata.begin(&metadata_dir)?;
+
     let settings = StoredSettings::new(
         layers,
         config,
@@ -191,6 +196,7 @@ pub(crate) fn open(
         now_ms,
     };
     load_partitions(&dirs, &loading)?;
+
     // Loading can take directories offline too.
     let errors: Option<Vec<_>> = dirs
         .directories()
@@ -200,6 +206,7 @@ pub(crate) fn open(
     if let Some(error) = metadata_dir.error().or_else(|| errors?.pop()) {
         return Err(error.into());
     }
+
     progress.end_loading();
     let metadata_log = Arc::new(metadata_log);
     Ok(Storage {
@@ -248,7 +255,7 @@ struct Identity {
     has_partitions: bool,
 }
 
-/// The cluster that the directories belong to; directories without one are the beginning of a new cluster.
+/// Finds the cluster that the directories belong to. If they belong to none, begins a new cluster.
 fn identify(
     environment: &Environment,
     node: &NodeConfig,
@@ -270,6 +277,7 @@ fn identify(
         .map(|dir| Found::look(disk, dir))
         .collect::<Result<Vec<_>, _>>()?;
     check(disk, node, &found)?;
+
     progress.begin_loading(found.iter().map(|found| found.folders.len()).sum());
     let has_partitions = found.iter().any(|found| !found.folders.is_empty());
     if let Some(meta) = metadata_dir.meta() {
@@ -278,12 +286,14 @@ fn identify(
             has_partitions,
         });
     }
+
     if !metadata_start::stands_alone(node, ports) {
         return Err(DirectoryError::Unformatted {
             path: metadata_dir.path().to_owned(),
         }
         .into());
     }
+
     let cluster_id = random_uuid(environment).to_string();
     let directory_id = random_uuid(environment);
     // The voter in the snapshot is this node's metadata directory, so the snapshot must know the id that it
@@ -295,6 +305,7 @@ fn identify(
         "formatted {} for a new cluster {cluster_id}",
         metadata_dir.path().display()
     );
+
     Ok(Identity {
         cluster_id,
         has_partitions,
@@ -317,18 +328,21 @@ impl<'d> Found<'d> {
             folders: Vec::new(),
             has_metadata_log: false,
         };
+
         for entry in list(disk, directory.path())? {
-            match entry.is_dir {
-                true if entry.name == metadata => found.has_metadata_log = true,
-                true => {
-                    let kind = parse_folder_name(&entry.name).map(|(_, kind)| kind);
-                    if kind.is_some_and(|kind| kind != FolderKind::Deleted) {
-                        found.folders.push(entry.name);
-                    }
-                }
-                false => {}
+            if !entry.is_dir {
+                continue;
+            }
+            if entry.name == metadata {
+                found.has_metadata_log = true;
+                continue;
+            }
+            let kind = parse_folder_name(&entry.name).map(|(_, kind)| kind);
+            if kind.is_some_and(|kind| kind != FolderKind::Deleted) {
+                found.folders.push(entry.name);
             }
         }
+
         Ok(found)
     }
 }
@@ -346,6 +360,7 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<klamm_log::disk::Entry>, Stor
 fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), StartError> {
     let metadata = &found[0];
     let metadata_dir = metadata.directory.path().to_owned();
+
     for Found {
         directory, folders, ..
     } in found
@@ -372,10 +387,12 @@ fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), 
             _ => {}
         }
     }
+
     if let Some(other) = found[1..].iter().find(|other| other.has_metadata_log) {
         let path = other.directory.path().to_owned();
         return Err(DirectoryError::MetadataElsewhere { path, metadata_dir }.into());
     }
+
     let formatted = found.iter().find(|found| found.directory.meta().is_some());
     match formatted {
         Some(formatted) if metadata.directory.meta().is_none() => {
@@ -399,6 +416,7 @@ fn has_records(disk: &dyn Disk, metadata: &Found<'_>) -> Result<bool, StorageErr
     if !metadata.has_metadata_log {
         return Ok(false);
     }
+
     let dir = metadata.directory.path().join(metadata_name().to_string());
     let holds_records = |name: &str| match parse_file_name(name) {
         Some((_, FileKind::Log, _)) => has_bytes(disk, &dir.join(name)),
@@ -438,6 +456,7 @@ impl StoredSettings {
                 let _ = image.replay(record, &mut MetadataDelta::default());
             }
         }
+
         let dynamic = |resource| {
             image
                 .configs
@@ -449,6 +468,7 @@ impl StoredSettings {
         let own = dynamic(ConfigResource::broker(node_id));
         let (layers, _) = layers.with_dynamic(&cluster, &own);
         let config = BrokerConfig::new(&layers).unwrap_or_else(|_| config.clone());
+
         Self {
             layers,
             config,
@@ -461,6 +481,7 @@ impl StoredSettings {
         if let Some(known) = self.known.lock().get(topic) {
             return known.clone();
         }
+
         let (mut settings, _) =
             PartitionSettings::stored(&self.image, topic, &self.layers, &self.config);
         // The topic may be tiered, whatever this node's settings and its copy of the metadata say. A log start
@@ -469,6 +490,7 @@ impl StoredSettings {
         if !crate::internal_topics::is_internal(topic) {
             Arc::make_mut(&mut settings.log).is_tiered = true;
         }
+
         self.known
             .lock()
             .insert(topic.to_owned(), settings.log.clone());

@@ -144,6 +144,7 @@ impl MetadataCopy {
         if self.committed_offset > best.survey.end.offset || self.is_unknown_to(best) {
             return true;
         }
+
         self.batches.iter().any(|batch| {
             let found = best
                 .batches

@@ -151,7 +151,7 @@ impl From<MetadataLogError> for RecoveryError {
 /// also carries the plan out. The folders in `from` are only read.
 ///
 /// # Errors
-/// What is wrong with the node or a copy. A recovery that fails half-way can be repeated.
+/// Fails if the node or a copy is unusable. A recovery that fails half-way can be repeated.
 pub fn recover_quorum(
     environment: &Environment,
     node: &NodeConfig,
@@ -191,6 +191,7 @@ fn open(environment: &Environment, node: &NodeConfig) -> Result<LogDirs, Recover
     if !node.roles.controller {
         return Err(RecoveryError::NoController(node.node_id));
     }
+
     let disk = &environment.disk;
     let path = &node.metadata_log_dir;
     // Opening would create it.

@@ -65,14 +65,13 @@ impl Contact {
         let dialer = broker.replicas().peers().dialer().clone();
         let client_id = format!("broker-{}-watch", broker.node_id());
         let peers = Arc::new(Peers::new(broker.environment().clone(), dialer, client_id));
-        let (knocking, has_answer, has_owing_answer, hearing) = Default::default();
         Self {
             peers,
-            knocking,
-            has_answer,
-            has_owing_answer,
+            knocking: BTreeMap::new(),
+            has_answer: Arc::default(),
+            has_owing_answer: Arc::default(),
             knocked_ms: 0,
-            hearing,
+            hearing: Hearing::default(),
         }
     }
 
@@ -91,11 +90,13 @@ impl Contact {
         if !broker.roles().broker || !config.klamm_cut_off_detection_enable {
             return;
         }
+
         let timeout_ms = i64::from(config.klamm_cut_off_timeout_ms);
         if now_ms - self.knocked_ms >= timeout_ms / 5 {
             self.knocked_ms = now_ms;
             self.knock(broker, Duration::from_millis(timeout_ms as u64));
         }
+
         let (fetch, knock) = condition.take_fetches();
         let answer = self.has_answer.swap(false, Relaxed);
         let owing_answer = self.has_owing_answer.swap(false, Relaxed);
@@ -104,12 +105,13 @@ impl Contact {
                 .replicas()
                 .hosted()
                 .partitions()
-                .any(|it| it.leadership().has_followers())
+                .any(|partition| partition.leadership().has_followers())
         };
         let is_excused = condition.is_closed()
             || broker.is_cut_off()
             || threads_waited_ms >= timeout_ms / 6
             || answer && now_ms - self.hearing.heard_ms >= timeout_ms / 3 && !has_followers();
+
         // Without knocks, only the fetches of followers break the silence.
         let unknocked_ms = 3 * timeout_ms.max(config.replica_fetch_wait_max_ms.into());
         self.hearing.tick(
@@ -124,6 +126,7 @@ impl Contact {
             timeout_ms,
             unknocked_ms,
         );
+
         // The verdict comes after a silence of at least the time-out.
         let unreached_ms = self
             .hearing
@@ -138,15 +141,18 @@ impl Contact {
         let image = broker.image();
         let neighbours = neighbours(image.cluster.brokers().map(AsRef::as_ref), broker.node_id());
         self.knocking
-            .retain(|id, _| neighbours.iter().any(|it| it.id == *id));
+            .retain(|id, _| neighbours.iter().any(|neighbour| neighbour.id == *id));
+
         for neighbour in neighbours {
             let Some(endpoint) = neighbour.endpoint(broker.inter_broker_listener()).cloned() else {
                 continue;
             };
             let running = self.knocking.entry(neighbour.id).or_default();
+            // The previous knock at this neighbour is still in flight.
             if Arc::strong_count(running) > 1 {
                 continue;
             }
+
             let peers = self.peers.clone();
             let has_answer = self.has_answer.clone();
             let running = running.clone();
@@ -163,6 +169,7 @@ impl Contact {
             };
             let knocker = broker.clone();
             let neighbour_id = neighbour.id;
+
             broker
                 .environment()
                 .spawn(Place::Watch, move || async move {
@@ -173,6 +180,7 @@ impl Contact {
                     if !matches!(prompt, Some(Ok(_))) && running.swap(false, Relaxed) {
                         doubts::begin(&knocker, neighbour_id);
                     }
+
                     let is_answered = match prompt {
                         Some(answer) => answer.is_ok(),
                         None => call.await.is_ok(),
@@ -194,8 +202,9 @@ impl Contact {
 fn is_owing(broker: &Broker, other_id: i32) -> bool {
     let hosted = broker.replicas().hosted();
     broker.condition().is_knocker(other_id)
-        || hosted.partitions().any(|it| {
-            it.as_leader(|leader| leader.has_follower(other_id))
+        || hosted.partitions().any(|partition| {
+            partition
+                .as_leader(|leader| leader.has_follower(other_id))
                 .unwrap_or(false)
         })
 }
@@ -206,13 +215,14 @@ fn neighbours<'b>(
     brokers: impl Iterator<Item = &'b BrokerRegistration>,
     own_id: i32,
 ) -> Vec<&'b BrokerRegistration> {
-    let mut ring: Vec<_> = brokers.filter(|it| it.id != own_id).collect();
-    ring.sort_by_key(|it| (it.id < own_id, it.id));
+    let mut ring: Vec<_> = brokers.filter(|broker| broker.id != own_id).collect();
+    ring.sort_by_key(|broker| (broker.id < own_id, broker.id));
+
     let mut found = Vec::new();
     for _ in 0..2 {
         let count = ring
             .iter()
-            .position(|it| !it.fenced)
+            .position(|broker| !broker.fenced)
             .map_or(ring.len(), |at| at + 1);
         found.extend(ring.iter().take(count).rev().take(KNOCKS_EACH_WAY_MAX));
         ring.reverse();
@@ -227,6 +237,7 @@ impl Hearing {
         if is_reached || heard.answer {
             self.contact_ms = now_ms;
         }
+
         // A broker without leaders gets no fetches, so without knocks it has to try again by itself.
         let is_due = |since_ms: &mut i64| {
             !self.has_knocker && now_ms - *since_ms >= UNREACHABLE_UNCONFIRMED_MS
@@ -236,24 +247,24 @@ impl Hearing {
             .take_if(|since_ms| is_reached || is_due(since_ms))
             .is_some();
         if is_reached || is_back || heard.is_excused {
-            (self.heard_ms, self.one_way_since_ms) = (now_ms, None);
+            self.heard_ms = now_ms;
+            self.one_way_since_ms = None;
         } else if heard.owing_answer && now_ms - self.heard_ms >= timeout_ms / 4 {
             self.one_way_since_ms.get_or_insert(now_ms);
             self.answered_ms = now_ms;
         } else if now_ms - self.answered_ms > timeout_ms / 2 {
             self.one_way_since_ms = None;
         }
+
         let is_one_way = self
             .one_way_since_ms
             .is_some_and(|since_ms| now_ms - since_ms >= timeout_ms * 6 / 10);
-        if is_one_way
-            && now_ms - self.heard_ms
-                >= if self.has_knocker {
-                    timeout_ms
-                } else {
-                    unknocked_ms
-                }
-        {
+        let silence_ms_max = if self.has_knocker {
+            timeout_ms
+        } else {
+            unknocked_ms
+        };
+        if is_one_way && now_ms - self.heard_ms >= silence_ms_max {
             self.unreachable_since_ms.get_or_insert(now_ms);
         }
     }

@@ -28,6 +28,7 @@ const NEW_PROBE_FILE: &str = ".klamm-probe-new";
 /// The node's log directories, and that of its metadata log.
 pub(super) struct Disks(Vec<Watched>);
 
+/// One directory, its probe and the verdicts about its disk.
 struct Watched {
     probe: Arc<Probe>,
     running: Option<oneshot::Receiver<Option<Space>>>,
@@ -70,10 +71,11 @@ impl Disks {
         };
         let (same, others): (Vec<_>, Vec<_>) = directories
             .iter()
-            .partition(|it| it.path() == metadata_dir.path());
+            .partition(|directory| directory.path() == metadata_dir.path());
         let first = same
             .first()
             .map_or(metadata_dir, |directory| Arc::clone(directory));
+
         let mut all = vec![Watched {
             has_replicas: !same.is_empty(),
             ..Watched::new(first, true)
@@ -91,6 +93,7 @@ impl Disks {
         let count = self.0.len();
         self.0.retain(|watched| watched.probe.directory.is_online());
         let mut has_news = self.0.len() < count;
+
         for watched in &mut self.0 {
             has_news |= watched.look(broker, now_ms);
             watched.refuses_partitions = broker
@@ -106,6 +109,7 @@ impl Disks {
             }
             has_news |= watched.tell_change(broker, is_alone);
         }
+
         if has_news {
             broker
                 .condition()
@@ -116,10 +120,10 @@ impl Disks {
     /// Returns the log directories that are not well.
     pub(super) fn sick(&self, now_ms: i64, timeout_ms: i64) -> Vec<(Uuid, Health)> {
         let all = self.0.iter().filter(|watched| watched.has_replicas);
-        let all = all.map(|it| {
+        let all = all.map(|watched| {
             (
-                it.probe.directory.id().unwrap_or_default(),
-                it.health(now_ms, timeout_ms),
+                watched.probe.directory.id().unwrap_or_default(),
+                watched.health(now_ms, timeout_ms),
             )
         });
         all.filter(|(_, health)| *health != Health::Well).collect()
@@ -154,30 +158,23 @@ impl Disks {
 
 impl Watched {
     fn new(directory: Arc<LogDirectory>, has_metadata: bool) -> Self {
-        let [
-            is_syncing,
-            is_new_file_refused,
-            has_probe_file,
-            has_reserve_file,
-        ] = Default::default();
-        let device = OnceLock::new();
         let probe = Arc::new(Probe {
             directory,
             has_metadata,
-            device,
-            is_syncing,
-            is_new_file_refused,
-            has_probe_file,
-            has_reserve_file,
+            device: OnceLock::new(),
+            is_syncing: AtomicBool::new(false),
+            is_new_file_refused: AtomicBool::new(false),
+            has_probe_file: AtomicBool::new(false),
+            has_reserve_file: AtomicBool::new(false),
         });
-        let (room, speed) = Default::default();
+
         Self {
             refused_appends: probe.directory.refused_appends(),
             probe,
             running: None,
             began_ms: -DISK_PROBE_MS,
-            room,
-            speed,
+            room: Room::default(),
+            speed: Speed::default(),
             has_replicas: true,
             refused_ms: None,
             refuses_partitions: false,
@@ -220,6 +217,7 @@ impl Watched {
         }
         self.refused_ms
             .take_if(|refused_ms| now_ms - *refused_ms >= REFUSED_APPEND_MS);
+
         let health = match self.room.state() {
             _ if self.refused_ms.is_some() => Health::Failed,
             _ if self.refuses_partitions => Health::Ailing,
@@ -227,6 +225,7 @@ impl Watched {
             DiskState::NearlyFull => Health::Weak,
             _ => Health::Well,
         };
+
         if health < std::mem::replace(&mut self.room_health, health) {
             self.improved_ms = Some(now_ms);
         }
@@ -239,8 +238,10 @@ impl Watched {
         let disk = broker.environment().disk.clone();
         let reserve_bytes = broker.config().klamm_metadata_reserve_bytes as u64;
         let (done, running) = oneshot::channel();
-        (self.running, self.began_ms) = (Some(running), now_ms);
+        self.running = Some(running);
+        self.began_ms = now_ms;
         probe.is_syncing.store(false, Relaxed);
+
         let is_refusing = self.refused_ms.is_some();
         let work = move || {
             if is_refusing {
@@ -259,6 +260,7 @@ impl Watched {
         if timeout_ms == 0 {
             self.speed = Speed::default();
         }
+
         match self.running.as_mut().map(oneshot::Receiver::try_recv) {
             None => false,
             Some(Err(TryRecvError::Empty)) => {
@@ -325,6 +327,7 @@ impl Watched {
                 "{usable_mib} MiB are free, and it is well again with {needed_mib} MiB (klamm.disk.free.bytes.min)"
             )
         };
+
         let what = match self.state() {
             DiskState::Well => return String::new(),
             DiskState::NearlyFull => format!("nearly full: {}", room()),
@@ -372,6 +375,7 @@ impl Probe {
         if writes && self.write(disk).is_ok() {
             self.has_probe_file.store(true, Relaxed);
         }
+
         let space = disk.space(dir).ok()?;
         if self.has_metadata
             && reserve::keep(
@@ -400,18 +404,23 @@ impl Probe {
 
     fn write(&self, disk: &dyn Disk) -> io::Result<()> {
         // Creating the file waits for the file system's journal, so the device has to be known before.
-        let folder = (!self.has_probe_file.load(Relaxed))
-            .then(|| disk.open(self.directory.path(), Access::Read));
-        if let Some(device) = folder.and_then(|folder| Device::of(folder.ok()?.descriptor()?)) {
-            self.device.get_or_init(|| device);
+        if !self.has_probe_file.load(Relaxed) {
+            let folder = disk.open(self.directory.path(), Access::Read).ok();
+            if let Some(device) = folder.and_then(|folder| Device::of(folder.descriptor()?)) {
+                self.device.get_or_init(|| device);
+            }
         }
+
         let file = disk.open(
             &self.directory.path().join(PROBE_FILE),
             access(&self.has_probe_file),
         )?;
         file.write_vectored_at(&[IoSlice::new(b"\n")], 0)?;
         self.is_syncing.store(true, Relaxed);
-        self.device.get().map_or(Ok(()), |_| file.sync_data())
+        if self.device.get().is_some() {
+            file.sync_data()?;
+        }
+        Ok(())
     }
 }
 

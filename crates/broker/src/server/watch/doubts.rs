@@ -21,7 +21,10 @@ pub(super) async fn follow_controller(broker: Arc<Broker>) {
     let mut active = broker.controller().active_controller();
     let mut known_id = None;
     loop {
-        let active_id = active.borrow_and_update().as_ref().map(|it| it.node_id);
+        let active_id = active
+            .borrow_and_update()
+            .as_ref()
+            .map(|controller| controller.node_id);
         let former_id = std::mem::replace(&mut known_id, active_id);
         if let Some(id) = former_id.filter(|id| Some(*id) != active_id && *id != broker.node_id()) {
             begin(&broker, id);
@@ -38,6 +41,7 @@ pub(super) fn begin(broker: &Arc<Broker>, other_id: i32) {
     if !is_wanted || broker.peer_address(other_id).is_none() || !broker.replicas().doubt(other_id) {
         return;
     }
+
     let doubting = broker.clone();
     broker
         .environment()

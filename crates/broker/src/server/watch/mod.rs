@@ -57,6 +57,7 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     let mut verdicts = Verdicts::default();
     let mut now_ms = 0;
     let clock = &broker.environment().clock;
+
     while !broker.is_stopping() {
         let is_alone = is_alone(&broker);
         disks.tick(&broker, now_ms, is_alone);
@@ -69,6 +70,7 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
             now_ms,
             workers.waited_ms(now_ms).max(control.waited_ms(now_ms)),
         );
+
         let next = Verdicts {
             directories: disks.sick(now_ms, timeout_ms),
             metadata_disk: disks.metadata_health(now_ms, timeout_ms),
@@ -82,6 +84,7 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
             &next,
         );
         broker.condition().set_verdicts(next);
+
         let tick_ms = if is_alone { WATCH_ALONE_MS } else { WATCH_MS };
         let began_ms = clock.monotonic_ms();
         tokio::time::sleep(Duration::from_millis(tick_ms as u64)).await;
@@ -89,6 +92,9 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
         if verdicts.is_stuck() || ended_ms - began_ms >= tick_ms + STALL_MS {
             broker.condition().note_stall(ended_ms);
         }
+
+        // A long sleep counts as two ticks at most, so that a paused process blames no disk or
+        // peer.
         now_ms += (ended_ms - began_ms).min(2 * tick_ms);
     }
 }
@@ -97,7 +103,10 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
 fn is_alone(broker: &Broker) -> bool {
     let cluster = &broker.image().cluster;
     let own_id = broker.node_id();
-    cluster.brokers().all(|it| it.id == own_id) && cluster.controllers().all(|it| it.id == own_id)
+    cluster.brokers().all(|other| other.id == own_id)
+        && cluster
+            .controllers()
+            .all(|controller| controller.id == own_id)
 }
 
 fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
@@ -106,6 +115,7 @@ fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
         (true, false) => tell(broker, false, "all threads of this node run again"),
         _ => {}
     }
+
     match (before.is_unreachable, after.is_unreachable) {
         (false, true) => {
             let text = format!(

@@ -25,9 +25,11 @@ pub(super) async fn run(broker: Arc<Broker>) {
             let _ = broker.environment().network.resolve(host, 0).await;
         }
         known = names;
+
         sleep(Duration::from_millis(NAMES_LOOK_MS)).await;
         if renewed.elapsed() >= Duration::from_millis(NAMES_RENEWAL_MS) {
-            (known, renewed) = (BTreeSet::new(), Instant::now());
+            known = BTreeSet::new();
+            renewed = Instant::now();
         }
     }
 }
@@ -38,6 +40,7 @@ fn names(broker: &Broker) -> BTreeSet<(String, i64)> {
     for host in &broker.controller().replica_status().borrow().voter_hosts {
         names.insert((host.clone(), NO_EPOCH));
     }
+
     for other in broker
         .image()
         .cluster

@@ -33,15 +33,16 @@ impl Pulse {
         if self.round.is_some() || !is_wanted {
             return;
         }
+
         let token = Arc::new(());
         let executors = &broker.environment().executors;
         let task = || -> TaskMaker {
             let token = token.clone();
             Box::new(move || Box::pin(async move { drop(token) }))
         };
-        self.places
-            .iter()
-            .for_each(|place| executors.spawn(*place, task()));
+        for place in &self.places {
+            executors.spawn(*place, task());
+        }
         self.round = Some((now_ms, token));
     }
 

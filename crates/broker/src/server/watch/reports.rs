@@ -87,6 +87,7 @@ impl<'b> Reporter<'b> {
         let mut changes = broker.condition().verdicts();
         let mut active = broker.controller().active_controller();
         let mut news_at = Instant::now();
+
         loop {
             changes.mark_unchanged();
             active.mark_unchanged();
@@ -95,6 +96,7 @@ impl<'b> Reporter<'b> {
             if was_well && self.verdicts().is_well() && self.hold.is_none() {
                 return broker.condition().set_closed(false);
             }
+
             // A stale node may not hear of a new controller, which must have all reports within a moment.
             let is_calm = news_at.elapsed() >= Duration::from_millis(REPORT_CALM_AFTER_MS)
                 && self.hold.is_none()
@@ -123,6 +125,7 @@ impl<'b> Reporter<'b> {
             let is_closed = self.broker.condition().is_closed() && self.verdicts().is_worker_stuck;
             return self.broker.condition().set_closed(is_closed);
         };
+
         let mut has_moved = false;
         if answer.is_hand_over_due && Instant::now() >= self.next_hand_over {
             let Some(decided) = self.hand_over().await else {
@@ -132,11 +135,13 @@ impl<'b> Reporter<'b> {
                 decided.metadata_offset > answer.metadata_offset && decided.has_stepped_down;
             answer = decided;
         }
+
         self.follow(&answer, has_moved).await;
         if self.hold.is_some() {
             let offset = *self.held_until_offset.get_or_insert(answer.metadata_offset);
             if self.broker.image().provenance.last_offset >= offset {
-                (self.hold, self.held_until_offset) = (None, None);
+                self.hold = None;
+                self.held_until_offset = None;
             }
         }
     }
@@ -182,6 +187,7 @@ impl<'b> Reporter<'b> {
         let closes = answer.has_stepped_down
             && (verdicts.is_worker_stuck || answer.is_fenced && is_node_sick);
         let was_closed = broker.condition().is_closed();
+
         if closes && !was_closed || has_moved && is_node_sick {
             sleep_ms(HAND_OVER_SPREAD_MS).await;
             let text = if answer.is_fenced {
@@ -196,6 +202,7 @@ impl<'b> Reporter<'b> {
             }
             broker.hang_up_clients();
         }
+
         broker.condition().set_closed(closes);
         if answer.is_fenced {
             // Only a heartbeat can unfence it.
@@ -223,6 +230,7 @@ impl<'b> Reporter<'b> {
                 }
                 (this.ask(&address, lagging).await, address)
             });
+
         let mut asked: FuturesUnordered<_> = asked.collect();
         let first = timeout(Duration::from_millis(REPORT_ROUND_MS_MAX), asked.next()).await;
         drop(asked);
@@ -264,6 +272,7 @@ impl<'b> Reporter<'b> {
             id,
             health: health as i8,
         };
+
         self.sequence.set(self.sequence.get() + 1);
         ReportHealthRequest {
             broker_id: self.broker.node_id(),
@@ -284,14 +293,18 @@ fn controllers(broker: &Broker) -> Vec<PeerAddress> {
         .cluster
         .controllers()
         .flat_map(|controller| &controller.endpoints);
-    let endpoints =
-        endpoints.filter(|it| it.name.eq_ignore_ascii_case(broker.controller_listener()));
+    let endpoints = endpoints.filter(|endpoint| {
+        endpoint
+            .name
+            .eq_ignore_ascii_case(broker.controller_listener())
+    });
     let mut all: Vec<_> = endpoints
-        .map(|it| PeerAddress {
-            host: it.host.clone(),
-            port: it.port,
+        .map(|endpoint| PeerAddress {
+            host: endpoint.host.clone(),
+            port: endpoint.port,
         })
         .collect();
+
     let active = broker.controller().active_controller().borrow().clone();
     all.extend(active.map(|active| PeerAddress {
         host: active.host,

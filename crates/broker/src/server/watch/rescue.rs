@@ -27,6 +27,7 @@ pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollower
     {
         return Vec::new();
     }
+
     broker.condition().set_rescuing(true);
     broker.open_connections().cut_followers();
     let replicas = broker.replicas().clone();
@@ -42,6 +43,7 @@ pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollower
     )
     .await;
     broker.condition().set_rescuing(false);
+
     let mut lagging = lagging.ok().and_then(Result::ok).unwrap_or_default();
     let image = broker.image();
     lagging.retain(

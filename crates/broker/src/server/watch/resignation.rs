@@ -26,11 +26,13 @@ pub(super) async fn run(broker: Arc<Broker>) {
 async fn resign_if_alone_late(broker: Arc<Broker>) {
     // Reports may have waited for this thread.
     tokio::time::sleep(Duration::from_millis(REPORT_MS)).await;
+
     let own_id = broker.node_id();
     let is_shared = broker.controller().decide(move |controller, _| Decision {
         records: Vec::new(),
         response: controller.is_another_broker_late(own_id),
     });
+
     let is_alone_late = is_shared.await == Ok(false);
     let is_still_late = broker.condition().verdicts().borrow().metadata_disk >= Health::Ailing;
     if is_alone_late && is_still_late && broker.config().klamm_step_down_enable {
