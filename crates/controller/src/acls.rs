@@ -49,6 +49,7 @@ impl Controller {
                 ..Default::default()
             });
         }
+
         let existing = self.image.acls.iter().map(|(_, entry)| content(entry));
         let mut existing: BTreeSet<_> = existing.collect();
         let mut records = Vec::new();
@@ -60,6 +61,7 @@ impl Controller {
                 error_code,
                 error_message,
             });
+
             let entry = entry(creation);
             if result.is_ok() && existing.insert(content(&entry)) {
                 let entry = AccessControlEntryRecord {
@@ -69,6 +71,7 @@ impl Controller {
                 records.push(MetadataRecord::AccessControlEntry(entry));
             }
         }
+
         Decision::new(
             records,
             CreateAclsResponse {
@@ -78,7 +81,7 @@ impl Controller {
         )
     }
 
-    /// Checks that the metadata log can hold an entry, after so many others of the same request.
+    /// Checks that the metadata log can hold an entry, after `created` others of the same request.
     fn check_room(&self, creation: &AclCreation<'_>, created: usize) -> Result<(), Refusal> {
         if creation.host.contains('/') && !self.image.metadata_version().supports_cidr_acls() {
             let message = "a range of addresses as host needs metadata.version 4.4 or later";
@@ -92,13 +95,14 @@ impl Controller {
         Ok(())
     }
 
-    /// Deletes the entries that each filter means.
+    /// Deletes the entries that each filter matches.
     pub fn delete_acls(
         &self,
         request: &DeleteAclsRequest<'_>,
     ) -> Decision<DeleteAclsResponse<'static>> {
         let mut deleted = BTreeSet::new();
         let mut filter_results = Vec::new();
+
         let all: Vec<_> = self.image.acls.iter().collect();
         let mut by_name: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for &(id, entry) in &all {
@@ -107,10 +111,13 @@ impl Controller {
                 .or_default()
                 .push((id, entry));
         }
+
         let mut comparisons_left = COMPARISONS_BASE + FULL_SEARCHES_MAX * all.len();
         let mut listed = 0;
         for filter in &request.filters {
             let filter = AclFilter::from(filter);
+            // A filter with a name searches only that name's ACLs, unless it also matches prefixes
+            // and `*`.
             let candidates = match filter
                 .resource_name
                 .filter(|_| filter.pattern_type != MATCH)
@@ -119,6 +126,7 @@ impl Controller {
                 Some(name) => by_name.get(name).map_or(&[][..], Vec::as_slice),
                 None => &all[..],
             };
+
             let mut found = Vec::new();
             let result = if candidates.len() > comparisons_left || listed > LISTED_MAX {
                 Err(invalid(
@@ -134,6 +142,7 @@ impl Controller {
                 );
                 check_deletion(&filter, deleted.len() + found.len())
             };
+
             let (error_code, error_message) = error_fields(&result);
             let matching_acls = match result {
                 Ok(()) => found.iter().map(|(_, entry)| matching(entry)).collect(),
@@ -149,6 +158,7 @@ impl Controller {
                 matching_acls,
             });
         }
+
         let remove =
             |id| MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id });
         let records = deleted.into_iter().map(remove).collect();
@@ -162,7 +172,8 @@ impl Controller {
     }
 }
 
-/// Kafka refuses the whole request where a code is one of filters, or unknown.
+/// Whether all codes are valid in an ACL. Kafka refuses the whole request if a code is unknown, or
+/// valid only in filters.
 fn has_known_codes(creation: &AclCreation<'_>) -> bool {
     (2..=7).contains(&creation.resource_type)
         && (3..=4).contains(&creation.resource_pattern_type)
@@ -197,6 +208,7 @@ fn check_host(host: &str) -> Result<(), Refusal> {
     let Some((address, bits)) = host.split_once('/') else {
         return Ok(());
     };
+
     let bits_max = match address.parse() {
         Ok(IpAddr::V4(_)) => 32,
         Ok(IpAddr::V6(_)) => 128,
@@ -241,7 +253,7 @@ fn entry(creation: &AclCreation<'_>) -> AccessControlEntryRecord<'static> {
 
 type Content = (i8, String, i8, String, String, i8, i8);
 
-/// Everything but the id.
+/// Returns all fields of an entry but its id.
 fn content(entry: &AccessControlEntryRecord<'_>) -> Content {
     (
         entry.resource_type,

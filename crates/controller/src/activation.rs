@@ -9,8 +9,9 @@ use klamm_protocol::messages::{
 /// Name of the metadata transaction around the first records.
 const TRANSACTION_NAME: &str = "Bootstrap records";
 
-/// Records that a controller appends when it takes the lead at `image`, `in_transaction` saying whether the
-/// log ends inside a metadata transaction (KIP-868), which is then aborted.
+/// Returns the records that a controller appends when it becomes active at `image`.
+/// `in_transaction` says whether the log ends inside a metadata transaction (KIP-868), which is
+/// then aborted.
 ///
 /// A log without metadata yet gets `bootstrap`, the records of the formatting snapshot, in one transaction,
 /// with the cluster-wide `min.insync.replicas` that eligible leader replicas count on (KIP-966).
@@ -27,9 +28,11 @@ pub fn bootstrap_records(
             reason,
         }));
     }
+
     if image.features.metadata_version_if_set().is_some() {
         return records;
     }
+
     let fresh = MetadataImage::from_snapshot(bootstrap, Default::default()).unwrap_or_default();
     let in_one_transaction = fresh.metadata_version().supports_metadata_transactions();
     if in_one_transaction {
@@ -38,10 +41,12 @@ pub fn bootstrap_records(
             name,
         }));
     }
+
     records.extend_from_slice(bootstrap);
     if fresh.features.eligible_leader_replicas_enabled() {
         records.push(cluster_min_isr(min_insync_replicas));
     }
+
     if in_one_transaction {
         records.push(MetadataRecord::EndTransaction(EndTransactionRecord {}));
     }

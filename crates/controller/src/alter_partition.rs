@@ -42,6 +42,7 @@ impl Controller {
             };
             return Decision::nothing(response);
         }
+
         let mut records = Vec::new();
         let mut response = AlterPartitionResponse::default();
         for wanted in &request.topics {
@@ -79,6 +80,7 @@ impl Controller {
                 ..Default::default()
             });
         }
+
         let id = TopicIdPartition {
             topic_id: topic.id,
             partition: proposal.partition_index,
@@ -98,6 +100,7 @@ impl Controller {
             let message = format!("the disk of replica {} takes no writes", sick.id);
             return Err(Refusal::new(ErrorCode::INELIGIBLE_REPLICA, message));
         }
+
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         let record = self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);
@@ -111,16 +114,19 @@ impl Controller {
         let Some(record) = record else {
             return Ok(altered(proposal.partition_index, partition));
         };
+
         let lead_moves = record.leader != NO_LEADER_CHANGE && record.leader != broker_id;
         let after = partition.merge(&record);
         records.push(MetadataRecord::PartitionChange(record));
         if lead_moves {
-            // The change completed a reassignment that takes the lead away: the old leader has to look again.
+            // The change completed a reassignment that moves the leadership, so the old leader must
+            // refresh its metadata.
             return Err(Refusal::new(
                 ErrorCode::NEW_LEADER_ELECTED,
                 "the partition has a new leader",
             ));
         }
+
         let contradiction = |error: klamm_metadata::partition::PartitionError| {
             Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, error.to_string())
         };
@@ -220,6 +226,7 @@ fn check_isr(
             .iter()
             .any(|earlier| earlier.id == isr[index].id)
     };
+
     if isr.is_empty() || (0..isr.len()).any(is_twice) {
         return invalid("the ISR is empty, or names a replica twice");
     }
@@ -232,6 +239,7 @@ fn check_isr(
     if !isr.iter().any(|replica| replica.id == partition.leader) {
         return invalid("the ISR lacks the leader");
     }
+
     if recovery == Recovering && isr.len() > 1 {
         return invalid("nobody can be in sync with a leader that is still recovering");
     }

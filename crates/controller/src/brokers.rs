@@ -1,4 +1,5 @@
-//! Brokers come, live, stop and go: registration, heartbeats, fencing, controlled shutdown, unregistration.
+//! The life cycle of brokers: registration, heartbeats, fencing, controlled shutdown,
+//! unregistration.
 
 use klamm_metadata::cluster::BrokerRegistration;
 use klamm_metadata::partition::NO_LEADER;
@@ -73,6 +74,7 @@ impl Controller {
         let existing = self.image.cluster.broker(request.broker_id);
         self.check_registration(step.now_ms, request, existing.map(AsRef::as_ref))?;
         let same = existing.filter(|broker| broker.incarnation_id == request.incarnation_id);
+
         let mut records = Vec::new();
         if same.is_none() {
             // After a clean stop a broker presents the epoch that it had. Otherwise its logs may
@@ -81,6 +83,7 @@ impl Controller {
                 existing.is_some_and(|broker| broker.epoch == request.previous_broker_epoch);
             self.forget_incarnation(request.broker_id, is_clean, &mut records);
         }
+
         // A broker epoch is an offset in the metadata log, so each incarnation gets a higher one.
         let broker_epoch = same.map_or(step.next_offset, |broker| broker.epoch);
         let version = self.image.metadata_version();
@@ -117,6 +120,7 @@ impl Controller {
             );
             return Err(Refusal::new(ErrorCode::INCONSISTENT_CLUSTER_ID, message));
         }
+
         let lives_elsewhere = existing.is_some_and(|broker| {
             let is_alive = self
                 .heartbeats
@@ -132,6 +136,7 @@ impl Controller {
                 message,
             ));
         }
+
         if request.is_migrating_zk_broker {
             let message = "brokers of a ZooKeeper cluster cannot register";
             return Err(Refusal::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
@@ -151,6 +156,7 @@ impl Controller {
         if directories.is_empty() {
             return invalid("the broker names no log directory".to_owned());
         }
+
         for (index, &directory) in directories.iter().enumerate() {
             if directory_id::is_reserved(directory) {
                 return invalid(format!("directory id {directory} is reserved"));
@@ -171,8 +177,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Every finalized feature must be within what the broker supports; features it does not name it supports
-    /// at level 0 only.
+    /// Checks that the broker supports the finalized level of every feature. It supports a feature
+    /// that it does not name at level 0 only.
     fn check_features(&self, features: &[Feature<'_>]) -> Result<(), Refusal> {
         if !features
             .iter()
@@ -181,6 +187,7 @@ impl Controller {
             let message = "the broker does not say which levels of metadata.version it supports";
             return Err(Refusal::new(ErrorCode::INVALID_REGISTRATION, message));
         }
+
         let unsupported = |name: &str, level, min, max| {
             let message = format!(
                 "{name} is finalized at level {level}, the broker supports levels {min} to {max}"
@@ -195,6 +202,7 @@ impl Controller {
                 return unsupported(&feature.name, level, min, max);
             }
         }
+
         let is_named = |name: &str| features.iter().any(|feature| feature.name == name);
         match self.image.features.iter().find(|(name, _)| !is_named(name)) {
             Some((name, level)) => unsupported(name, level, 0, 0),
@@ -237,6 +245,7 @@ impl Controller {
         let Some(session) = session.filter(|session| session.epoch == request.broker_epoch) else {
             return;
         };
+
         session.contact_ms = now_ms;
         session.is_alive = true;
         session.metadata_offset = request.current_metadata_offset;
@@ -342,7 +351,7 @@ impl Controller {
         }
     }
 
-    /// Whether every active broker has replayed the moving of this broker's leaders.
+    /// Whether every active broker has replayed the records that moved this broker's leaders.
     fn others_saw_shutdown(&self, broker_id: i32) -> bool {
         let Some(offset) = self
             .heartbeats
@@ -402,6 +411,7 @@ impl Controller {
         if version.supports_directory_assignment() {
             self.directories_failed(broker, &request.offline_log_dirs, records);
         }
+
         let Some(cordoned) = &request.cordoned_log_dirs else {
             return;
         };
@@ -425,6 +435,7 @@ impl Controller {
         if lost.is_empty() {
             return;
         }
+
         for directory in lost {
             let partitions = self.index.in_directory(directory);
             self.change_partitions(BrokerEvent::Leaves(broker.id), partitions, records);
@@ -434,12 +445,13 @@ impl Controller {
         }));
     }
 
-    /// Gives the heartbeats their time that have waited while the controller's thread did not run.
+    /// Extends the sessions after a stall of the controller's thread, so that the heartbeats that
+    /// have waited can be handled.
     pub fn resume_sessions(&mut self, now_ms: i64) {
         self.heartbeats.resume(now_ms);
     }
 
-    /// A broker whose session is over and that is not fenced yet. The driver fences it with
+    /// Returns an unfenced broker whose session has expired. The driver fences it with
     /// [`Self::fence_overdue`].
     pub fn overdue_broker(&self, now_ms: i64) -> Option<i32> {
         let overdue = |id: i32| !self.has_valid_session(id, now_ms);
@@ -449,8 +461,8 @@ impl Controller {
             .map(|broker| broker.id)
     }
 
-    /// The first millisecond at which a broker is overdue, if none is heard of before; none where no unfenced
-    /// broker is registered.
+    /// Returns the first millisecond at which a broker is overdue, unless it sends a heartbeat
+    /// before. `None` if no unfenced broker is registered.
     pub fn next_session_end_ms(&self) -> Option<i64> {
         let is_unfenced = |id: i32| {
             self.image
@@ -484,8 +496,8 @@ impl Controller {
         session.is_some_and(|session| now_ms <= session.end_ms(self.config.session_timeout_ms))
     }
 
-    /// Notes that the connection of a broker's heartbeats has ended. Until it speaks again, a new incarnation
-    /// may take its place at once.
+    /// Notes that the connection of a broker's heartbeats has closed. Until its next heartbeat, a
+    /// new incarnation may register at once.
     pub fn lose_contact(&mut self, broker_id: i32, broker_epoch: i64) {
         let session = self.heartbeats.get_mut(broker_id);
         if let Some(session) = session.filter(|session| session.epoch == broker_epoch) {
@@ -500,13 +512,15 @@ impl Controller {
             .is_some_and(|session| session.is_alive)
     }
 
-    /// Fences a broker whose process seems to be gone, whatever is left of its session. While it has the last
-    /// in-sync replica of a partition it only leaves the others: fencing would gain that partition nothing, and
-    /// would take it offline if the broker lives after all. A later incarnation is not concerned.
+    /// Fences a broker whose process seems to be gone, without waiting for its session to expire.
+    /// While it has the last in-sync replica of a partition, it only leaves the other ISRs. Fencing
+    /// would not help that partition, and would take it offline if the broker is alive after all. A
+    /// later incarnation is not affected.
     pub fn fence_gone(&self, broker_id: i32, broker_epoch: i64) -> Decision<()> {
         if self.broker_of_epoch(broker_id, broker_epoch).is_err() {
             return Decision::nothing(());
         }
+
         let has_successor = |id: &TopicIdPartition| {
             self.image
                 .topics
@@ -518,6 +532,7 @@ impl Controller {
         if last.is_empty() {
             return self.fence_overdue(broker_id);
         }
+
         let mut records = Vec::new();
         self.change_partitions(BrokerEvent::Leaves(broker_id), spared, &mut records);
         Decision::new(records, ())
@@ -536,10 +551,12 @@ impl Controller {
                 ..Default::default()
             });
         };
+
         let mut records = Vec::new();
         let event = BrokerEvent::Leaves(id);
         self.change_partitions(event, self.index.in_sync(id), &mut records);
         self.change_partitions(event, self.index.eligible(id), &mut records);
+
         let record = UnregisterBrokerRecord {
             broker_id: id,
             broker_epoch: broker.epoch,
@@ -548,7 +565,7 @@ impl Controller {
         Decision::new(records, UnregisterBrokerResponse::default())
     }
 
-    /// ISR changes and elections that an event asks for in these partitions.
+    /// Adds the ISR changes and elections that an event causes in these partitions.
     pub(crate) fn change_partitions(
         &self,
         event: BrokerEvent,
@@ -567,7 +584,8 @@ impl Controller {
         debug_assert!(records.iter().all(|record| !names_no_leader_twice(record)));
     }
 
-    /// The same within one topic, whose settings are looked up once.
+    /// Does the work of [`Self::change_partitions`] for one topic, whose settings are looked up
+    /// once.
     fn change_topic(
         &self,
         event: BrokerEvent,
@@ -581,6 +599,7 @@ impl Controller {
             let Some(partition) = topic.partition(id.partition) else {
                 continue;
             };
+
             // The image does not have this decision's records yet, so the event overrides it.
             let is_active = |broker| match event {
                 BrokerEvent::Leaves(gone) | BrokerEvent::CrashedUnclean(gone) if broker == gone => {
@@ -591,6 +610,7 @@ impl Controller {
             };
             let may_lead = |broker| self.may_lead(partition, broker, is_active(broker));
             let is_sound = |broker| self.replica_health(partition, broker) < Health::Ailing;
+
             // A new leader is a sick one only if there is no other. A reassignment may remove the others.
             let has_choice = !self.reports.by_broker.is_empty()
                 && partition.removing_replicas.is_empty()
@@ -605,6 +625,7 @@ impl Controller {
                 is_acceptable_leader: &is_acceptable,
                 ..*rules
             };
+
             let mut change = PartitionChange::of(partition, &rules);
             if may_be_unclean {
                 change.election = Election::Unclean;
@@ -622,13 +643,14 @@ impl Controller {
     }
 }
 
-/// A record that takes the lead from nobody would raise the leader epoch for nothing.
+/// Whether the record removes the leader of a partition that has none. That would raise the leader
+/// epoch for nothing.
 fn names_no_leader_twice(record: &MetadataRecord<'_>) -> bool {
     matches!(record, MetadataRecord::PartitionChange(change)
         if change.leader == NO_LEADER && change.last_known_elr.as_deref() == Some(&[NO_LEADER]))
 }
 
-/// Whether the broker tells of failed directories that count as online so far.
+/// Whether the broker reports failed directories that are still registered as online.
 fn loses_directories(broker: &BrokerRegistration, request: &BrokerHeartbeatRequest) -> bool {
     broker
         .directories

@@ -45,9 +45,17 @@ impl Controller {
             } else {
                 self.quota_records(&entity, &entry.ops)
             };
-            let result = changes.map(|changes| records.extend(changes));
-            results.insert(entity, result);
+            match changes {
+                Ok(changes) => {
+                    records.extend(changes);
+                    results.insert(entity, Ok(()));
+                }
+                Err(refusal) => {
+                    results.insert(entity, Err(refusal));
+                }
+            }
         }
+
         let entries = results.iter().map(|(entity, result)| {
             let (error_code, error_message) = error_fields(result);
             AnsweredEntry {
@@ -60,6 +68,7 @@ impl Controller {
             entries: entries.collect(),
             ..Default::default()
         };
+
         if request.validate_only {
             Decision::nothing(response)
         } else {
@@ -76,6 +85,7 @@ impl Controller {
         let present = self.image.client_quotas.get(entity);
         let mut names = BTreeSet::new();
         let mut records = Records::new();
+
         for change in changes {
             let name = &*change.key;
             if !names.insert(name) {
@@ -83,6 +93,7 @@ impl Controller {
                     "quota {name} cannot be altered twice in one request"
                 )));
             }
+
             let value = present.and_then(|quotas| quotas.get(name)).copied();
             if change.remove {
                 let record = ClientQuotaRecord {
@@ -92,6 +103,7 @@ impl Controller {
                 records.extend(value.map(|_| MetadataRecord::ClientQuota(record)));
                 continue;
             }
+
             check_value(known, name, change.value)?;
             if value != Some(change.value) {
                 records.push(MetadataRecord::ClientQuota(
@@ -103,7 +115,7 @@ impl Controller {
     }
 }
 
-/// The entity that an entry names. A type named twice counts once, as in Kafka.
+/// Returns the entity that an entry names. A type named twice counts once, as in Kafka.
 fn entity(entry: &EntryData<'_>) -> QuotaEntity {
     let parts = entry.entity.iter();
     let parts: BTreeMap<Arc<str>, Option<Arc<str>>> = parts
@@ -125,7 +137,7 @@ fn answered_entity(entity: &QuotaEntity) -> Vec<AnsweredEntity<'static>> {
     parts.collect()
 }
 
-/// The quotas that the entity can have.
+/// Returns the quotas that the entity can have.
 fn quotas_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, bool)], Refusal> {
     for (kind, name) in &entity.0 {
         if !matches!(&**kind, "user" | "client-id" | "ip") {
@@ -137,6 +149,7 @@ fn quotas_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, bool)], Re
             return Err(invalid(format!("the name of the {kind} is empty")));
         }
     }
+
     match entity.0.iter().find(|(kind, _)| &**kind == "ip") {
         _ if entity.0.is_empty() => Err(invalid("the entry names no entity")),
         None => Ok(CLIENT_QUOTAS),

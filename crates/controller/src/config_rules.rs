@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use klamm_metadata::configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
 
-/// The rules of settings that the controller does not know itself: what is valid, what is a list, what holds
-/// where nothing is set.
+/// The rules of settings that the controller does not know itself: which values are valid, which
+/// settings are lists, and their defaults.
 pub trait ConfigRules: Send + Sync {
-    /// Checks changes to what is `stored` for the resource; the message says what is wrong. Names that are
-    /// stored and do not change are not in the way, even if nobody knows them any more. Where a broker has
-    /// checked its settings against its own file (`by_broker`), only names and single values are looked at
-    /// again.
+    /// Checks changes to the resource's `stored` settings; the message says what is wrong. A stored
+    /// setting that does not change is accepted, even if its name is no longer known. If a broker
+    /// has checked its settings against its own file (`by_broker`), only names and single values
+    /// are checked again.
     fn validate(
         &self,
         stored: &ConfigsImage,
@@ -29,11 +29,11 @@ pub trait ConfigRules: Send + Sync {
     /// Returns the value of a topic's setting that is a number; `None` if the text is not valid.
     fn number(&self, name: &str, text: &str) -> Option<i64>;
 
-    /// The same for a boolean.
+    /// Returns the value of a topic's setting that is a boolean; `None` if the text is not valid.
     fn boolean(&self, name: &str, text: &str) -> Option<bool>;
 
-    /// All settings of a topic with these overrides, and where each comes from; for the response to
-    /// CreateTopics.
+    /// Returns all settings of a topic with these overrides, each with its source, for the response
+    /// to CreateTopics.
     fn effective_topic_configs(
         &self,
         overrides: &BTreeMap<Arc<str>, Arc<str>>,

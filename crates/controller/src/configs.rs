@@ -1,4 +1,4 @@
-//! Dynamic settings: altered as a whole or one by one, always checked as they would be afterwards.
+//! Dynamic settings, altered as a whole or one by one. The checks apply to the resulting settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,6 +55,7 @@ impl Controller {
                 .iter()
                 .map(|resource| (resource.resource_type, &*resource.resource_name)),
         );
+
         for wanted in &request.resources {
             let resource = resource(wanted.resource_type, &wanted.resource_name);
             let settings = wanted.configs.iter();
@@ -66,6 +67,7 @@ impl Controller {
             } else {
                 self.replace_configs(&resource, &settings, forwarded)
             };
+
             let (error_code, error_message) = error_fields(&result);
             records.extend(result.unwrap_or_default());
             response.responses.push(AlterConfigsResourceResponse {
@@ -75,6 +77,7 @@ impl Controller {
                 resource_name: wanted.resource_name.to_string().into(),
             });
         }
+
         self.finish_alteration(records, request.validate_only, response)
     }
 
@@ -93,6 +96,7 @@ impl Controller {
                 .iter()
                 .map(|resource| (resource.resource_type, &*resource.resource_name)),
         );
+
         for wanted in &request.resources {
             let resource = resource(wanted.resource_type, &wanted.resource_name);
             let result = if ambiguous.contains(&(wanted.resource_type, &*wanted.resource_name)) {
@@ -100,6 +104,7 @@ impl Controller {
             } else {
                 self.change_configs(&resource, &wanted.configs, forwarded)
             };
+
             let (error_code, error_message) = error_fields(&result);
             records.extend(result.unwrap_or_default());
             response.responses.push(IncrementalResponse {
@@ -109,6 +114,7 @@ impl Controller {
                 resource_name: wanted.resource_name.to_string().into(),
             });
         }
+
         self.finish_alteration(records, request.validate_only, response)
     }
 
@@ -138,11 +144,13 @@ impl Controller {
             .collect();
         // DescribeConfigs does not list it, so a client that writes back what it read would remove it.
         changes.remove(MIRROR_STATE);
+
         check_names_differ(settings.iter().map(|(name, _)| *name))?;
         for &(name, value) in settings {
             let value = value.ok_or_else(|| needs_value(name))?;
             changes.insert(name.into(), Some(value.into()));
         }
+
         self.check_exists(resource)?;
         self.config_records(resource, changes, forwarded)
     }
@@ -161,11 +169,12 @@ impl Controller {
                 self.changed_value(resource, config)?,
             );
         }
+
         self.check_exists(resource)?;
         self.config_records(resource, changes, forwarded)
     }
 
-    /// The value an operation leaves; none where it removes the setting.
+    /// Returns the value after an operation; `None` if it removes the setting.
     fn changed_value(
         &self,
         resource: &ConfigResource,
@@ -178,11 +187,13 @@ impl Controller {
         if operation == Operation::Delete {
             return Ok(None);
         }
+
         let value = config.value.as_deref();
         let value = value.ok_or_else(|| needs_value(name))?;
         if operation == Operation::Set {
             return Ok(Some(value.into()));
         }
+
         if !self.rules.is_list(resource.kind, name) {
             let message = format!("'{name}' is not a list: nothing can be appended or subtracted");
             return Err(Refusal::new(ErrorCode::INVALID_CONFIG, message));
@@ -198,9 +209,9 @@ impl Controller {
         Ok(Some(operation.on_list(&current, value).into()))
     }
 
-    /// Checks what the resource would be set to, and yields the records that change something. A broker's
-    /// settings are written even where they are the same: it may have to read a file again that they name
-    /// (KAFKA-14136).
+    /// Checks the resource's resulting settings, and returns the records that change something. A
+    /// broker's settings are written even if they are unchanged, because it may have to reload a
+    /// file that they name (KAFKA-14136).
     pub(crate) fn config_records(
         &self,
         resource: &ConfigResource,
@@ -210,6 +221,7 @@ impl Controller {
         let current = self.configs_of(resource);
         let always = resource.kind == ConfigResourceType::Broker;
         changes.retain(|name, value| always || current.get(name) != value.as_ref());
+
         for (name, value) in &changes {
             self.check_change(resource, name, value.as_deref(), forwarded)?;
         }
@@ -217,6 +229,7 @@ impl Controller {
         self.rules
             .validate(&self.image.configs, resource, &changes, forwarded)
             .map_err(invalid)?;
+
         let record = |(name, value): (&Arc<str>, &Option<Arc<str>>)| {
             config_record(resource, name, value.as_deref())
         };
@@ -227,7 +240,8 @@ impl Controller {
             .collect())
     }
 
-    /// What no table of settings knows: rules that depend on features and on who asks.
+    /// Checks the rules that the table of settings cannot know: those that depend on features or on
+    /// the sender.
     fn check_change(
         &self,
         resource: &ConfigResource,
@@ -241,12 +255,14 @@ impl Controller {
                 "the value of '{name}' is longer than {VALUE_LEN_MAX} bytes"
             ));
         }
+
         if resource.kind == ConfigResourceType::Topic && name == RELAY {
             return self.check_relay(resource, value);
         }
         if resource.kind != ConfigResourceType::Broker {
             return Ok(());
         }
+
         match name {
             MIN_INSYNC_REPLICAS if self.image.features.eligible_leader_replicas_enabled() => {
                 if !resource.name.is_empty() {
@@ -275,6 +291,7 @@ impl Controller {
         if was_on || !is_on(value) {
             return Ok(());
         }
+
         let racks: BTreeSet<_> = self
             .image
             .cluster
@@ -294,8 +311,8 @@ impl Controller {
         ))
     }
 
-    /// Only the broker knows its directories' paths: a request that did not come through it may take entries
-    /// away, not add any (KIP-1066).
+    /// Checks a change of `cordoned.log.dirs`. Only the broker knows its directories' paths, so a
+    /// request that it has not forwarded may remove entries, but not add any (KIP-1066).
     fn check_cordoning(
         &self,
         resource: &ConfigResource,
@@ -306,6 +323,7 @@ impl Controller {
         if !self.image.metadata_version().supports_cordoned_log_dirs() {
             return invalid("log directories can be cordoned from metadata.version 4.3-IV0 on");
         }
+
         let paths = |text: &str| -> BTreeSet<String> {
             text.split(',')
                 .map(|path| path.trim().to_owned())
@@ -356,13 +374,15 @@ impl Controller {
         }
     }
 
-    /// Changing `min.insync.replicas` changes what "eligible" means, so what was remembered under the old
-    /// value is forgotten (KIP-966), but where nobody leads: nothing is committed there, so it stays true,
-    /// and without it nobody could be elected any more.
+    /// Returns the records that clear the ELRs after a change of `min.insync.replicas`, which
+    /// changes what "eligible" means (KIP-966). A partition without a leader keeps its ELR. It
+    /// commits nothing, so the ELR stays valid, and no leader could be elected without it.
     pub(crate) fn clear_elr_records(&self, records: &[MetadataRecord<'_>]) -> Records {
         if !self.image.features.eligible_leader_replicas_enabled() {
             return Vec::new();
         }
+
+        // In a ClearElrRecord, the empty name stands for all topics.
         let topics = records.iter().filter_map(|record| match record {
             MetadataRecord::Config(config) if config.name == MIN_INSYNC_REPLICAS => {
                 let is_topic = config.resource_type == ConfigResourceType::Topic.code();
@@ -375,12 +395,14 @@ impl Controller {
             _ => None,
         });
         let topics: Vec<String> = topics.collect();
+
         let kept: Vec<_> = self
             .index
             .leaderless()
             .iter()
             .filter_map(|id| self.kept_elr(id, &topics))
             .collect();
+
         let clear = |topic: String| {
             MetadataRecord::ClearElr(ClearElrRecord {
                 topic_name: topic.into(),
@@ -389,13 +411,15 @@ impl Controller {
         topics.into_iter().map(clear).chain(kept).collect()
     }
 
-    /// Says again whom a partition of these topics may elect; the name of all topics is empty.
+    /// Returns the record that restores a partition's ELR, if its topic is among the cleared
+    /// `topics`. The empty name stands for all topics.
     fn kept_elr(&self, id: TopicIdPartition, topics: &[String]) -> Option<MetadataRecord<'static>> {
         let topic = self.image.topics.by_id(id.topic_id)?;
         let partition = topic.partition(id.partition)?;
         let is_cleared = topics
             .iter()
             .any(|name| name.is_empty() || **name == *topic.name);
+
         let some = |ids: &[i32]| (!ids.is_empty()).then(|| ids.to_vec());
         let kept = PartitionChangeRecord {
             eligible_leader_replicas: some(&partition.elr),
@@ -405,7 +429,7 @@ impl Controller {
         (is_cleared && kept != unchanged(id)).then_some(MetadataRecord::PartitionChange(kept))
     }
 
-    /// In-sync replicas a partition of the topic needs, never more than it has replicas.
+    /// Returns the topic's `min.insync.replicas`, limited to its replication factor.
     pub(crate) fn effective_min_isr(&self, topic: &Topic) -> usize {
         let min_isr = self.topic_setting(&topic.name, MIN_INSYNC_REPLICAS, |name, text| {
             self.rules.number(name, text)
@@ -423,7 +447,8 @@ impl Controller {
         }) == Some(true)
     }
 
-    /// Passes over a value that is not valid, as brokers do, which also log it.
+    /// Returns a topic's effective setting. An invalid value is skipped, as by brokers, which also
+    /// log it.
     fn topic_setting<T>(
         &self,
         topic: &str,
@@ -435,6 +460,7 @@ impl Controller {
             ConfigResource::broker(self.config.node_id),
             ConfigResource::all_brokers(),
         ];
+
         let dynamic = layers
             .iter()
             .find_map(|resource| read(name, self.image.configs.get(resource, name)?));
@@ -458,18 +484,21 @@ impl Operation {
             .copied()
     }
 
-    /// The list with these entries taken away, or with those added that it does not have.
+    /// Returns the list without these entries, or with those appended that it lacks.
     fn on_list(self, list: &str, entries: &str) -> String {
-        let list = list.split(',').filter(|entry| !entry.is_empty());
-        let kept: Vec<&str> = if self == Self::Subtract {
+        let mut list: Vec<&str> = list.split(',').filter(|entry| !entry.is_empty()).collect();
+        if self == Self::Subtract {
             let gone: BTreeSet<&str> = entries.split(',').collect();
-            list.filter(|entry| !gone.contains(entry)).collect()
+            list.retain(|entry| !gone.contains(entry));
         } else {
-            let mut present: BTreeSet<&str> = list.clone().collect();
-            list.chain(entries.split(',').filter(|entry| present.insert(entry)))
-                .collect()
-        };
-        kept.join(",")
+            let mut present: BTreeSet<&str> = list.iter().copied().collect();
+            for entry in entries.split(',') {
+                if present.insert(entry) {
+                    list.push(entry);
+                }
+            }
+        }
+        list.join(",")
     }
 }
 

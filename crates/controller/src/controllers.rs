@@ -13,7 +13,7 @@ use crate::refusal::{Refusal, error_fields_or_empty};
 use crate::state::{Controller, Decision};
 
 impl Controller {
-    /// Registers a controller node, anew at each of its starts.
+    /// Registers a controller node. It registers again at each start.
     pub fn register_controller(
         &self,
         request: &ControllerRegistrationRequest<'_>,
@@ -24,6 +24,7 @@ impl Controller {
             .supports_controller_registration();
         let result = self.required(supported, "controller registration");
         let (error_code, error_message) = error_fields_or_empty(&result);
+
         let record = MetadataRecord::RegisterController(RegisterControllerRecord {
             controller_id: request.controller_id,
             incarnation_id: request.incarnation_id,
@@ -46,6 +47,7 @@ impl Controller {
     ) -> Decision<UnregisterControllerResponse<'static>> {
         let result = self.check_unregistration(request.controller_id);
         let (error_code, error_message) = error_fields_or_empty(&result);
+
         let record = UnregisterControllerRecord {
             controller_id: request.controller_id,
         };
@@ -64,6 +66,7 @@ impl Controller {
             .metadata_version()
             .supports_controller_unregistration();
         self.required(supported, "controller unregistration")?;
+
         match self.image.cluster.controller(id) {
             Some(_) => Ok(()),
             None => {
@@ -76,7 +79,7 @@ impl Controller {
         }
     }
 
-    /// Refuses what the cluster's metadata.version does not have yet.
+    /// Refuses an operation that the cluster's `metadata.version` does not support yet.
     pub(crate) fn required(&self, supported: bool, what: &str) -> Result<(), Refusal> {
         if supported {
             return Ok(());

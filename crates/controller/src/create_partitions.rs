@@ -37,6 +37,7 @@ impl Controller {
                     quota,
                 )
             };
+
             let (error_code, error_message) = error_fields(&result);
             records.extend(result.unwrap_or_default());
             let name = wanted.name.to_string().into();
@@ -46,6 +47,7 @@ impl Controller {
                 error_message,
             });
         }
+
         if request.validate_only {
             records.clear();
         }
@@ -76,6 +78,7 @@ impl Controller {
                 format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
             return Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message));
         }
+
         let replicas = topic
             .partition(0)
             .map_or(1, |partition| partition.replicas.len());
@@ -83,6 +86,7 @@ impl Controller {
             Some(assignments) => self.assigned_growth(topic, additional, assignments, replicas)?,
             None => self.place_partitions(step, additional, replicas)?,
         };
+
         charge(quota, additional)?;
         Ok(self
             .partition_records(topic.id, present as i32, &partitions)
@@ -103,6 +107,7 @@ impl Controller {
             );
             return Err(Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
+
         let indexes = topic.partition_count() as i32..;
         let partition = |(index, assignment): (i32, &CreatePartitionsAssignment)| {
             self.assigned_partition(index, &assignment.broker_ids, replicas)

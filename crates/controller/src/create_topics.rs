@@ -25,10 +25,10 @@ use klamm_metadata::topic_name::{collision_key, reason_invalid};
 
 type Records = Vec<MetadataRecord<'static>>;
 
-/// The log of cluster metadata, which has a topic's name and is none.
+/// The name of the metadata log. It looks like a topic's name, but no topic may have it.
 pub(crate) const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// Names that earlier topics of the same request take, by what they collide in.
+/// The names of earlier topics of the same request, by their collision key.
 type TakenNames = BTreeMap<String, String>;
 
 impl Controller {
@@ -45,6 +45,7 @@ impl Controller {
         let mut taken = TakenNames::new();
         let topics = first_of_each(&request.topics, |topic| topic.name.as_ref());
         let too_many = self.partitions_wanted(&topics) > RECORDS_PER_DECISION_MAX;
+
         for (wanted, is_repeated) in topics {
             let result = if is_repeated {
                 let message = format!("topic '{}' is there twice in one request", wanted.name);
@@ -61,6 +62,7 @@ impl Controller {
             } else {
                 self.create_topic(step, wanted, &taken, may_describe, quota)
             };
+
             response.topics.push(match result {
                 Ok((topic_records, result)) => {
                     if let Some(key) = collision_key(&wanted.name) {
@@ -72,6 +74,7 @@ impl Controller {
                 Err(refusal) => refused(&wanted.name, refusal),
             });
         }
+
         if request.validate_only {
             records.clear();
         }
@@ -95,8 +98,10 @@ impl Controller {
         let resource = ConfigResource::topic(wanted.name.as_ref());
         let mut config_records = self.config_records(&resource, changes, true)?;
         config_records.extend(self.clear_elr_records(&config_records));
+
         let partitions = self.initial_partitions(step, wanted)?;
         charge(quota, partitions.len())?;
+
         let topic_id = self.unused_topic_id(step);
         let result = self.created(
             wanted,
@@ -105,6 +110,7 @@ impl Controller {
             &overrides,
             may_describe(&wanted.name),
         );
+
         let topic = TopicRecord {
             name: wanted.name.to_string().into(),
             topic_id,
@@ -123,6 +129,7 @@ impl Controller {
             let message = format!("Topic '{name}' already exists.");
             return Err(Refusal::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
         }
+
         let Some(key) = collision_key(name) else {
             return Ok(());
         };
@@ -158,6 +165,7 @@ impl Controller {
             let message = "the number of partitions has to be above 0, or -1 for the default";
             return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
         }
+
         let count = or_default(wanted.num_partitions, self.config.default_partitions);
         let replicas = match wanted.replication_factor {
             -1 => self.config.default_replication_factor,
@@ -166,7 +174,7 @@ impl Controller {
         self.place_partitions(step, count as usize, replicas as usize)
     }
 
-    /// New partitions wherever there is room.
+    /// Returns new partitions, placed on the usable brokers.
     pub(crate) fn place_partitions(
         &self,
         step: &mut Step<'_>,
@@ -191,6 +199,7 @@ impl Controller {
                 Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
             },
         )?;
+
         placed
             .into_iter()
             .map(|replicas| self.new_partition(replicas))
@@ -215,6 +224,7 @@ impl Controller {
                 fenced: broker.fenced,
             })
             .collect();
+
         let mut avoided = brokers_in(&self.image, DRAINING);
         if replicas == 1 {
             // It would have to lead the partition.
@@ -232,6 +242,7 @@ impl Controller {
             let message = "with replicas assigned by hand, replication factor and number of partitions have to be -1";
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
         }
+
         let mut by_index: BTreeMap<i32, &CreatableReplicaAssignment> = BTreeMap::new();
         for assignment in &wanted.assignments {
             if by_index
@@ -247,6 +258,7 @@ impl Controller {
                 "partitions have to be numbered from 0 without a gap".to_owned(),
             ));
         }
+
         let replication_factor = wanted.assignments[0].broker_ids.len();
         let partition = |(index, assignment): (i32, &CreatableReplicaAssignment)| {
             self.assigned_partition(index, &assignment.broker_ids, replication_factor)
@@ -254,7 +266,7 @@ impl Controller {
         by_index.into_iter().map(partition).collect()
     }
 
-    /// A new partition on brokers chosen by hand.
+    /// Returns a new partition with a manual assignment.
     pub(crate) fn assigned_partition(
         &self,
         index: i32,
@@ -269,7 +281,7 @@ impl Controller {
         })
     }
 
-    /// Checks replicas chosen by hand.
+    /// Checks a manual assignment of replicas.
     pub(crate) fn check_assignment(
         &self,
         replicas: &[i32],
@@ -280,6 +292,7 @@ impl Controller {
                 "a partition is assigned no replica".to_owned(),
             ));
         }
+
         for (index, &id) in replicas.iter().enumerate() {
             let Some(broker) = self.image.cluster.broker(id) else {
                 return Err(invalid_assignment(format!("broker {id} is not registered")));
@@ -295,6 +308,7 @@ impl Controller {
                 )));
             }
         }
+
         match count {
             Some(count) if count != replicas.len() => Err(invalid_assignment(format!(
                 "a partition is assigned {} replicas, others {count}",
@@ -304,7 +318,8 @@ impl Controller {
         }
     }
 
-    /// A partition with these replicas, those that live in sync; none where none lives.
+    /// Returns a partition with these replicas, of which the active ones are in sync. `None` if
+    /// none is active.
     fn new_partition(&self, replicas: Vec<i32>) -> Option<Partition> {
         let isr: Box<[i32]> = replicas
             .iter()
@@ -360,6 +375,7 @@ impl Controller {
                 ..result
             };
         }
+
         let node = self.configs_of(&ConfigResource::broker(self.config.node_id));
         let cluster = self.configs_of(&ConfigResource::all_brokers());
         let effective = self

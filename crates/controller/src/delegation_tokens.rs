@@ -31,7 +31,8 @@ pub struct TokenRequest {
 type Token = Arc<DelegationTokenRecord<'static>>;
 
 impl Controller {
-    /// Creates a token for the requester, or for whom it names. `hmac` signs the token's id.
+    /// Creates a token for the requester, or for the owner that the request names. `hmac` signs the
+    /// token's id.
     pub fn create_delegation_token(
         &self,
         step: &mut Step<'_>,
@@ -44,20 +45,22 @@ impl Controller {
             .owner_principal_name
             .as_deref()
             .filter(|name| !name.is_empty());
-        let owner = match named {
+        let (owner_type, owner_name) = match named {
             Some(name) => (
                 request.owner_principal_type.as_deref().unwrap_or(USER),
                 name,
             ),
             None => (requester_type.as_str(), requester.as_str()),
         };
+
         let response = CreateDelegationTokenResponse {
-            principal_type: owner.0.to_owned().into(),
-            principal_name: owner.1.to_owned().into(),
+            principal_type: owner_type.to_owned().into(),
+            principal_name: owner_name.to_owned().into(),
             token_requester_principal_type: requester_type.clone().into(),
             token_requester_principal_name: requester.clone().into(),
             ..Default::default()
         };
+
         if request
             .renewers
             .iter()
@@ -69,6 +72,7 @@ impl Controller {
                 ..response
             });
         }
+
         let now_ms = context.now_ms;
         let lifetime_ms = match request.max_lifetime_ms {
             asked @ 1.. => asked.min(context.lifetime_ms_max),
@@ -76,10 +80,11 @@ impl Controller {
         };
         let max_timestamp = now_ms.saturating_add(lifetime_ms);
         let expiration_timestamp = max_timestamp.min(now_ms.saturating_add(context.renewal_ms));
+
         let token_id = step.random_id().to_string();
         let renewers = request.renewers.iter();
         let record = DelegationTokenRecord {
-            owner: format!("{}:{}", owner.0, owner.1).into(),
+            owner: format!("{owner_type}:{owner_name}").into(),
             requester: format!("{requester_type}:{requester}").into(),
             renewers: renewers
                 .map(|renewer| format!("{USER}:{}", renewer.principal_name).into())
@@ -89,6 +94,7 @@ impl Controller {
             expiration_timestamp,
             token_id: token_id.clone().into(),
         };
+
         // Kafka cannot load a metadata log with a longer string, and every user may ask for a token.
         let principals = record
             .renewers
@@ -101,6 +107,7 @@ impl Controller {
                 ..response
             });
         }
+
         let response = CreateDelegationTokenResponse {
             issue_timestamp_ms: now_ms,
             expiry_timestamp_ms: expiration_timestamp,
@@ -125,6 +132,7 @@ impl Controller {
                 ..Default::default()
             })
         };
+
         let token = match self.token_of(context, token_id) {
             Ok(token) if has_expired(&token, context.now_ms) => {
                 return refuse(ErrorCode::DELEGATION_TOKEN_EXPIRED);
@@ -132,6 +140,7 @@ impl Controller {
             Ok(token) => token,
             Err(error_code) => return refuse(error_code),
         };
+
         let renewal_ms = match request.renew_period_ms {
             asked @ 1.. => asked.min(context.renewal_ms),
             _ => context.renewal_ms,
@@ -161,6 +170,7 @@ impl Controller {
             Ok(token) => token,
             Err(error_code) => return Decision::nothing(answer(error_code, 0)),
         };
+
         if request.expiry_time_period_ms < 0 {
             return Decision::new(
                 vec![removal(&token)],
@@ -170,6 +180,7 @@ impl Controller {
         if has_expired(&token, context.now_ms) {
             return Decision::nothing(answer(ErrorCode::DELEGATION_TOKEN_EXPIRED, 0));
         }
+
         let record = with_expiry(
             &token,
             context.now_ms.saturating_add(request.expiry_time_period_ms),
@@ -193,7 +204,7 @@ impl Controller {
         Decision::new(records, count)
     }
 
-    /// The token, if the requester owns it or may renew it.
+    /// Returns the token, if the requester owns it or may renew it.
     fn token_of(&self, context: &TokenRequest, token_id: Option<&str>) -> Result<Token, ErrorCode> {
         let token = token_id.and_then(|id| self.image.delegation_tokens.get(id));
         let token = token.ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?;

@@ -20,7 +20,7 @@ struct Naming<'r> {
 }
 
 impl Controller {
-    /// Deletes topics. Whether deleting is enabled, and who may, the caller has checked.
+    /// Deletes topics. The caller has authorized the request, and checked that deletion is enabled.
     pub fn delete_topics(
         &self,
         request: &DeleteTopicsRequest<'_>,
@@ -31,6 +31,8 @@ impl Controller {
         let found: Vec<_> = found
             .map(|(naming, is_repeated)| (naming, self.topic_to_delete(naming, is_repeated)))
             .collect();
+
+        // A topic that is named both by its name and by its id is refused, like any repeated entry.
         let ids: BTreeSet<Uuid> = namings
             .iter()
             .filter(|naming| naming.name.is_none())
@@ -39,6 +41,7 @@ impl Controller {
         let by_name = found.iter().filter(|(naming, _)| naming.name.is_some());
         let by_name = by_name.filter_map(|(_, topic)| topic.as_ref().ok().map(|topic| topic.id));
         let in_both_ways: BTreeSet<Uuid> = by_name.filter(|id| ids.contains(id)).collect();
+
         let mut records = Vec::new();
         let mut responses = Vec::new();
         for (naming, topic) in found {
@@ -52,7 +55,7 @@ impl Controller {
                     }
                     result(Some(&topic.name), topic.id, charged)
                 }
-                // The entry of the name answers for both.
+                // The entry with the name gets the response for both.
                 Ok(_) if naming.name.is_none() => continue,
                 Ok(topic) => result(
                     naming.name,
@@ -62,6 +65,7 @@ impl Controller {
                 Err(refusal) => result(naming.name, naming.id, Err(refusal)),
             });
         }
+
         Decision::new(
             records,
             DeleteTopicsResponse {
@@ -77,6 +81,7 @@ impl Controller {
                 || Refusal::new(ErrorCode::UNKNOWN_TOPIC_ID, format!("no topic has id {id}"));
             self.image.topics.by_id(id).ok_or_else(unknown)
         };
+
         let topic = match *naming {
             Naming { name: Some(_), id } if id != Uuid::ZERO => Err(invalid(
                 "a topic is named by its name or by its id, not both",

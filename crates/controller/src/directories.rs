@@ -14,9 +14,9 @@ use crate::refusal::{Refusal, error_fields};
 use crate::state::{Controller, Decision};
 
 impl Controller {
-    /// Notes the directories of a broker's replicas. A replica in a directory that has failed leaves its ISR.
-    /// One that was in a directory which the broker has no more is another now, most likely empty: it is not
-    /// eligible to lead for what the lost one held.
+    /// Records the directories of a broker's replicas. A replica in a failed directory leaves its
+    /// ISR. A replica whose previous directory is gone is a new one, and most likely empty. It does
+    /// not inherit the lost replica's eligibility to lead.
     pub fn assign_replicas_to_dirs(
         &self,
         request: &AssignReplicasToDirsRequest,
@@ -38,6 +38,7 @@ impl Controller {
                 return Decision::nothing(response);
             }
         };
+
         let mut records = Vec::new();
         let mut offline = Vec::new();
         let mut response = AssignReplicasToDirsResponse::default();
@@ -69,6 +70,7 @@ impl Controller {
                 topics,
             });
         }
+
         self.change_partitions(BrokerEvent::Leaves(broker.id), offline, &mut records);
         Decision::new(records, response)
     }
@@ -91,11 +93,13 @@ impl Controller {
             let message = format!("broker {} holds no replica of the partition", broker.id);
             return Err(Refusal::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, message));
         }
-        // With another copy to lose: where there is one replica, whatever the broker has is all there is.
+
+        // An only replica never counts as lost: whatever the broker has is the best copy.
         let is_lost = partition.replicas.len() > 1
             && partition
                 .directory(broker.id)
                 .is_some_and(|before| !broker.has_online_directory(before));
+
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         let record = self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);

@@ -28,6 +28,7 @@ impl Controller {
                 return Decision::nothing(response);
             }
         };
+
         let mut records = Vec::new();
         let mut response = ElectLeadersResponse::default();
         match &request.topic_partitions {
@@ -53,7 +54,7 @@ impl Controller {
         Decision::new(records, response)
     }
 
-    /// Partitions that need no election are left out of the answer.
+    /// Holds an election in all partitions. Those that need none are left out of the response.
     fn elect_everywhere(
         &self,
         election: Election,
@@ -114,6 +115,7 @@ impl Controller {
                 "the leader is the one wanted",
             ));
         }
+
         let id = TopicIdPartition {
             topic_id: topic.id,
             partition: index,
@@ -158,8 +160,9 @@ impl Controller {
         })
     }
 
-    /// Moves leaders back to their preferred replicas, as many as one step may;
-    /// `auto.leader.rebalance.enable` asks for it now and then. The response says whether there may be more.
+    /// Moves leaders back to their preferred replicas, as many as one step may. It runs
+    /// periodically with `auto.leader.rebalance.enable`. The response says whether there may be
+    /// more.
     pub fn balance_leaders(&self) -> Decision<bool> {
         let imbalanced = self.index.imbalanced();
         let elections = imbalanced.iter().filter_map(|id| {
@@ -201,7 +204,7 @@ impl Controller {
     }
 }
 
-/// The recovery state a request names, if it names one.
+/// Parses the leader recovery state of a request.
 pub(crate) fn recovery_state(code: i8) -> Result<LeaderRecoveryState, Refusal> {
     LeaderRecoveryState::from_code(code).ok_or_else(|| {
         Refusal::new(

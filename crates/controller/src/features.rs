@@ -27,7 +27,8 @@ enum UpgradeType {
     UnsafeDowngrade,
 }
 
-/// `kraft.version` is no record of the controller: only the quorum knows and changes it.
+/// Access to `kraft.version`. It is no record of the controller: only the quorum knows and changes
+/// it.
 pub struct KRaftVersion<'q> {
     /// The level it is at.
     pub level: i16,
@@ -35,7 +36,7 @@ pub struct KRaftVersion<'q> {
     pub check: &'q dyn Fn(i16) -> Result<(), String>,
 }
 
-/// What follows from an UpdateFeatures.
+/// The result of an UpdateFeatures request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FeatureUpdate {
     /// To be sent once everything is committed.
@@ -53,6 +54,7 @@ impl Controller {
     ) -> Decision<FeatureUpdate> {
         let result = self.feature_records(&request.feature_updates, quorum);
         let (error_code, error_message) = error_fields(&result);
+
         let per_feature = |update: &FeatureUpdateKey<'_>| UpdatableFeatureResult {
             feature: update.feature.to_string().into(),
             error_message: None,
@@ -70,12 +72,14 @@ impl Controller {
             results,
             ..Default::default()
         };
+
         if !succeeded || request.validate_only {
             return Decision::nothing(FeatureUpdate {
                 response,
                 kraft_version: None,
             });
         }
+
         let of_quorum = request
             .feature_updates
             .iter()
@@ -103,17 +107,22 @@ impl Controller {
             .iter()
             .map(|(name, level)| (name.to_owned(), level))
             .collect();
+
         if let Some(feature) =
             repeated(updates.iter().map(|update| update.feature.as_ref())).first()
         {
             let message = format!("feature {feature} is updated twice in one request");
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
         }
+
+        // Dependencies are checked against the proposed levels, so one request can raise a feature
+        // together with the `metadata.version` that it needs.
         proposed.extend(
             updates
                 .iter()
                 .map(|update| (update.feature.to_string(), update.max_version_level)),
         );
+
         let mut records = Vec::new();
         for update in updates {
             self.check_update(update, quorum, &proposed)?;
@@ -142,12 +151,14 @@ impl Controller {
             let message = format!("Invalid update version {level} for feature {name}: {reason}");
             Err(Refusal::new(ErrorCode::INVALID_UPDATE_VERSION, message))
         };
+
         let Some(upgrade_type) = UpgradeType::of(update) else {
             return invalid(format!("unknown upgrade type {}", update.upgrade_type));
         };
         if let Some(reason) = self.reason_unsupported(name, level) {
             return invalid(reason);
         }
+
         let is_kraft_version = name == KRAFT_VERSION.name;
         let current = if is_kraft_version {
             quorum.level
@@ -164,6 +175,7 @@ impl Controller {
                 "it is at level {current}: this would not be a downgrade"
             ));
         }
+
         if is_kraft_version {
             return if level < current {
                 invalid(format!(
@@ -173,6 +185,7 @@ impl Controller {
                 (quorum.check)(level).or_else(invalid)
             };
         }
+
         if name == MetadataVersion::FEATURE_NAME {
             return self.check_metadata_version(level).or_else(invalid);
         }
@@ -182,7 +195,7 @@ impl Controller {
         }
     }
 
-    /// A level whose records older software reads otherwise cannot be left again.
+    /// Refuses a downgrade across a level whose records older software reads differently.
     fn check_metadata_version(&self, level: i16) -> Result<(), String> {
         let version = MetadataVersion::from_level(level).map_err(|error| error.to_string())?;
         let current = self.image.metadata_version();
@@ -206,17 +219,19 @@ impl Controller {
         (version < needed).then(|| format!("it needs metadata.version {needed}"))
     }
 
-    /// Why some node cannot run at the level; none where all can.
+    /// Returns why some node cannot run at the level; `None` if all can.
     fn reason_unsupported(&self, name: &str, level: i16) -> Option<String> {
         let none = VersionRange { min: 0, max: 0 };
         let reason = |node: String, range: VersionRange| {
             let VersionRange { min, max } = range;
             (!range.contains(level)).then(|| format!("{node} supports levels {min} to {max}"))
         };
+
         let local = self.config.features.get(name).copied();
         let Some(local) = local else {
             return Some("this node does not know the feature".to_owned());
         };
+
         reason(format!("controller {}", self.config.node_id), local)
             .or_else(|| {
                 let mut brokers = self.image.cluster.brokers();
@@ -248,8 +263,8 @@ impl Controller {
             })
     }
 
-    /// Eligible leader replicas need one `min.insync.replicas` for all brokers: the cluster gets it, single
-    /// brokers lose theirs.
+    /// Returns the records that set a cluster-wide `min.insync.replicas` and remove those of single
+    /// brokers. Eligible leader replicas need the same value on all brokers.
     fn elr_safety_records(&self) -> Vec<MetadataRecord<'static>> {
         const NAME: &str = "min.insync.replicas";
         let mut records = Vec::new();
@@ -264,6 +279,7 @@ impl Controller {
                 value.and_then(|value| value.parse().ok()).unwrap_or(1),
             ));
         }
+
         let of_single_brokers = self.image.configs.iter().filter(|(resource, settings)| {
             let is_broker =
                 resource.kind == ConfigResourceType::Broker && !resource.name.is_empty();

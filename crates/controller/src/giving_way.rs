@@ -19,9 +19,9 @@ use crate::state::{Controller, Decision};
 pub const LEAVING_EPOCH: i64 = -2;
 
 impl Controller {
-    /// Answers the heartbeat of a serving broker that asks to be fenced, while some partitions cannot do without
-    /// it: it leaves the others, and stays unfenced. `None` for any other heartbeat, which is for
-    /// [`Self::heartbeat`].
+    /// Answers the heartbeat of an active broker that asks to be fenced while some partitions need
+    /// it. The broker leaves the other ISRs, and stays unfenced. Returns `None` for any other
+    /// heartbeat, which is for [`Self::heartbeat`].
     pub fn give_way(
         &self,
         request: &BrokerHeartbeatRequest,
@@ -32,12 +32,14 @@ impl Controller {
         if !request.want_fence || request.want_shut_down || !broker.is_active() {
             return None;
         }
+
         let mut records = self.leave_where_spared(broker.id)?;
         // Failed directories wait for the next heartbeat if there are records. Both would change
         // the same partitions, computed from the same image.
         if records.is_empty() {
             self.directories_reported(broker, request, &mut records);
         }
+
         let response = BrokerHeartbeatResponse {
             is_caught_up: true,
             is_fenced: false,
@@ -46,8 +48,8 @@ impl Controller {
         Some(Decision::new(records, response))
     }
 
-    /// Fences a broker that nothing reaches, before its session is over. While some partitions cannot do
-    /// without it, it only leaves the others. A later incarnation is not concerned.
+    /// Fences an unreachable broker before its session expires. While some partitions need it, it
+    /// only leaves the other ISRs. A later incarnation is not affected.
     pub fn fence_unreachable(&self, broker_id: i32, broker_epoch: i64) -> Decision<()> {
         if self.broker_of_epoch(broker_id, broker_epoch).is_err() {
             return Decision::nothing(());
@@ -75,11 +77,13 @@ impl Controller {
             };
             spared.extend(of_topic.iter().filter(is_spared));
         }
-        (spared.len() < all.len()).then(|| {
-            let mut records = Vec::new();
-            self.change_partitions(BrokerEvent::Leaves(broker_id), spared, &mut records);
-            records
-        })
+        if spared.len() == all.len() {
+            return None;
+        }
+
+        let mut records = Vec::new();
+        self.change_partitions(BrokerEvent::Leaves(broker_id), spared, &mut records);
+        Some(records)
     }
 
     /// Takes the sender of a proposal out of the ISR, whether it leads or follows. It must have seen the
@@ -102,6 +106,7 @@ impl Controller {
             let message = "only one of several in-sync replicas can leave";
             return Err(Refusal::new(ErrorCode::OPERATION_NOT_ATTEMPTED, message));
         }
+
         let id = TopicIdPartition {
             topic_id: topic.id,
             partition: proposal.partition_index,

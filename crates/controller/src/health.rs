@@ -126,10 +126,11 @@ impl Reports {
             return None;
         }
         self.sequences.insert(broker_id, sequence);
+
         let mut report = Report::of(request, now_ms);
         if let Some(earlier) = self.by_broker.get(&broker_id) {
-            (report.first_ms, report.has_stepped_down) =
-                (earlier.first_ms, earlier.has_stepped_down);
+            report.first_ms = earlier.first_ms;
+            report.has_stepped_down = earlier.has_stepped_down;
             if earlier.worst() == report.worst() {
                 report.since_ms = earlier.since_ms;
             }
@@ -137,6 +138,7 @@ impl Reports {
                 report.unchanged_since_ms = earlier.unchanged_since_ms;
             }
         }
+
         self.by_broker.insert(broker_id, report);
         self.retain(|_, report| report.worst() > Health::Well);
         self.by_broker.get(&broker_id).cloned()
@@ -166,6 +168,7 @@ impl Reports {
         let Some(report) = self.by_broker.get(&broker_id) else {
             return Health::Well;
         };
+
         // The metadata need not name the replica's directory: not at an old metadata.version, and not before the
         // broker has chosen one. Any of the disks may be the replica's then.
         let registered = cluster
@@ -174,6 +177,7 @@ impl Reports {
         let own = partition
             .directory(broker_id)
             .filter(|own| registered.contains(own));
+
         let disks = report
             .directories
             .iter()

@@ -1,5 +1,5 @@
-//! When brokers were last heard of. Not in the log: a new controller grants each broker a whole session
-//! first.
+//! The brokers' sessions. They are not in the log, so a new controller first grants each broker a
+//! whole session.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ pub(crate) struct Session {
     pub(crate) epoch: i64,
     /// Last contact, or when this controller took over, in milliseconds.
     pub(crate) contact_ms: i64,
-    /// When the controller last went on after a stall, in which it could hear of no broker.
+    /// When the controller last resumed after a stall, in which it handled no heartbeats.
     pub(crate) resumed_ms: Option<i64>,
-    /// Whether the broker is known to live: it spoke to this controller, and was neither fenced nor lost
-    /// sight of since.
+    /// Whether the broker is known to be alive: it contacted this controller, and has since neither
+    /// been fenced nor lost its connection.
     pub(crate) is_alive: bool,
-    /// How far the broker has replayed the metadata log, −1 before it said.
+    /// How far the broker has replayed the metadata log; −1 before its first heartbeat.
     pub(crate) metadata_offset: i64,
     /// The log's end when its controlled shutdown began.
     pub(crate) shutdown_offset: Option<i64>,
@@ -41,8 +41,8 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Starts a session afresh. A broker that this controller only knows from the log may not be there any
-    /// more.
+    /// Starts a new session. A broker that this controller knows only from the log may no longer be
+    /// alive.
     pub(crate) fn begin(&mut self, broker_id: i32, epoch: i64, now_ms: i64, is_alive: bool) {
         let metadata_offset = -1;
         let shutdown_offset = None;
@@ -57,7 +57,8 @@ impl Heartbeats {
         self.sessions.insert(broker_id, session);
     }
 
-    /// Each silence of a broker is excused once, or a controller that is always late would never fence it.
+    /// Extends the sessions after a stall. Each is extended once between two heartbeats, or a
+    /// controller that is always late would never fence a broker.
     pub(crate) fn resume(&mut self, now_ms: i64) {
         for session in self.sessions.values_mut() {
             if session

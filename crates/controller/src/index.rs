@@ -1,5 +1,4 @@
-//! Which partitions a broker or a directory is concerned with, so that no decision has to look at all of
-//! them.
+//! The partitions of each broker and directory, so that no decision has to look at all partitions.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +8,7 @@ use klamm_protocol::Uuid;
 
 use crate::partition_set::PartitionSet;
 
-/// Follows from the topics alone; kept beside them as they change.
+/// Sets of partitions that are derived from the topics alone, and updated as those change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PartitionIndex {
     in_sync: BTreeMap<i32, PartitionSet>,
@@ -60,6 +59,7 @@ impl PartitionIndex {
                 .then_some(partition.leader)
                 .into_iter()
         });
+
         if old.map(|partition| &partition.directories)
             != new.map(|partition| &partition.directories)
         {
@@ -71,6 +71,7 @@ impl PartitionIndex {
                     .filter(|directory| !directory_id::is_reserved(*directory))
             });
         }
+
         let mark = |set: &mut PartitionSet, holds: fn(&Partition) -> bool| {
             if old.is_some_and(holds) != new.is_some_and(holds) {
                 set.set(id, new.is_some_and(holds));
@@ -123,7 +124,7 @@ impl PartitionIndex {
         self.led.contains_key(&broker_id)
     }
 
-    /// Partitions that nobody leads.
+    /// Partitions without a leader.
     pub(crate) fn leaderless(&self) -> &PartitionSet {
         &self.leaderless
     }

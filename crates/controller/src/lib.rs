@@ -9,9 +9,9 @@
 //!    the next decision sees it;
 //! 4. flush, commit; 5. only then answer with the response.
 //!
-//! A controller lives as long as its node leads. A node that loses the lead drops it with its uncommitted
-//! records; a new leader builds one from the committed image. When brokers were last heard of is the one
-//! thing that is not in the log ([`Controller::touch`], [`Controller::overdue_broker`]).
+//! A controller lives as long as its node leads. A node that loses the leadership drops it with its
+//! uncommitted records; a new leader builds one from the committed image. The brokers' sessions are
+//! not in the log ([`Controller::touch`], [`Controller::overdue_broker`]).
 //!
 //! Invariants: records of a decision always apply to the state it was made on; nothing here reads a clock or
 //! draws a random number of its own; iteration order, and so every record, is the same for the same inputs.

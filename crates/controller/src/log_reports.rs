@@ -250,6 +250,7 @@ impl Logs for Controller {
             let is_current = log.leader_epoch == partition.leader_epoch && !partition.has_leader();
             (is_current && self.may_lead(partition, broker_id, true)).then_some(log)
         };
+
         let mut best: Option<(i32, &KlammLog)> = None;
         for &broker_id in partition
             .replicas

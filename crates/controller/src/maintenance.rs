@@ -18,6 +18,7 @@ impl Controller {
         let elections = led.filter_map(|id| {
             let topic = self.image.topics.by_id(id.topic_id)?;
             let partition = topic.partition(id.partition)?;
+
             let is_successor = |broker| {
                 !resting.contains(&broker)
                     && self.replica_health(partition, broker) != Health::Failed
@@ -31,6 +32,7 @@ impl Controller {
                 change.record(id)
             })
         });
+
         self.at_most_one_step(elections)
     }
 }

@@ -27,9 +27,11 @@ impl Controller {
         };
         self.check_mirror_state(&resource.name, change.as_deref())
             .map_err(|message| Refusal::new(ErrorCode::INVALID_CONFIG, message))?;
+
         let Some(topic) = self.image.topics.by_name(&resource.name) else {
             return Ok(Vec::new());
         };
+
         let led = topic.partitions().filter(|(_, state)| state.has_leader());
         let records = led.map(|(partition, state)| {
             let id = TopicIdPartition {
@@ -57,6 +59,7 @@ impl Controller {
                 None => Ok(()),
             };
         };
+
         let state = text
             .parse::<MirrorState>()
             .map_err(|error| error.to_string())?;
@@ -65,6 +68,7 @@ impl Controller {
                 "topic {topic} begins with `__`: internal topics cannot be mirrored exactly"
             ));
         }
+
         if self.image.topics.by_name(topic).is_none() || state.may_follow(present.as_ref()) {
             return Ok(());
         }

@@ -11,7 +11,7 @@ use klamm_metadata::{MetadataVersion, TopicIdPartition};
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::PartitionChangeRecord;
 
-/// Whom an election may choose.
+/// The replicas that an election may choose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Election {
     /// The first replica, if it is in sync; otherwise as `Online`.
@@ -121,15 +121,17 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// The record that makes the change; none where there is nothing to change.
+    /// Returns the record that makes the change; `None` if nothing changes.
     pub(crate) fn record(mut self, id: TopicIdPartition) -> Option<PartitionChangeRecord> {
         let unchanged = unchanged(id);
         let mut record = unchanged.clone();
+
         // Each step reads the result of the one before: the reassignment sets the replicas and the
         // ISR, those give the ELR, and the election chooses from both.
         self.complete_reassignment();
         self.remember_eligible_leaders();
         self.elect(id, &mut record);
+
         // Naming the same leader raises the leader epoch, which fences the fetches of a removed
         // replica.
         if record.leader == NO_LEADER_CHANGE
@@ -137,6 +139,7 @@ impl<'a> PartitionChange<'a> {
         {
             record.leader = self.partition.leader;
         }
+
         // This comes before `record_isr`, because it recognises an unclean election by the ISR that
         // `elect` has set.
         self.record_elr(&mut record);
@@ -146,15 +149,17 @@ impl<'a> PartitionChange<'a> {
         if self.recovery != self.partition.leader_recovery_state {
             record.leader_recovery_state = self.recovery.code();
         }
+
         (record != unchanged).then_some(record)
     }
 
-    /// A reassignment completes once all new replicas are in sync, and if it removes more than it adds, all
-    /// that stay.
+    /// Completes a reassignment once all new replicas are in sync. If it removes more replicas than
+    /// it adds, all remaining ones must be in sync.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
         }
+
         let without_removing = |ids: &[i32]| -> Vec<i32> {
             ids.iter()
                 .copied()
@@ -163,6 +168,7 @@ impl<'a> PartitionChange<'a> {
         };
         let isr = without_removing(&self.isr);
         let replicas = without_removing(&self.replicas);
+
         if !self.removing.is_empty() && (isr.is_empty() || replicas.is_empty()) {
             return;
         }
@@ -170,7 +176,9 @@ impl<'a> PartitionChange<'a> {
         if lacks_some_of(&isr, &self.adding) || shrinks && lacks_some_of(&isr, &replicas) {
             return;
         }
-        (self.isr, self.replicas) = (isr, replicas);
+
+        self.isr = isr;
+        self.replicas = replicas;
         self.removing.clear();
         self.adding.clear();
     }
@@ -186,6 +194,7 @@ impl<'a> PartitionChange<'a> {
             self.elr.clear();
             return;
         }
+
         let candidates: BTreeSet<i32> = self
             .elr
             .iter()
@@ -203,12 +212,14 @@ impl<'a> PartitionChange<'a> {
         if leader == self.partition.leader {
             return;
         }
+
         if self.elr.contains(&leader) {
             self.isr = vec![leader];
             // If `min_isr` is 1, the new leader commits alone, and the others are no longer
             // eligible.
             self.remember_eligible_leaders();
         }
+
         record.leader = leader;
         if unclean {
             // Only the new leader's log counts from here on: whatever the others hold beyond it is lost.
@@ -279,6 +290,7 @@ impl<'a> PartitionChange<'a> {
         if !is_none_complete && !is_unclean {
             return None;
         }
+
         let any_replica = || {
             self.replicas
                 .iter()
@@ -348,6 +360,7 @@ impl<'a> PartitionChange<'a> {
         if record.isr.is_none() && differs && (may_be_empty || !self.isr.is_empty()) {
             record.isr = Some(self.isr.clone());
         }
+
         let shrinks = record
             .isr
             .as_ref()
@@ -362,6 +375,7 @@ impl<'a> PartitionChange<'a> {
         if !self.rules.elr_enabled {
             return;
         }
+
         let known = self.known_last();
         let last_led = Some(self.partition.leader).filter(|id| self.may_have_led(*id));
         let last_known = match record.leader {
@@ -384,6 +398,7 @@ impl<'a> PartitionChange<'a> {
         if has_directories && directories != *self.partition.directories {
             record.directories = Some(directories);
         }
+
         let changed = |new: &[i32], old: &[i32]| (new != old).then(|| new.to_vec());
         record.replicas = changed(&self.replicas, &self.partition.replicas);
         record.removing_replicas = changed(&self.removing, &self.partition.removing_replicas);

@@ -33,7 +33,7 @@ pub(crate) enum PlacementError {
 /// Source of random numbers.
 pub(crate) type Random<'a> = &'a mut dyn FnMut() -> u64;
 
-/// Replicas for each of `partitions` partitions, the leader first.
+/// Returns the replicas of each of `partitions` partitions, the leader first.
 pub(crate) fn place(
     brokers: &[UsableBroker],
     partitions: usize,
@@ -48,6 +48,7 @@ pub(crate) fn place(
             brokers: brokers.len(),
         });
     }
+
     let mut racks = Racks::new(brokers, random);
     Ok((0..partitions)
         .map(|_| racks.next_replicas(replicas, random))
@@ -68,13 +69,17 @@ impl BrokerRing {
         if self.ids.is_empty() {
             return None;
         }
+
         if self.round != round {
             self.round = round;
             self.taken = 0;
             self.offset = (self.offset + 1) % self.ids.len();
         }
-        let index =
-            (self.taken < self.ids.len()).then(|| (self.taken + self.offset) % self.ids.len())?;
+        if self.taken >= self.ids.len() {
+            return None;
+        }
+
+        let index = (self.taken + self.offset) % self.ids.len();
         self.taken += 1;
         Some(self.ids[index])
     }
@@ -112,6 +117,7 @@ impl Racks {
             };
             ring.ids.push(broker.id);
         }
+
         let mut racks: Vec<_> = by_name.into_values().collect();
         for ring in racks
             .iter_mut()
@@ -120,6 +126,7 @@ impl Racks {
             ring.ids.sort_unstable();
             ring.offset = below(ring.ids.len(), random);
         }
+
         let offset = below(racks.len(), random);
         let live_count = brokers.iter().filter(|broker| !broker.fenced).count();
         Self {
@@ -136,6 +143,7 @@ impl Racks {
             self.shuffle(random);
             self.round = 0;
         }
+
         let (mut leader_rack, leader) = self.leader();
         let mut replicas = vec![leader];
         let mut rack = self.offset;
@@ -148,6 +156,7 @@ impl Racks {
             }
             rack = (rack + 1) % self.racks.len();
         }
+
         self.round += 1;
         self.offset = (self.offset + 1) % self.racks.len();
         replicas
@@ -176,7 +185,7 @@ impl Racks {
     }
 }
 
-/// A number below `bound`, 0 where that is 0.
+/// Returns a random number below `bound`, or 0 if `bound` is 0.
 fn below(bound: usize, random: Random<'_>) -> usize {
     (random() % bound.max(1) as u64) as usize
 }

@@ -1,5 +1,5 @@
-//! Moving replicas to other brokers (KIP-455): started, cancelled and listed here; completed by the ISR
-//! change that makes it possible.
+//! Reassignments of replicas (KIP-455) are started, cancelled and listed here. The ISR change that
+//! allows it completes them.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,9 @@ impl Controller {
             error_message: request.topics.is_empty().then(|| "".into()),
             ..Default::default()
         };
-        // Each is decided by what is there now: the second change of a partition would not go with the first.
+
+        // All entries are decided on the same image, so a second change of a partition would
+        // conflict with the first.
         let mut named = BTreeSet::new();
         for topic in &request.topics {
             let results = topic.partitions.iter().map(|target| {
@@ -49,6 +51,7 @@ impl Controller {
                         "The partition is named twice.",
                     ))
                 };
+
                 let (error_code, error_message) = error_fields(&result);
                 records.extend(result.ok().flatten().map(MetadataRecord::PartitionChange));
                 let partition_index = target.partition_index;
@@ -58,6 +61,7 @@ impl Controller {
                     error_message,
                 }
             });
+
             let partitions = results.collect();
             let name = topic.name.to_string().into();
             response
@@ -90,10 +94,10 @@ impl Controller {
         }
     }
 
-    /// Those to leave stay behind the target until all of it is in sync. Where another reassignment is
-    /// running, what it has added and the new target has as well is still being added, and what the new
-    /// target does not have is to leave like any other: Kafka's controller keeps counting it among those to
-    /// wait for when nothing else is added, and never ends.
+    /// Starts a reassignment. The replicas to remove stay listed after the target until all of the
+    /// target is in sync. If another reassignment is running, a replica that it added is still
+    /// being added if the new target has it. Otherwise it is removed like any other. Kafka's
+    /// controller keeps waiting for such a replica when nothing else is added, and never completes.
     fn start_reassignment(
         &self,
         topic: &Topic,
@@ -104,6 +108,7 @@ impl Controller {
         let removing = difference(&partition.replicas, target);
         let before = difference(&partition.replicas, &partition.adding_replicas);
         let adding = difference(target, &before);
+
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);
@@ -127,6 +132,7 @@ impl Controller {
                 message,
             ));
         }
+
         let without_added = |ids: &[i32]| -> Vec<i32> {
             ids.iter()
                 .copied()
@@ -135,30 +141,33 @@ impl Controller {
         };
         let replicas = without_added(&partition.replicas);
         let mut isr = without_added(&partition.isr);
+
         let unclean_enabled = self.unclean_election_enabled(topic);
         if isr.is_empty() {
-            // Only replicas that the reassignment added are in sync: going back would lose what only they
-            // hold.
+            // Only replicas that the reassignment added are in sync. Cancelling would lose the
+            // records that only they hold.
             let first = replicas.first().copied().filter(|_| unclean_enabled);
             isr.push(first.ok_or_else(|| {
                 let message = "going back would need an unclean leader election";
                 Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message)
             })?);
         }
+
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         Ok(self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);
             if unclean_enabled {
                 change.election = Election::Unclean;
             }
-            (change.isr, change.replicas) = (isr, replicas);
+            change.isr = isr;
+            change.replicas = replicas;
             change.removing.clear();
             change.adding.clear();
             change.record(id)
         }))
     }
 
-    /// The reassignments that are running, all or those of the partitions named.
+    /// Returns the running reassignments: all, or those of the named partitions.
     pub fn list_partition_reassignments(
         &self,
         request: &ListPartitionReassignmentsRequest<'_>,
@@ -207,6 +216,7 @@ fn ongoing(
             removing_replicas: partition.removing_replicas.to_vec(),
         })
     };
+
     let partitions: Vec<_> = indexes.filter_map(partition).collect();
     (!partitions.is_empty()).then(|| OngoingTopicReassignment {
         name: topic.name.to_string().into(),
@@ -214,7 +224,7 @@ fn ongoing(
     })
 }
 
-/// Sorted, as records carry them.
+/// Returns the `ids` that are not in `without`, sorted as records carry them.
 fn difference(ids: &[i32], without: &[i32]) -> Vec<i32> {
     let left: BTreeSet<i32> = ids
         .iter()

@@ -9,7 +9,7 @@ use klamm_protocol::ErrorCode;
 pub struct Refusal {
     /// The code that clients act on.
     pub code: ErrorCode,
-    /// What people read.
+    /// The explanation for people.
     pub message: String,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn error_fields<T>(
     }
 }
 
-/// The same for responses that carry an empty message where Kafka has nothing to say.
+/// Like [`error_fields`], for responses in which Kafka sends an empty message in place of none.
 pub(crate) fn error_fields_or_empty<T>(
     result: &Result<T, Refusal>,
 ) -> (ErrorCode, Option<Cow<'static, str>>) {

@@ -4,7 +4,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first item of each key, in order, and whether the key is there again.
+/// Returns the first item of each key, in order, and whether the key is repeated.
 pub(crate) fn first_of_each<'r, T, K: Ord>(
     items: &'r [T],
     key: impl Fn(&'r T) -> K,
@@ -23,8 +23,14 @@ pub(crate) fn first_of_each<'r, T, K: Ord>(
     first
 }
 
-/// The keys that are there more than once.
+/// Returns the keys that occur more than once.
 pub(crate) fn repeated<K: Ord + Copy>(keys: impl Iterator<Item = K>) -> BTreeSet<K> {
     let mut seen = BTreeSet::new();
-    keys.filter(|key| !seen.insert(*key)).collect()
+    let mut repeated = BTreeSet::new();
+    for key in keys {
+        if !seen.insert(key) {
+            repeated.insert(key);
+        }
+    }
+    repeated
 }

@@ -18,7 +18,7 @@ use crate::state::{Controller, Decision};
 
 /// Numbers of the mechanisms that exist.
 const MECHANISMS: std::ops::RangeInclusive<i8> = 1..=2;
-/// How often passwords may be hashed.
+/// The allowed iteration counts of the password's hash.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16_384;
 
 /// What is stored in place of a salted password.
@@ -38,7 +38,7 @@ impl Controller {
     ) -> Decision<AlterUserScramCredentialsResponse<'static>> {
         let mut users: BTreeMap<&str, Result<MetadataRecord<'static>, Refusal>> = BTreeMap::new();
         let mut alter = |user, change: &dyn Fn() -> Result<MetadataRecord<'static>, Refusal>| {
-            // The first error stays; a second change spoils the first.
+            // A user's first error is kept. A second change makes a valid first one fail too.
             let change = match users.get(user) {
                 None if !self.image.metadata_version().supports_scram() => Err(Refusal::new(
                     ErrorCode::UNSUPPORTED_VERSION,
@@ -50,6 +50,7 @@ impl Controller {
             };
             users.insert(user, change);
         };
+
         for deletion in &request.deletions {
             alter(&deletion.name, &|| {
                 self.deletion(&deletion.name, deletion.mechanism)
@@ -58,6 +59,7 @@ impl Controller {
         for upsertion in &request.upsertions {
             alter(&upsertion.name, &|| upsertion_record(upsertion, derive));
         }
+
         let results = users.iter().map(|(user, change)| {
             let (error_code, error_message) = error_fields(change);
             AlterUserScramCredentialsResult {
@@ -90,6 +92,7 @@ impl Controller {
             let message = "the user has no credential of this mechanism";
             return Err(Refusal::new(ErrorCode::RESOURCE_NOT_FOUND, message));
         }
+
         let name = user.to_owned().into();
         let record = RemoveUserScramCredentialRecord { name, mechanism };
         Ok(MetadataRecord::RemoveUserScramCredential(record))
@@ -112,6 +115,7 @@ fn upsertion_record(
     if upsertion.salted_password.is_empty() {
         return Err(Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, ""));
     }
+
     let ScramKeys {
         stored_key,
         server_key,

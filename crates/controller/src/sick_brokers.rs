@@ -59,18 +59,21 @@ impl Controller {
                 });
             }
         };
+
         let metadata_offset = self.image.provenance.last_offset;
         let mut response = ReportHealthResponse {
             is_fenced,
             metadata_offset,
             ..Default::default()
         };
+
         self.reports.forget_old(&self.image.cluster, now_ms);
         let Some(report) = self.reports.keep(request, now_ms) else {
             return Decision::nothing(response);
         };
         self.review_absence(broker_id, &report, is_fenced);
         response.has_stepped_down = report.has_stepped_down;
+
         let (records, leaves) = match self.remedy(broker_id, &report, &lagging(request)) {
             Remedy::Nothing => return Decision::nothing(response),
             _ if !request.is_prepared => {
@@ -94,6 +97,7 @@ impl Controller {
                 (self.fence_overdue(broker_id).records, true)
             }
         };
+
         response.metadata_offset += records.len() as i64;
         if leaves && self.may_be_absent(broker_id) {
             self.reports.absence = Some(Absence {
@@ -101,6 +105,7 @@ impl Controller {
                 offset: response.metadata_offset,
             });
         }
+
         self.reports
             .by_broker
             .entry(broker_id)
@@ -135,7 +140,7 @@ impl Controller {
             .reports
             .by_broker
             .get(&broker_id)
-            .is_some_and(|it| it.node == Health::Failed);
+            .is_some_and(|report| report.node == Health::Failed);
         let absence = self
             .reports
             .absence
@@ -170,6 +175,7 @@ impl Controller {
         if !is_settled || !self.is_active(broker_id) {
             return Remedy::Nothing;
         }
+
         let is_first_hand_over =
             report.is_stale && !report.has_stepped_down && self.index.has_leaderships(broker_id);
         let wants_fence = report.node == Health::Failed || is_first_hand_over && lagging.is_empty();
@@ -179,6 +185,7 @@ impl Controller {
         {
             return Remedy::Fence;
         }
+
         let concerned: Vec<_> = match report.worst() {
             Health::Failed => self.index.in_sync(broker_id).collect(),
             _ => self.index.led(broker_id).collect(),
@@ -209,20 +216,24 @@ impl Controller {
     ) -> Option<PartitionChangeRecord> {
         let topic = self.image.topics.by_id(id.topic_id)?;
         let partition = topic.partition(id.partition)?;
+
         let leads = partition.leader == broker_id;
         let has_failed = self.replica_health(partition, broker_id) == Health::Failed;
         let must_leave = has_failed || is_stale && leads;
         let leaves = must_leave
             && self.may_be_absent(broker_id)
             && self.is_spared(topic, partition, broker_id);
-        let leader = match leads {
-            // A stale leader that stayed in the ISR would hold up its successor for longer than it holds up its clients.
-            true if leaves || has_failed || !is_stale => {
-                self.successor(partition, broker_id, lagging)?
-            }
-            false if leaves => partition.leader,
-            _ => return None,
+
+        // A stale leader that stayed in the ISR would hold up its successor for longer than it
+        // holds up its clients.
+        let leader = if leads && (leaves || has_failed || !is_stale) {
+            self.successor(partition, broker_id, lagging)?
+        } else if leaves {
+            partition.leader
+        } else {
+            return None;
         };
+
         self.with_rules(topic, &|candidate| candidate == leader, |rules| {
             let mut change = PartitionChange::of(partition, rules);
             change
@@ -278,7 +289,8 @@ impl Controller {
         healthier.count() >= self.others_wanted(self.effective_min_isr(topic), partition, broker_id)
     }
 
-    /// Whether some partition of the broker has too few other in-sync replicas that `count`.
+    /// Whether some partition of the broker has too few other in-sync replicas for which `counts`
+    /// holds.
     fn is_needed(&self, broker_id: i32, counts: impl Fn(&Partition, i32) -> bool) -> bool {
         self.image.topics.iter().any(|topic| {
             let min_isr = self.effective_min_isr(topic);
@@ -342,14 +354,12 @@ impl Controller {
 fn lagging(request: &ReportHealthRequest) -> Lagging<'_> {
     let partitions = request.lagging.iter();
     partitions
-        .map(|it| {
-            (
-                TopicIdPartition {
-                    topic_id: it.topic_id,
-                    partition: it.partition_index,
-                },
-                &it.broker_ids[..],
-            )
+        .map(|partition| {
+            let id = TopicIdPartition {
+                topic_id: partition.topic_id,
+                partition: partition.partition_index,
+            };
+            (id, &partition.broker_ids[..])
         })
         .collect()
 }

@@ -41,10 +41,9 @@ pub struct ControllerConfig {
     pub quorum_node_ids: BTreeSet<i32>,
 }
 
-/// What a decision may not know by itself.
+/// The inputs that a decision gets from its driver: time, offset and randomness.
 pub struct Step<'a> {
-    /// The time in milliseconds, on the clock that the sessions of brokers are measured by: one that is never
-    /// set.
+    /// The time in milliseconds, on the monotonic clock that measures the brokers' sessions.
     pub now_ms: i64,
     /// The offset the decision's first record will get.
     pub next_offset: i64,
@@ -63,7 +62,7 @@ pub struct Appended {
     pub now_ms: i64,
 }
 
-/// What follows from a request.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<R> {
     /// To be appended in one batch, all or none.
@@ -87,8 +86,8 @@ impl<R> Decision<R> {
 }
 
 impl Step<'_> {
-    /// A random id of version 4 whose text does not begin with a dash, which command lines would take for a
-    /// flag.
+    /// Returns a random id of version 4. Its text does not begin with a dash, which command lines
+    /// would take for a flag.
     pub(crate) fn random_id(&mut self) -> Uuid {
         loop {
             let bits = u128::from((self.random)()) << 64 | u128::from((self.random)());
@@ -111,7 +110,7 @@ pub struct Controller {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) reports: Reports,
     pub(crate) log_reports: LogReports,
-    /// Topics by the form in which names collide.
+    /// The names of topics, by their collision key.
     pub(crate) collisions: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// Where in the log each broker's newest registration is.
     pub(crate) registration_offsets: BTreeMap<i32, i64>,
@@ -129,6 +128,7 @@ impl Controller {
         for broker in image.cluster.brokers() {
             heartbeats.begin(broker.id, broker.epoch, now_ms, false);
         }
+
         let mut controller = Self {
             index: PartitionIndex::of(&image),
             registration_offsets: image
@@ -144,10 +144,10 @@ impl Controller {
             log_reports: LogReports::default(),
             image: image.clone(),
         };
-        image
-            .topics
-            .iter()
-            .for_each(|topic| controller.index_name(topic));
+
+        for topic in image.topics.iter() {
+            controller.index_name(topic);
+        }
         controller
     }
 
@@ -156,13 +156,13 @@ impl Controller {
         &self.image
     }
 
-    /// Takes note of who votes on the metadata log from now on.
+    /// Sets the voters of the metadata quorum.
     pub fn follow_voters(&mut self, node_ids: BTreeSet<i32>) {
         self.config.quorum_node_ids = node_ids;
     }
 
-    /// Applies a record. An error leaves the state as it was; the log then holds what this software cannot
-    /// follow, and the node has to stop.
+    /// Applies a record. An error leaves the state unchanged. The log then holds a record that this
+    /// software cannot apply, and the node has to stop.
     pub fn apply(
         &mut self,
         appended: Appended,
@@ -200,10 +200,11 @@ impl Controller {
         Ok(())
     }
 
-    /// Panics where state that follows from the image does not; for tests and simulation.
+    /// Panics if the derived state does not match the image; for tests and simulation.
     pub fn check_invariants(&self) {
         self.image.check_invariants();
         assert_eq!(self.index, PartitionIndex::of(&self.image));
+
         let names: usize = self.collisions.values().map(BTreeSet::len).sum();
         assert_eq!(
             names,
@@ -213,6 +214,7 @@ impl Controller {
                 .filter(|topic| collision_key(&topic.name).is_some())
                 .count()
         );
+
         let sessions: Vec<_> = self
             .heartbeats
             .iter()
@@ -252,7 +254,7 @@ impl Controller {
         })
     }
 
-    /// The broker, if the request comes from its present incarnation.
+    /// Returns the broker, if the request comes from its present incarnation.
     pub(crate) fn broker_of_epoch(
         &self,
         id: i32,
@@ -278,7 +280,8 @@ impl Controller {
             .is_some_and(|broker| broker.is_active())
     }
 
-    /// Whether a broker may lead the partition, given that `is_active` says which brokers live.
+    /// Whether a broker may lead the partition. `is_active` says whether the broker counts as
+    /// active.
     pub(crate) fn may_lead(&self, partition: &Partition, broker_id: i32, is_active: bool) -> bool {
         let Some(broker) = self.image.cluster.broker(broker_id) else {
             return false;
@@ -355,14 +358,16 @@ impl Controller {
                 );
             }
         }
-        let created = delta
+
+        let created: Vec<_> = delta
             .created_topics
             .iter()
-            .filter_map(|&id| self.image.topics.by_id(id).cloned());
-        created
-            .collect::<Vec<_>>()
-            .iter()
-            .for_each(|topic| self.index_name(topic));
+            .filter_map(|&id| self.image.topics.by_id(id).cloned())
+            .collect();
+        for topic in &created {
+            self.index_name(topic);
+        }
+
         let changed: Vec<_> = delta.changed_partitions.iter().copied().collect();
         for of_topic in changed.chunk_by(|one, next| one.topic_id == next.topic_id) {
             let topics =
@@ -388,6 +393,7 @@ impl Controller {
                 self.registration_offsets.remove(&id);
                 continue;
             };
+
             if before
                 .cluster
                 .broker(id)
@@ -399,6 +405,7 @@ impl Controller {
             if matches!(record, MetadataRecord::RegisterBroker(_)) {
                 self.registration_offsets.insert(id, appended.offset);
             }
+
             let was_fenced = before.cluster.broker(id).is_none_or(|old| old.fenced);
             if let Some(session) = self
                 .heartbeats
