@@ -89,13 +89,13 @@ pub struct SessionRequest {
 }
 
 impl SessionRequest {
-    /// Whether it goes on with a session, and names only what has changed.
+    /// Whether it continues a session, and names only what has changed.
     pub fn is_incremental(&self) -> bool {
         !matches!(self.session_epoch, INITIAL_EPOCH | FINAL_EPOCH)
     }
 }
 
-/// What of a partition's answer decides whether it must be sent.
+/// The parts of a partition's answer that decide whether it must be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionAnswer {
     /// The high watermark answered.
@@ -200,8 +200,8 @@ impl FetchSessions {
     /// Decides what a request fetches. `new_id` is a random number from which a new session takes its id.
     ///
     /// # Errors
-    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH` or `FETCH_SESSION_TOPIC_ID_ERROR`, for the
-    /// answer's top.
+    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH` or
+    /// `FETCH_SESSION_TOPIC_ID_ERROR`, as the response's top-level error.
     pub fn begin(
         &mut self,
         request: SessionRequest,
@@ -215,8 +215,8 @@ impl FetchSessions {
         }
     }
 
-    /// Notes what was answered and says, for each partition of the plan in its order, whether it is to be
-    /// sent.
+    /// Records the answers. Returns, for each partition of the plan in its order, whether its
+    /// answer must be sent.
     pub fn finish(&mut self, plan: &FetchPlan, answers: &[PartitionAnswer]) -> Vec<bool> {
         let session = self.sessions.get_mut(&plan.session_id());
         match (plan.kind, session) {
@@ -241,12 +241,13 @@ impl FetchSessions {
         idle: impl IntoIterator<Item = (&'p PartitionKey, &'p Wanted)>,
     ) {
         if let Some(session) = self.sessions.get_mut(&session_id) {
-            idle.into_iter()
-                .for_each(|(key, wanted)| session.park(key, wanted));
+            for (key, wanted) in idle {
+                session.park(key, wanted);
+            }
         }
     }
 
-    /// Has the session's plans include these partitions again. Returns the parked ones among them.
+    /// Includes these partitions in the session's plans again. Returns those that were parked.
     pub fn unpark(
         &mut self,
         session_id: i32,
@@ -287,17 +288,20 @@ impl FetchSessions {
         if !(self.may_hold(request, count, count, now_ms) && self.make_room(request, now_ms)) {
             return PlanKind::Sessionless;
         }
+
+        // A session id is positive, since 0 means that there is no session.
         let mut session_id = (new_id & 0x7fff_ffff).max(1) as i32;
         while self.sessions.contains_key(&session_id) {
             session_id = session_id.checked_add(1).unwrap_or(1);
         }
+
         self.sessions
             .insert(session_id, Session::new(request, now_ms));
         PlanKind::Full { session_id }
     }
 
-    /// Whether the request's session may have `count` partitions, `added` of them new. Idle sessions of other
-    /// consumers give way.
+    /// Whether the request's session may have `count` partitions, `added` of them new. Idle
+    /// sessions of other consumers are evicted to make room.
     fn may_hold(
         &mut self,
         request: &SessionRequest,
@@ -308,10 +312,12 @@ impl FetchSessions {
         if request.privileged || added == 0 {
             return true;
         }
+
         let is_long = |key: &PartitionKey| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
         if count > self.partitions_max || request.partitions.iter().any(|(key, _)| is_long(key)) {
             return false;
         }
+
         if self.consumer_partitions() + added > CONSUMER_PARTITIONS_MAX {
             self.sessions
                 .retain(|_, session| session.privileged || now_ms - session.used_ms <= EVICTION_MS);
@@ -332,6 +338,7 @@ impl FetchSessions {
         if self.sessions.len() < self.slots {
             return true;
         }
+
         let candidates = self
             .sessions
             .iter()
@@ -358,11 +365,15 @@ impl FetchSessions {
         if session.by_id != request.by_id {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
+
         session.used_ms = now_ms;
         session.next_epoch = next_epoch(session.next_epoch);
         for key in &request.forgotten {
             session.remove(key);
         }
+
+        // A consumer's session that outgrows the limits is removed, so the lookup after this check
+        // fails with `FETCH_SESSION_ID_NOT_FOUND`.
         let added = request
             .partitions
             .iter()
@@ -372,6 +383,7 @@ impl FetchSessions {
         if !self.may_hold(&request, count, added, now_ms) {
             self.sessions.remove(&session_id);
         }
+
         let session = self
             .sessions
             .get_mut(&session_id)
@@ -379,6 +391,7 @@ impl FetchSessions {
         for (key, wanted) in request.partitions {
             session.upsert(key, wanted);
         }
+
         let partitions = session.wanted();
         let session_len = session.len();
         if session_len == 0 {
@@ -416,8 +429,8 @@ impl Session {
         session
     }
 
-    /// Whether this session may be evicted for a new one: after idling, or when it is no follower's and the
-    /// new one is, or when it has lived long enough and is not more worth keeping.
+    /// Whether this session may be evicted for a new one. It may if it is idle, if a follower
+    /// replaces a consumer, or if it is old and ranks below the new one.
     fn may_give_way_to(&self, request: &SessionRequest, now_ms: i64) -> bool {
         let idle = now_ms - self.used_ms > EVICTION_MS;
         let outranked = request.privileged && !self.privileged;
@@ -477,6 +490,7 @@ impl Session {
             cached.wanted = wanted;
             return;
         }
+
         let cached = CachedPartition {
             wanted,
             answered_high_watermark: -1,
@@ -499,7 +513,7 @@ impl Session {
             .collect()
     }
 
-    /// True when the answer says something new.
+    /// Records a partition's answer. Returns true if the answer says something new.
     fn note(&mut self, key: &PartitionKey, answer: &PartitionAnswer) -> bool {
         let Some(&position) = self.positions.get(key) else {
             return true;
@@ -507,6 +521,7 @@ impl Session {
         let Some((_, cached)) = self.order.get_mut(&position) else {
             return true;
         };
+
         let changed = cached.answered_high_watermark != answer.high_watermark
             || cached.answered_log_start_offset != answer.log_start_offset;
         cached.answered_high_watermark = if answer.is_error {
@@ -515,6 +530,7 @@ impl Session {
             answer.high_watermark
         };
         cached.answered_log_start_offset = answer.log_start_offset;
+
         if answer.has_records && self.order.len() > 1 {
             self.move_to_end(position);
         }

@@ -20,7 +20,7 @@ const NO_SESSION: i32 = 0;
 /// A partition by its topic's id.
 pub type FetchKey = TopicIdPartition;
 
-/// Where a follower's log stands, as it tells the leader.
+/// The position of a follower's log, as a fetch reports it to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     /// The leader's epoch.
@@ -33,7 +33,7 @@ pub struct Position {
     pub log_start_offset: i64,
 }
 
-/// What a request says.
+/// The content of a Fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetcherRequest {
     /// The session's id.
@@ -100,12 +100,12 @@ impl Fetcher {
         self.partitions.keys().copied()
     }
 
-    /// Where a partition stands, while it is followed.
+    /// Returns a partition's position; `None` if it is not followed.
     pub fn position(&self, key: FetchKey) -> Option<Position> {
         self.partitions.get(&key).map(|followed| followed.position)
     }
 
-    /// Follows a partition from `position` on; one that is followed goes on there.
+    /// Follows a partition from `position` on. If it is followed already, its position is replaced.
     pub fn follow(&mut self, key: FetchKey, position: Position) {
         let old = self.partitions.insert(
             key,
@@ -117,14 +117,14 @@ impl Fetcher {
         self.note_change(key, old);
     }
 
-    /// Follows a partition no longer.
+    /// Stops following a partition.
     pub fn leave(&mut self, key: FetchKey) {
         let old = self.partitions.remove(&key);
         self.note_change(key, old);
     }
 
-    /// Does not ask for a partition before a time, because of an error or because it is throttled; the latest
-    /// of several counts.
+    /// Leaves a partition out of requests until `not_before_ms`, after an error or while it is
+    /// throttled. Of several delays the latest applies.
     pub fn delay(&mut self, key: FetchKey, not_before_ms: i64) {
         if let Some(followed) = self
             .partitions
@@ -138,7 +138,7 @@ impl Fetcher {
         }
     }
 
-    /// When the next partition that waits is due; none when none waits.
+    /// Returns when the next delayed partition is due; `None` if none is delayed.
     pub fn next_due_ms(&self, now_ms: i64) -> Option<i64> {
         self.delayed
             .iter()
@@ -146,7 +146,7 @@ impl Fetcher {
             .find(|due_ms| *due_ms > now_ms)
     }
 
-    /// The next request; none when nothing is to be asked for now.
+    /// Returns the next request; `None` if there is nothing to fetch now.
     pub fn next_request(&mut self, now_ms: i64) -> Option<FetcherRequest> {
         while let Some(&(_, key)) = self.delayed.first().filter(|(due_ms, _)| *due_ms <= now_ms) {
             self.delayed.pop_first();
@@ -155,9 +155,12 @@ impl Fetcher {
         if self.delayed.len() == self.partitions.len() {
             return None;
         }
+
+        // Without a session, the request names all partitions.
         if self.sent.is_empty() {
             self.changed = self.keys().collect();
         }
+
         let session_id = self.session_id;
         let session_epoch = self.session_epoch;
         let mut request = FetcherRequest {
@@ -166,15 +169,16 @@ impl Fetcher {
             partitions: Vec::new(),
             forgotten: Vec::new(),
         };
+
         for key in std::mem::take(&mut self.changed) {
             let due = self
                 .partitions
                 .get(&key)
                 .filter(|followed| followed.not_before_ms <= now_ms);
             let Some(&Followed { position, .. }) = due else {
-                request
-                    .forgotten
-                    .extend(self.sent.remove(&key).map(|_| key));
+                if self.sent.remove(&key).is_some() {
+                    request.forgotten.push(key);
+                }
                 continue;
             };
             if self.sent.insert(key, position) != Some(position) {
@@ -184,10 +188,11 @@ impl Fetcher {
         Some(request)
     }
 
-    /// The leader answered the latest request. False when the answer is of no use and a new session is asked
-    /// for next.
+    /// Handles the leader's answer to the latest request. Returns false if the answer is unusable;
+    /// the next request then asks for a new session.
     ///
-    /// `answered` are the partitions in the answer: to a request that asks for a session it has to name all.
+    /// `answered` are the partitions in the answer. The answer to a request for a new session must
+    /// name all of them.
     pub fn answered(
         &mut self,
         error_code: ErrorCode,
@@ -202,8 +207,9 @@ impl Fetcher {
             self.renew(error_code == ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
             return false;
         }
+
         if session_id == NO_SESSION {
-            // The leader has no room for a session: all is named in each request.
+            // The leader has no room for a session, so each request names all partitions.
             self.renew(true);
         } else {
             self.session_id = session_id;
@@ -212,12 +218,13 @@ impl Fetcher {
         true
     }
 
-    /// The latest request got no answer: what the leader knows is unknown.
+    /// Notes that the latest request got no answer. The state of the leader's session is then
+    /// unknown.
     pub fn unanswered(&mut self) {
         self.renew(false);
     }
 
-    /// Panics where the module's invariants do not hold; for tests and simulation.
+    /// Panics if the module's invariants do not hold; for tests and simulation.
     pub fn check_invariants(&self) {
         assert!(
             self.session_id != NO_SESSION || self.session_epoch == INITIAL_EPOCH,
@@ -235,7 +242,8 @@ impl Fetcher {
         }
     }
 
-    /// Asks for a new session next, and has the leader close the old one where it may know it.
+    /// Makes the next request ask for a new session. It also closes the old one, unless that
+    /// `is_gone`.
     fn renew(&mut self, is_gone: bool) {
         if is_gone {
             self.session_id = NO_SESSION;

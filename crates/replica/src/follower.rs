@@ -40,7 +40,8 @@ pub fn truncation(leader: EpochEnd, own: Option<EpochEnd>, end_offset: i64) -> T
 /// What a follower does if its log end is outside the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OutOfRange {
-    /// The leader has less than the follower: it was elected uncleanly. What it does not have goes.
+    /// The leader has fewer records than the follower, since it was elected uncleanly. The follower
+    /// removes the excess.
     Truncate {
         /// Where the log ends afterwards.
         offset: i64,
@@ -54,8 +55,8 @@ pub enum OutOfRange {
     GoOn,
 }
 
-/// What a follower with a log that ends at `end_offset` does, when the leader's goes from `leader_start` to
-/// `leader_end`.
+/// Returns what a follower does whose log ends at `end_offset`, if the leader's log spans
+/// `leader_start` to `leader_end`.
 pub fn out_of_range(end_offset: i64, leader_start: i64, leader_end: i64) -> OutOfRange {
     if leader_end < end_offset {
         OutOfRange::Truncate { offset: leader_end }

@@ -1,6 +1,6 @@
 //! A leader's view of one follower.
 
-/// What a step looks at beside the leader's own state.
+/// The inputs of a step besides the leader's own state.
 #[derive(Debug, Clone, Copy)]
 pub struct LogPosition {
     /// A time that never goes back, in milliseconds.
@@ -105,6 +105,7 @@ impl FollowerState {
         } else if fetch.fetch_offset >= self.leader_end_offset {
             self.caught_up_ms = self.caught_up_ms.max(self.last_fetch_ms);
         }
+
         self.is_stalled =
             fetch.fetch_offset == self.end_offset && fetch.fetch_offset < self.leader_end_offset;
         self.end_offset = fetch.fetch_offset;
@@ -114,13 +115,14 @@ impl FollowerState {
         self.leader_end_offset = self.leader_end_offset.max(end_offset);
     }
 
-    /// Whether it had all that the leader has a short while ago.
+    /// Whether the follower is at the log end, or was caught up within `replica.lag.time.max.ms`.
     pub fn is_caught_up(&self, moment: LogPosition) -> bool {
         self.end_offset == moment.end_offset
             || moment.now_ms.saturating_sub(self.caught_up_ms) <= moment.lag_time_max_ms
     }
 
-    /// Whether it is caught up and still gets on, so that waiting for it lets it join the ISR.
+    /// Whether the follower is caught up and still makes progress, so that waiting for it lets it
+    /// join the ISR.
     pub(crate) fn is_catching_up(&self, moment: LogPosition) -> bool {
         self.is_caught_up(moment)
             && !self.is_stalled

@@ -40,10 +40,10 @@ impl IsrProposal {
     }
 }
 
-/// What the controller made of a proposal.
+/// The controller's answer to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProposalAnswer {
-    /// The partition is like this now.
+    /// The proposal was applied, and this is the partition's new state.
     Altered {
         /// The leader's epoch.
         leader_epoch: i32,
@@ -58,7 +58,8 @@ pub enum ProposalAnswer {
     Outdated,
 }
 
-/// What a step wants done. The high watermark is to be published before those who wait for it are woken.
+/// The outputs of a step. The caller must publish the high watermark before it wakes the requests
+/// that wait for it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[must_use]
 pub struct LeaderStep {
@@ -71,10 +72,10 @@ pub struct LeaderStep {
 /// Why a follower's fetch does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FetchRefused {
-    /// The metadata that is known here does not have the broker among the replicas.
+    /// This broker's metadata does not list the fetching broker as a replica.
     #[error("broker {0} is not a known replica of the partition")]
     NoReplica(i32),
-    /// An earlier incarnation of the broker than the one that is registered fetches.
+    /// The fetch comes from an earlier incarnation than the registered one.
     #[error("broker {0} fetches with a stale broker epoch")]
     StaleBroker(i32),
 }
@@ -146,7 +147,8 @@ impl Leader {
         &self.isr
     }
 
-    /// How many replicas are in the ISR or may be by the proposal on its way.
+    /// Returns the size of the maximal ISR: the ISR with the replicas that the proposal in flight
+    /// adds.
     pub fn maximal_isr_len(&self) -> usize {
         let pending = self.pending.iter().flat_map(|pending| &pending.isr);
         self.isr.len() + pending.filter(|(id, _)| !self.isr.contains(id)).count()
@@ -162,7 +164,7 @@ impl Leader {
         self.followers.contains_key(&broker_id)
     }
 
-    /// How many replicas have to be in sync: never more than there are.
+    /// Returns `min.insync.replicas`, limited to the number of replicas.
     pub fn min_isr(&self, min_insync_replicas: i32) -> usize {
         (min_insync_replicas.max(0) as usize).min(self.followers.len() + 1)
     }
@@ -215,6 +217,7 @@ impl Leader {
             // apply it.
             return self.advance(moment);
         }
+
         self.partition_epoch = partition.partition_epoch;
         // A follower that has stepped down was caught up a moment ago. It must not count as about
         // to join, or the high watermark would wait for it.
@@ -223,6 +226,7 @@ impl Leader {
                 state.start_epoch(false, moment);
             }
         }
+
         self.isr = partition.isr.to_vec();
         // The pending proposal names an older epoch, so the controller can no longer apply it.
         self.pending = None;
@@ -230,6 +234,7 @@ impl Leader {
         if partition.leader_epoch > self.leader_epoch {
             self.start_epoch(partition.leader_epoch, moment);
         }
+
         self.note_brokers(broker_epoch);
         self.advance(moment)
     }
@@ -270,6 +275,7 @@ impl Leader {
         {
             return Err(FetchRefused::StaleBroker(id));
         }
+
         state.note_fetch(fetch, moment);
         // The proposal comes first, so that the new high watermark already waits for the replica
         // that it adds.
@@ -286,12 +292,17 @@ impl Leader {
         if self.pending.is_some() {
             return step;
         }
+
         let is_in_sync = |id: &i32| {
             let state = self.followers.get(id);
             *id == self.broker_id || state.is_some_and(|state| state.is_caught_up(moment))
         };
         let kept: Vec<i32> = self.isr.iter().copied().filter(is_in_sync).collect();
-        let proposal = (kept.len() < self.isr.len()).then(|| self.propose(kept));
+        if kept.len() == self.isr.len() {
+            return step;
+        }
+
+        let proposal = Some(self.propose(kept));
         LeaderStep { proposal, ..step }
     }
 
@@ -306,9 +317,12 @@ impl Leader {
                     .is_some_and(|state| state.end_offset >= offset)
         };
         let kept: Vec<i32> = self.isr.iter().copied().filter(has_all).collect();
-        let is_of_use = self.pending.is_none() && kept.len() > 1 && kept.len() < self.isr.len();
+        if self.pending.is_some() || kept.len() <= 1 || kept.len() == self.isr.len() {
+            return LeaderStep::default();
+        }
+
         LeaderStep {
-            proposal: is_of_use.then(|| self.propose(kept)),
+            proposal: Some(self.propose(kept)),
             ..LeaderStep::default()
         }
     }
@@ -324,6 +338,7 @@ impl Leader {
         if self.pending.as_ref() != Some(proposal) {
             return LeaderStep::default();
         }
+
         match answer {
             // The proposal stays pending until the metadata arrives. An earlier copy of it may have
             // been applied.
@@ -350,7 +365,7 @@ impl Leader {
         self.pending.as_ref()
     }
 
-    /// Panics where what must always hold does not; for tests and simulation.
+    /// Panics if an invariant does not hold; for tests and simulation.
     pub fn check_invariants(&self) {
         let pending = self.pending.iter().map(IsrProposal::members);
         for isr in pending.chain([self.isr.clone()]) {
@@ -364,6 +379,7 @@ impl Leader {
                 "only replicas are in sync: {self:?}"
             );
         }
+
         assert!(
             !self.followers.contains_key(&self.broker_id),
             "nobody follows itself: {self:?}"
@@ -417,6 +433,7 @@ impl Leader {
         if self.isr.len() < self.min_isr(moment.min_insync_replicas) {
             return None;
         }
+
         // Waiting for a follower that is about to join lets it reach the high watermark under
         // constant writes.
         let is_waited_for = |(id, state): &(i32, &FollowerState)| {
@@ -440,6 +457,7 @@ impl Leader {
         if self.pending.is_some() || self.isr.contains(&id) {
             return None;
         }
+
         let state = self.followers.get(&id)?;
         // The leader of an exact mirror's copy may have truncated its log below the epoch's start.
         let epoch_start_offset = self.epoch_start_offset.min(moment.end_offset);
@@ -449,6 +467,7 @@ impl Leader {
         if !has_all || !state.may_join() {
             return None;
         }
+
         let mut isr = self.isr.clone();
         isr.push(id);
         Some(self.propose(isr))

@@ -1,12 +1,12 @@
 //! The leader and the followers of a partition, as machines without I/O.
 //!
 //! - [`Leader`]: follower states, in-sync replicas, the high watermark.
-//! - [`follower`]: where a follower's log is cut, and where it goes on.
+//! - [`follower`]: where a follower truncates its log, and where it fetches next.
 //! - [`Fetcher`]: what a follower's broker asks a leader's broker for, in one session.
 //! - [`FetchSessions`]: what each client fetches (KIP-227), so that a request names only what changed and an answer holds only what is
 //!   new.
 //! - [`relay`]: which records a leader sends through the object store, and which directly.
-//! - [`share`]: what share groups have of a partition, and their sessions (KIP-932).
+//! - [`share`]: the delivery state and the sessions of share groups (KIP-932).
 //! - [`tier`]: the segments in tiered storage, and what is copied, evicted and removed next (KIP-405).
 //! - [`Throttle`]: a bound on the bytes of replication.
 //!

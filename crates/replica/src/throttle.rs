@@ -1,4 +1,4 @@
-//! How much was replicated of late, against a bound in bytes a second (KIP-73).
+//! The recent rate of replication, against a bound in bytes a second (KIP-73).
 //!
 //! Bytes are counted in windows of time, of which the latest few are kept; the rate is what is in them over
 //! the time since the oldest began. The bound is looked at before something is sent, and what is sent is
@@ -17,7 +17,8 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// Without a bound yet, over this many windows of this length.
+    /// Returns a throttle without a bound, which measures over `windows_max` windows of
+    /// `window_ms`.
     pub fn new(window_ms: i64, windows_max: usize) -> Self {
         let window_ms = window_ms.max(1);
         let windows_max = windows_max.max(1);
@@ -55,8 +56,9 @@ impl Throttle {
         self.within_bound_at_ms(now_ms) > now_ms
     }
 
-    /// The first millisecond at which the bound is kept again if nothing is sent until then; `now_ms` where
-    /// it is kept. It is never later than when all windows are forgotten.
+    /// Returns the first millisecond at which the rate is within the bound again, if nothing is
+    /// sent until then; `now_ms` if it is within it now. It is never later than the expiry of all
+    /// windows.
     pub fn within_bound_at_ms(&mut self, now_ms: i64) -> i64 {
         self.forget_before(now_ms);
         let Some(&(oldest_ms, _)) = self.windows.front() else {
@@ -65,6 +67,7 @@ impl Throttle {
         if self.bytes_per_second_max == u64::MAX {
             return now_ms;
         }
+
         let bytes: u128 = self
             .windows
             .iter()
@@ -77,6 +80,7 @@ impl Throttle {
         if needed_ms <= self.elapsed_ms(now_ms) as u128 {
             return now_ms;
         }
+
         // The rate of less than one window is that of a whole one, so waiting counts only from then on.
         let kept_ms = self.window_ms.saturating_mul(self.windows_max as i64);
         let wait_ms = i64::try_from(needed_ms).unwrap_or(i64::MAX).min(kept_ms);
@@ -91,7 +95,7 @@ impl Throttle {
         (now_ms - oldest_ms).max(self.window_ms)
     }
 
-    /// A clock that was put back makes windows of the future, which are forgotten too.
+    /// Forgets expired windows, and those that lie in the future because the clock was put back.
     fn forget_before(&mut self, now_ms: i64) {
         let kept_ms = self.window_ms.saturating_mul(self.windows_max as i64);
         self.windows

@@ -102,6 +102,7 @@ impl Beats {
         self.ticked_ms = now_ms;
         self.listeners
             .retain(|_, asked_ms| now_ms - *asked_ms <= self.patience_ms);
+
         let overdue = self
             .recent
             .iter()
@@ -127,6 +128,7 @@ impl Beats {
     pub fn begin(&mut self, spans: impl IntoIterator<Item = Span>, now_ms: i64) -> i64 {
         self.last_begun += 1;
         let number = self.last_begun;
+
         for Span {
             key,
             leader_epoch,
@@ -142,12 +144,14 @@ impl Beats {
             if progress.leader_epoch != leader_epoch {
                 *progress = joining();
             }
+
             progress
                 .starts
                 .retain(|(beat, _)| *beat > self.direct_through_beat);
             progress.starts.push_back((number, offsets.start));
             progress.end_offset = offsets.end;
         }
+
         self.recent.push_back(Beat {
             number,
             began_ms: now_ms,
@@ -185,6 +189,7 @@ impl Beats {
             .clone()
             .last()
             .map_or(self.direct_through_beat, |(number, _)| number);
+
         let new = ended.filter(|(number, _)| *number > after);
         let pointers = new
             .filter_map(|(number, pointers)| Some((number, pointers.get(&follower_id)?.clone())));

@@ -25,6 +25,7 @@ pub fn mark_aborted(batches: &mut [LogBatch], aborted: &[(i64, i64)]) {
     let mut waiting = aborted.to_vec();
     waiting.sort_by_key(|(_, first_offset)| *first_offset);
     let mut waiting = waiting.into_iter().peekable();
+
     let mut open = BTreeSet::new();
     for batch in batches {
         while let Some((producer_id, _)) = waiting.next_if(|(_, first)| *first <= batch.last_offset)

@@ -1,4 +1,4 @@
-//! Acknowledging records, and giving them back.
+//! Acknowledging and releasing records.
 
 use super::in_flight::Run;
 use super::partition::SharePartition;
@@ -10,7 +10,7 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const RENEW: i8 = 4;
 
-/// What a member says about records: one type for all, or one for each.
+/// A member's acknowledgement of a range of records: one type for all, or one for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acknowledgement<'a> {
     /// The first offset.
@@ -35,8 +35,8 @@ pub enum AcknowledgeError {
     RenewDisabled,
 }
 
-/// Whether the acknowledgements of a partition can be taken: offsets ascend, and types are known. Locks
-/// are renewed only where the request says so (`may_renew`).
+/// Whether a partition's acknowledgements are valid: offsets ascend, and types are known. Locks may
+/// be renewed only if the request says so (`may_renew`).
 #[must_use]
 pub fn are_well_formed(batches: &[Acknowledgement<'_>], may_renew: bool) -> bool {
     let type_max = if may_renew { RENEW } else { RENEW - 1 };
@@ -45,6 +45,7 @@ pub fn are_well_formed(batches: &[Acknowledgement<'_>], may_renew: bool) -> bool
         let is_ascending =
             batch.first_offset >= last_offset && batch.first_offset <= batch.last_offset;
         last_offset = batch.last_offset;
+
         let count = batch.types.len() as u64;
         let fits = count == 1
             || batch
@@ -63,7 +64,7 @@ pub fn are_well_formed(batches: &[Acknowledgement<'_>], may_renew: bool) -> bool
 }
 
 impl SharePartition {
-    /// Takes a member's acknowledgements: all of them, or none.
+    /// Applies a member's acknowledgements: all of them, or none.
     ///
     /// # Errors
     /// If any record is not acquired by the member.
@@ -84,6 +85,8 @@ impl SharePartition {
             self.check(member_id, batch)?;
             last_offset = batch.last_offset;
         }
+
+        // All batches are checked before any is applied, so an error changes nothing.
         let mut changes = Changes::default();
         for batch in batches {
             for (first, last, kind) in batch.of_one_type() {
@@ -99,7 +102,8 @@ impl SharePartition {
         Ok(self.write(changes, true))
     }
 
-    /// A member is gone: what it holds is available again. These records did not fail, so they do not wait.
+    /// Makes the records of a member that has left available again. They did not fail, so they get
+    /// no back-off.
     pub fn release(&mut self, member_id: &str) -> Option<StateWrite> {
         let mut changes = Changes::default();
         let released = self.released_state();
@@ -107,17 +111,14 @@ impl SharePartition {
             .in_flight
             .iter_mut()
             .filter(|(_, run)| run.is_held_by(member_id));
-        let completed = held.map(|(first, run)| {
-            provisionally(
-                run,
-                first,
-                released(run),
-                self.next_write,
-                DeadLetterCause::DeliveryLimit,
-                &mut changes,
-            )
-        });
-        self.delivery_complete_count += completed.sum::<i64>() as i32;
+        let mut completed = 0;
+        for (first, run) in held {
+            let state = released(run);
+            let cause = DeadLetterCause::DeliveryLimit;
+            completed += provisionally(run, first, state, self.next_write, cause, &mut changes);
+        }
+
+        self.delivery_complete_count += completed as i32;
         self.write(changes, true)
     }
 
@@ -133,6 +134,7 @@ impl SharePartition {
         if batch.types.contains(&RENEW) && !self.settings.renew_acknowledge_enable {
             return Err(AcknowledgeError::RenewDisabled);
         }
+
         let first = batch.first_offset.max(self.start_offset).max(first_known);
         let mut runs = self.in_flight.within(first, batch.last_offset);
         match runs.find(|(_, _, run)| !run.is_held_by(member_id)) {
@@ -145,12 +147,17 @@ impl SharePartition {
         if first > last {
             return;
         }
+
         if kind == RENEW {
             let lock_deadline_ms = now_ms + self.settings.record_lock_duration_ms;
             let runs = self.in_flight.isolate(first, last);
             let holders = runs.filter_map(|(_, run)| run.holder.as_mut());
-            return holders.for_each(|holder| holder.lock_deadline_ms = lock_deadline_ms);
+            for holder in holders {
+                holder.lock_deadline_ms = lock_deadline_ms;
+            }
+            return;
         }
+
         let released = self.released_state();
         let given_up = self.given_up_state();
         let is_rejected = !matches!(kind, GAP | ACCEPT | RELEASE);
@@ -159,28 +166,30 @@ impl SharePartition {
         } else {
             DeadLetterCause::DeliveryLimit
         };
+
         let mut wait_end_ms = None;
-        let completed = self.in_flight.isolate(first, last).map(|(first, run)| {
+        let mut completed = 0;
+        for (first, run) in self.in_flight.isolate(first, last) {
             let state = match kind {
                 GAP => RecordState::Archived,
                 ACCEPT => RecordState::Acknowledged,
                 RELEASE => released(run),
                 _ => given_up,
             };
-            let completed = provisionally(run, first, state, self.next_write, cause, changes);
+            completed += provisionally(run, first, state, self.next_write, cause, changes);
             wait_end_ms = wait_end_ms
                 .into_iter()
                 .chain(run.back_off(self.settings.backoff, now_ms))
                 .min();
-            completed
-        });
-        self.delivery_complete_count += completed.sum::<i64>() as i32;
+        }
+
+        self.delivery_complete_count += completed as i32;
         self.schedule(wait_end_ms);
     }
 }
 
-/// Changes the state of a run until the write `id` says that it counts. Returns how many records are
-/// finished by it.
+/// Changes the state of a run provisionally, until the write `id` is stored. Returns how many
+/// records the change finishes.
 fn provisionally(
     run: &mut Run,
     first: i64,
@@ -200,7 +209,7 @@ fn provisionally(
 }
 
 impl Run {
-    /// What the share coordinator stores of the run.
+    /// Returns the run as the share coordinator stores it.
     pub(super) fn stored_as(&self, first_offset: i64) -> StateBatch {
         let Self {
             last,
@@ -223,6 +232,7 @@ impl Acknowledgement<'_> {
         if let [kind] = self.types {
             return vec![(self.first_offset, self.last_offset, *kind)];
         }
+
         let mut first = self.first_offset;
         let same = self.types.chunk_by(|left, right| left == right);
         let ranges = same.map(|types| {

@@ -11,7 +11,7 @@ use super::record_state::RecordState;
 /// that makes its consumers fail does not take the others with it.
 const CAREFUL_DELIVERY_MIN: i16 = 2;
 
-/// How the number of records is kept (KIP-1206).
+/// How strictly the limit on the number of records applies (KIP-1206).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcquireMode {
     /// Whole batches of the log, even if there are more records in the last one.
@@ -53,7 +53,7 @@ pub struct AcquiredRecords {
     pub delivery_count: i16,
 }
 
-/// One acquisition on its way.
+/// An acquisition in progress.
 struct Taking<'a> {
     acquisition: &'a Acquisition<'a>,
     batches: &'a [LogBatch],
@@ -66,8 +66,8 @@ struct Taking<'a> {
 }
 
 impl SharePartition {
-    /// Lets a member acquire what it may of the batches that were read. Records of aborted transactions
-    /// are finished with it, and not acquired.
+    /// Acquires records for a member among the batches that were read. Records of aborted
+    /// transactions are archived, and not acquired.
     pub fn acquire(
         &mut self,
         acquisition: &Acquisition<'_>,
@@ -85,6 +85,7 @@ impl SharePartition {
             return Vec::new();
         };
         self.finish_compacted(fetched.fetch_offset, first.base_offset);
+
         let lock_deadline_ms = now_ms + self.settings.record_lock_duration_ms;
         let member_id: Arc<str> = acquisition.member_id.into();
         let mut taking = Taking {
@@ -101,14 +102,15 @@ impl SharePartition {
         if self.take_available(&mut taking, first.base_offset) {
             self.take_new(&mut taking);
         }
+
         self.schedule(Some(lock_deadline_ms).filter(|_| !taking.acquired.is_empty()));
         let acquired = self.finish_aborted(taking.acquired, fetched.batches);
         self.advance_start();
         acquired
     }
 
-    /// How many records may be acquired, and up to where. When too many are in flight, only those that
-    /// have been delivered before.
+    /// Returns how many records may be acquired, and up to which offset. If too many are in flight,
+    /// only records that were delivered before may be.
     fn room(&self, records_max: i64, fetch_offset: i64, last: i64) -> Option<(i64, i64)> {
         let room = records_max.min(self.room_for_new());
         if records_max <= 0 || last < self.start_offset {
@@ -125,7 +127,8 @@ impl SharePartition {
         }
     }
 
-    /// Records between where the log was read and where its first batch begins are not there any more.
+    /// Archives the available records between the fetch offset and the first batch, which the log
+    /// no longer has.
     fn finish_compacted(&mut self, fetch_offset: i64, base_offset: i64) {
         if fetch_offset < base_offset {
             let is_gone = |run: &Run| run.is_available();
@@ -133,7 +136,8 @@ impl SharePartition {
         }
     }
 
-    /// Acquires what was delivered before and given back. False when the rest has to wait.
+    /// Acquires records that were delivered before and released. Returns false if no new records
+    /// may follow them.
     fn take_available(&mut self, taking: &mut Taking<'_>, from: i64) -> bool {
         let careful = self.careful_delivery();
         let limit = self.settings.delivery_count_limit;
@@ -148,12 +152,21 @@ impl SharePartition {
             let Some((first, last, count, acquired_with)) = available else {
                 break;
             };
-            let length_max = match count >= careful {
-                true if !taking.acquired.is_empty() => return false,
-                true if count == limit - 1 => 1,
-                true => (acquired_with >> (count - careful + 1)).max(1),
-                false => i64::MAX,
+
+            // Records that have failed often are delivered apart from others. Their number halves
+            // with each delivery, and the last delivery has a single record.
+            let is_careful = count >= careful;
+            if is_careful && !taking.acquired.is_empty() {
+                return false;
+            }
+            let length_max = if !is_careful {
+                i64::MAX
+            } else if count == limit - 1 {
+                1
+            } else {
+                (acquired_with >> (count - careful + 1)).max(1)
             };
+
             let end = taking
                 .end(first, last)
                 .min(first.saturating_add(length_max - 1));
@@ -163,7 +176,8 @@ impl SharePartition {
                 run.holder = Some(taking.holder.clone());
             }
             taking.push(first, end, count + 1);
-            if count >= careful {
+
+            if is_careful {
                 return false;
             }
             at = end + 1;
@@ -177,7 +191,7 @@ impl SharePartition {
         CAREFUL_DELIVERY_MIN.max(limit / 2 + limit % 2)
     }
 
-    /// Acquires what was never delivered.
+    /// Acquires records that were never delivered.
     fn take_new(&mut self, taking: &mut Taking<'_>) {
         let Some(batch) = taking
             .batches
@@ -190,6 +204,7 @@ impl SharePartition {
         if taking.room <= 0 || first > taking.last {
             return;
         }
+
         if self.in_flight.is_empty() {
             self.start_offset = first;
         }
@@ -207,7 +222,7 @@ impl SharePartition {
         self.next_offset = last + 1;
     }
 
-    /// Finishes what was acquired of aborted transactions, and returns the rest.
+    /// Archives the acquired records of aborted transactions, and returns the rest.
     fn finish_aborted(
         &mut self,
         acquired: Vec<AcquiredRecords>,
@@ -217,6 +232,7 @@ impl SharePartition {
         if aborted.is_empty() {
             return acquired;
         }
+
         let mut kept = Vec::new();
         for mut range in acquired {
             for batch in &aborted {
@@ -225,6 +241,7 @@ impl SharePartition {
                 if first > last {
                     continue;
                 }
+
                 self.finish(first, last, Run::is_acquired);
                 if range.first_offset < first {
                     kept.push(AcquiredRecords {
@@ -241,7 +258,8 @@ impl SharePartition {
         kept
     }
 
-    /// Ends records without asking the share coordinator: whoever loads the state comes to the same end.
+    /// Archives records without a write to the share coordinator. A leader that loads the state
+    /// comes to the same result.
     fn finish(&mut self, first: i64, last: i64, which: impl Fn(&Run) -> bool) {
         let mut count = 0;
         for (first, run) in self
@@ -263,6 +281,7 @@ impl Taking<'_> {
         if last - first < self.room {
             return last;
         }
+
         let end = first + self.room - 1;
         match self.acquisition.mode {
             AcquireMode::RecordLimit => end,
@@ -284,6 +303,7 @@ impl Taking<'_> {
             .iter()
             .map(|batch| batch.base_offset)
             .filter(|base| *base <= last);
+
         if self.acquisition.mode == AcquireMode::BatchOptimized
             && last - first >= self.acquisition.batch_size
         {

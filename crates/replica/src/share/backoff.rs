@@ -77,11 +77,13 @@ impl SharePartition {
         let Some(backoff) = self.settings.backoff else {
             return;
         };
+
         match known {
-            None => self
-                .in_flight
-                .iter_mut()
-                .for_each(|(_, run)| _ = run.back_off(Some(backoff), now_ms)),
+            None => {
+                for (_, run) in self.in_flight.iter_mut() {
+                    run.back_off(Some(backoff), now_ms);
+                }
+            }
             Some(waits) => {
                 for wait in waits {
                     let runs = self.in_flight.isolate(wait.first_offset, wait.last_offset);
@@ -91,6 +93,7 @@ impl SharePartition {
                 }
             }
         }
+
         self.schedule(self.waits().map(|wait| wait.until_ms).min());
     }
 
@@ -104,6 +107,7 @@ impl SharePartition {
         if self.settings.backoff.is_none() || reach >= self.next_offset {
             return None;
         }
+
         let available = self
             .in_flight
             .within(fetch_offset, reach)
@@ -119,6 +123,7 @@ impl SharePartition {
         if self.in_flight.run_count() >= RUNS_MAX || self.in_flight_count() >= SPAN_MAX {
             return 0;
         }
+
         let unfinished = self
             .in_flight
             .iter()
@@ -138,6 +143,7 @@ impl SharePartition {
         if self.settings.backoff.is_none() || !batch.state.is_terminal() {
             return batch;
         }
+
         let before = self
             .in_flight
             .before(batch.first_offset)

@@ -11,8 +11,8 @@ pub(super) struct Run {
     pub(super) last: i64,
     pub(super) state: RecordState,
     pub(super) delivery_count: i16,
-    /// Who has acquired the records. Kept until the state that follows is stored, so that it can be
-    /// undone.
+    /// The member that has acquired the records. It is kept until the next state is stored, so that
+    /// the change can be undone.
     pub(super) holder: Option<Holder>,
     /// The write that stores the state; until then the state is provisional.
     pub(super) write: Option<u64>,
@@ -136,6 +136,7 @@ impl InFlight {
                 _ => previous = run.is_finished().then_some(run),
             }
         }
+
         for first in absorbed {
             self.runs.remove(&first);
         }
@@ -150,7 +151,7 @@ impl InFlight {
             .filter(|(start, end, _)| start <= end)
     }
 
-    /// The same runs, split so that they lie within the range, to be changed.
+    /// Returns the runs of `first..=last` for a change. Runs that cross its bounds are split first.
     pub(super) fn isolate(
         &mut self,
         first: i64,

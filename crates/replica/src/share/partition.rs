@@ -40,7 +40,7 @@ pub struct ShareRecordSettings {
     pub backoff: Option<Backoff>,
 }
 
-/// What the share coordinator stored makes no sense.
+/// The state that the share coordinator stored contradicts itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the stored state of offsets {first_offset} to {last_offset} makes no sense")]
 pub struct CorruptState {
@@ -56,7 +56,7 @@ pub struct SharePartition {
     pub(super) settings: ShareRecordSettings,
     pub(super) leader_epoch: i32,
     pub(super) state_epoch: i32,
-    /// All below is finished.
+    /// All records below this offset are finished.
     pub(super) start_offset: i64,
     /// The first offset that nobody has acquired yet.
     pub(super) next_offset: i64,
@@ -72,8 +72,8 @@ pub struct SharePartition {
 }
 
 impl SharePartition {
-    /// A share partition that begins at `start_offset` with what the share coordinator stored, and the
-    /// records that were on their way to the dead-letter topic.
+    /// Loads a share partition from `start_offset` and the batches that the share coordinator
+    /// stored. Also returns the records that were on their way to the dead-letter topic.
     ///
     /// # Errors
     /// If the state contradicts itself.
@@ -96,6 +96,7 @@ impl SharePartition {
             writes: BTreeMap::new(),
             timer_ms: None,
         };
+
         let mut changes = Changes::default();
         for batch in batches {
             partition.load_batch(batch)?;
@@ -107,6 +108,7 @@ impl SharePartition {
             };
             changes.push(*batch, cause);
         }
+
         partition.advance_start();
         Ok((partition, changes.dead_letters))
     }
@@ -125,12 +127,15 @@ impl SharePartition {
                 last_offset,
             });
         }
+
         if self.next_offset < first_offset {
-            // Somebody held these when the earlier leader was lost: nothing is stored of them.
+            // These records were acquired when the earlier leader was lost, so they have no stored
+            // state.
             let last = first_offset - 1;
             let run = Run::free(self.next_offset, last, RecordState::Available, 0);
             self.in_flight.insert(self.next_offset, run);
         }
+
         let state = if state == RecordState::Acquired {
             RecordState::Available
         } else {
@@ -150,9 +155,9 @@ impl SharePartition {
     /// Changes the settings; locks and waits keep their deadlines. Turning back-off off ends all waits.
     pub fn set_settings(&mut self, settings: ShareRecordSettings) {
         if self.settings.backoff.is_some() && settings.backoff.is_none() {
-            self.in_flight
-                .iter_mut()
-                .for_each(|(_, run)| run.waits_until_ms = None);
+            for (_, run) in self.in_flight.iter_mut() {
+                run.waits_until_ms = None;
+            }
             self.may_have_available = true;
         }
         self.settings = settings;
@@ -180,7 +185,7 @@ impl SharePartition {
         due.map(|(first, run)| run.last - first + 1).sum()
     }
 
-    /// All below is finished.
+    /// Returns the offset below which all records are finished.
     #[must_use]
     pub fn start_offset(&self) -> i64 {
         self.start_offset
@@ -214,16 +219,18 @@ impl SharePartition {
         (self.room_for_new() > 0).then_some(self.next_offset)
     }
 
-    /// The log begins at `log_start_offset`: what lies before is not there any more.
+    /// Drops the records below the log's new start offset.
     pub fn log_start_moved(&mut self, log_start_offset: i64) {
         if log_start_offset <= self.start_offset {
             return;
         }
+
         let gone = self.in_flight.take_below(log_start_offset);
         let finished = gone.filter(|(_, run)| run.state.is_terminal());
         self.delivery_complete_count -= finished
             .map(|(first, run)| run.last - first + 1)
             .sum::<i64>() as i32;
+
         self.start_offset = log_start_offset;
         self.next_offset = self.next_offset.max(log_start_offset);
         self.advance_start();
@@ -235,11 +242,12 @@ impl SharePartition {
         self.timer_ms
     }
 
-    /// Takes the records back whose locks have expired, and ends the waits that are over.
+    /// Releases the records whose locks have expired, and ends the waits that are over.
     pub fn on_timer(&mut self, now_ms: i64) -> Option<StateWrite> {
         if self.timer_ms.is_none_or(|timer_ms| timer_ms > now_ms) {
             return None;
         }
+
         let mut changes = Changes::default();
         let mut completed = 0;
         let mut next_ms = None;
@@ -253,11 +261,9 @@ impl SharePartition {
                 run.state = released(run);
                 run.holder = None;
                 run.back_off(self.settings.backoff, now_ms);
-                completed += if run.state.is_terminal() {
-                    run.last - first + 1
-                } else {
-                    0
-                };
+                if run.state.is_terminal() {
+                    completed += run.last - first + 1;
+                }
                 changes.push(run.stored_as(first), DeadLetterCause::DeliveryLimit);
             }
             next_ms = [next_ms, run.lock_deadline_ms(), run.waits_until_ms]
@@ -265,13 +271,14 @@ impl SharePartition {
                 .flatten()
                 .min();
         }
+
         self.delivery_complete_count += completed as i32;
         self.may_have_available = true;
         self.timer_ms = next_ms;
         self.write(changes, false)
     }
 
-    /// What becomes of a record that a member gives back.
+    /// Returns a function that gives the state of a run after its release.
     pub(super) fn released_state(&self) -> impl Fn(&Run) -> RecordState + use<> {
         let given_up = self.given_up_state();
         let limit = self.settings.delivery_count_limit;
@@ -284,7 +291,7 @@ impl SharePartition {
         }
     }
 
-    /// What becomes of a record that is not delivered again.
+    /// Returns the state of a record that is not delivered again.
     pub(super) fn given_up_state(&self) -> RecordState {
         if self.settings.has_dead_letter_topic {
             RecordState::Archiving
@@ -298,7 +305,7 @@ impl SharePartition {
         self.timer_ms = self.timer_ms.into_iter().chain(deadline_ms).min();
     }
 
-    /// Lets the start offset pass what is finished.
+    /// Advances the start offset past the finished records.
     pub(super) fn advance_start(&mut self) {
         while let Some((first, run)) = self.in_flight.pop_finished() {
             self.delivery_complete_count -= (run.last - first + 1) as i32;
@@ -309,6 +316,7 @@ impl SharePartition {
         } else if self.start_offset < self.next_offset {
             self.start_offset = self.next_offset;
         }
+
         if self.settings.backoff.is_some() {
             self.delivery_complete_count += self.in_flight.merge_finished() as i32;
         }
@@ -335,6 +343,7 @@ impl SharePartition {
                 run.write.is_none() || run.holder.is_some(),
                 "{first} cannot be undone"
             );
+
             if let Some(holder) = run.holder.as_ref().filter(|_| run.is_acquired()) {
                 let timer_ms = self.timer_ms.expect("a lock has a timer");
                 assert!(
@@ -353,13 +362,13 @@ impl SharePartition {
                     "{first} waits for ever"
                 );
             }
-            finished += if run.state.is_terminal() {
-                run.last - first + 1
-            } else {
-                0
-            };
+
+            if run.state.is_terminal() {
+                finished += run.last - first + 1;
+            }
             end = run.last + 1;
         }
+
         assert!(end <= self.next_offset, "in flight, but never acquired");
         assert_eq!(
             finished,

@@ -91,6 +91,7 @@ impl ShareSessions {
                 if self.sessions.len() >= self.sessions_max {
                     return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
                 }
+
                 let mut session = Session::new(connection_id);
                 session.add(partitions, false);
                 let all = session.all();
@@ -100,9 +101,9 @@ impl ShareSessions {
             _ => {
                 let session = self.next(key, epoch)?;
                 session.add(partitions, true);
-                forgotten
-                    .iter()
-                    .for_each(|partition| session.forget(partition));
+                for partition in forgotten {
+                    session.forget(partition);
+                }
                 Ok(session.all())
             }
         }
@@ -120,8 +121,8 @@ impl ShareSessions {
         }
     }
 
-    /// Notes what a partition is answered, and says whether it is named in the answer to a request with
-    /// this epoch.
+    /// Records a partition's answer. Returns whether the response to a request with this epoch
+    /// names the partition.
     pub fn answered(
         &mut self,
         key: &ShareSessionKey,
@@ -139,6 +140,7 @@ impl ShareSessions {
             .get(&partition)
             .and_then(|place| session.partitions.get_mut(place));
         let Some(cached) = cached else { return true };
+
         let is_named = is_full || has_records || is_error || cached.is_due;
         // After an error the partition is named even if it has nothing: the error is over.
         cached.is_due = is_error;

@@ -26,7 +26,7 @@ pub struct StateWrite {
     pub state_epoch: i32,
     /// The epoch in which this broker leads the partition.
     pub leader_epoch: i32,
-    /// All below is finished.
+    /// All records below this offset are finished.
     pub start_offset: i64,
     /// How many records from the start offset on are finished.
     pub delivery_complete_count: i32,
@@ -97,12 +97,14 @@ impl StateBatch {
 }
 
 impl SharePartition {
-    /// The write with this id is stored, or was refused. A refused change of records that a member
-    /// holds is undone: the member has them as before. Returns what goes to the dead-letter topic now.
+    /// Handles the outcome of a write. If it was refused, changes of records that a member holds
+    /// are undone, and the member keeps them. Returns the records that go to the dead-letter topic
+    /// now.
     pub fn written(&mut self, id: u64, is_stored: bool) -> Vec<DeadLetter> {
         let Some(pending) = self.writes.remove(&id) else {
             return Vec::new();
         };
+
         for (first, last) in &pending.ranges {
             if is_stored {
                 self.confirm(id, *first, *last)
@@ -111,7 +113,8 @@ impl SharePartition {
             }
         }
         self.advance_start();
-        // What nobody holds any more has been given up, whether that is stored or not.
+
+        // Records that no member holds any more are given up, whether the write was stored or not.
         let is_given_up = is_stored || pending.ranges.is_empty();
         if is_given_up {
             pending.dead_letters
@@ -134,16 +137,18 @@ impl SharePartition {
                 changes.push(run.stored_as(first), letter.cause);
             }
         }
+
         self.delivery_complete_count += count as i32;
         self.write(changes, false)
     }
 
-    /// Makes the changes a write, if there are any. With `is_provisional` they count only once they
-    /// are stored.
+    /// Returns the write that stores the changes; `None` if there are none. With `is_provisional`
+    /// they count only once they are stored.
     pub(super) fn write(&mut self, changes: Changes, is_provisional: bool) -> Option<StateWrite> {
         if changes.batches.is_empty() {
             return None;
         }
+
         let id = self.next_write;
         self.next_write += 1;
         let ranges: Vec<_> = if is_provisional {
@@ -162,6 +167,7 @@ impl SharePartition {
                 dead_letters: changes.dead_letters,
             },
         );
+
         Some(StateWrite {
             id,
             state_epoch: self.state_epoch,

@@ -87,10 +87,11 @@ impl Catalog {
         if image.topics.by_id(partition.topic_id).is_some() {
             return false;
         }
+
         let removed = || {
             self.removed
                 .iter()
-                .find(|(it, _)| *it == partition)
+                .find(|(id, _)| *id == partition)
                 .map(|(_, offset)| *offset)
         };
         let existed_at = self
@@ -116,6 +117,7 @@ impl Catalog {
             return Ok(());
         }
         self.skip_to(home, offset + 1);
+
         let key = |topic_id, partition| TopicIdPartition {
             topic_id,
             partition,
@@ -164,9 +166,12 @@ impl Catalog {
         let epochs: Epochs = record
             .segment_leader_epochs
             .iter()
-            .map(|it| (it.leader_epoch, it.offset))
+            .map(|entry| (entry.leader_epoch, entry.offset))
             .collect();
-        let ascend = epochs.is_sorted_by(|one, next| one.0 < next.0 && one.1 <= next.1);
+        let ascend = epochs.is_sorted_by(|(epoch, start), (next_epoch, next_start)| {
+            epoch < next_epoch && start <= next_start
+        });
+
         // The name becomes part of a path.
         if offsets.start < 0
             || offsets.is_empty()
@@ -175,6 +180,7 @@ impl Catalog {
         {
             return Err(ReplayError::Impossible);
         }
+
         let log = self
             .logs
             .entry(TopicIdPartition {
@@ -183,8 +189,10 @@ impl Catalog {
             })
             .or_default();
         if log.topic.is_empty() {
-            (log.topic, log.home) = (of.name.to_string(), home);
+            log.topic = of.name.to_string();
+            log.home = home;
         }
+
         let max_timestamp = record.max_timestamp_ms;
         match record.custom_metadata.as_deref().and_then(Stamp::parse) {
             Some(stamp) => log.announce(
@@ -202,9 +210,11 @@ impl Catalog {
         Ok(())
     }
 
-    /// Panics if what must always hold does not.
+    /// Panics if an invariant does not hold.
     pub fn check_invariants(&self) {
-        self.logs.values().for_each(RemoteLog::check_invariants);
+        for log in self.logs.values() {
+            log.check_invariants();
+        }
     }
 
     /// Returns about how many entries [`Self::check_invariants`] visits.

@@ -179,10 +179,15 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
         }
         return plan;
     }
+
+    // Lost epochs are restored before anything else, since all later steps compare histories by
+    // them.
     plan.earlier_epochs = earlier_epochs(remote, local);
     if !plan.earlier_epochs.is_empty() {
         return plan;
     }
+
+    // Every replica evicts the local segments that it no longer wants and that the store has.
     let copied_to = remote.copied_to(local.local_start(), local.lineage());
     let age_ms = |segment: &LocalSegment| now_ms.saturating_sub(segment.written_ms);
     let passed = end_of(
@@ -201,9 +206,13 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
         .spans(local.local_start(), local.lineage())
         .take_while(is_evicted)
         .collect();
-    // Only the last segment left is rolled, so an outage of the store does not cut the log into crumbs.
+
+    // Only the last segment left is rolled, so an outage of the store does not create many tiny
+    // segments.
     plan.roll =
         matches!(&local.segments[..], [active] if active.bytes > 0 && active.offsets.end <= passed);
+
+    // Only the leader applies total retention, removes remote segments and copies.
     if !leads {
         return plan;
     }
@@ -217,10 +226,13 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     );
     plan.log_start_offset = Some(start).filter(|start| *start > local.log_start_offset);
     plan.unlisted_offset = unlisted(remote, local, &(start..i64::MAX));
+
     // If the record that finished a copy was lost, its objects are all that is left of evicted records.
     let may_be_last_copy =
         |segment: &RemoteSegment| unlisted(remote, local, &segment.offsets).is_some();
     plan_removals(&mut plan, remote, local.log_start_offset, may_be_last_copy);
+
+    // The next segment to copy is the first closed one that the store lacks, once it is due.
     let copied_to = copied_to.max(plan.log_start_offset.unwrap_or(0));
     let mut waiting = local
         .closed()
@@ -239,6 +251,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
         .next()
         .filter(|next| next.offsets.end <= due && unfinished < UNFINISHED_MAX)
         .cloned();
+
     if plan.copy.is_some() && copied_to > start {
         plan.copy_follows = remote
             .spans(copied_to - 1, local.lineage())
@@ -303,6 +316,7 @@ fn retained_from(
             written_ms: max_timestamp,
         }
     };
+
     let mut parts = Vec::new();
     let mut end = start;
     for span in remote.spans_beyond(start, local.lineage()) {
@@ -318,6 +332,7 @@ fn retained_from(
             end = span.offsets.end;
         }
     }
+
     for segment in local
         .segments
         .iter()
@@ -331,6 +346,7 @@ fn retained_from(
             segment.max_timestamp,
         ));
     }
+
     let passed = retention.passed(&parts, |part| now_ms.saturating_sub(part.max_timestamp));
     end_of(passed, local.high_watermark).max(start)
 }
@@ -343,6 +359,7 @@ fn earlier_epochs(remote: &RemoteLog, local: &LocalLog) -> Epochs {
         .first()
         .copied()
         .unwrap_or((i32::MAX, local.local_start()));
+
     let mut found = Epochs::new();
     while start > local.log_start_offset && start <= local.local_start() {
         let before = remote
@@ -353,14 +370,15 @@ fn earlier_epochs(remote: &RemoteLog, local: &LocalLog) -> Epochs {
                     .lineage()
                     .epoch_at(start - 1)
                     .filter(|last| *last <= epoch)?;
-                Some((
-                    (segment.lineage().epoch_at(start) == Some(epoch), last),
-                    segment,
-                ))
+                // A segment that also has the next known epoch fits best, then the one with the
+                // latest epoch.
+                let continues = segment.lineage().epoch_at(start) == Some(epoch);
+                Some(((continues, last), segment))
             });
         let Some((_, segment)) = before.max_by_key(|(fit, _)| *fit) else {
             break;
         };
+
         for entry in segment
             .lineage()
             .within(&(local.log_start_offset..start))
@@ -372,6 +390,7 @@ fn earlier_epochs(remote: &RemoteLog, local: &LocalLog) -> Epochs {
             (epoch, start) = entry;
         }
     }
+
     found.reverse();
     found
 }

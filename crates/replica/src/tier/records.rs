@@ -196,6 +196,7 @@ pub(super) fn metadata_partition(of: TopicIdPartition, partition_count: i32) -> 
     let java = parts
         .into_iter()
         .fold(1_u32, |hash, part| hash.wrapping_mul(31).wrapping_add(part));
+
     let word = java.swap_bytes().wrapping_mul(M);
     let hash = (0x9747_b28c_u32 ^ 4).wrapping_mul(M) ^ (word ^ (word >> 24)).wrapping_mul(M);
     let hash = (hash ^ (hash >> 13)).wrapping_mul(M);

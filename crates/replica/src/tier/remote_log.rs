@@ -127,6 +127,7 @@ impl Lineage<'_> {
                 .map_or(self.end_offset, |(_, start)| *start);
             return Some(first.min(segment.offsets.end));
         }
+
         let end = |&(epoch, _): &(i32, i64)| {
             Some(self.end_of(epoch)?.min(segment.lineage().end_of(epoch)?))
         };
@@ -154,7 +155,7 @@ pub struct RemoteLog {
     /// The end of the segments that a plug-in of Apache Kafka stored, which cannot be read.
     pub(super) foreign_end: i64,
     /// By end offset and id.
-    segments: BTreeMap<(i64, Uuid), Entry>,
+    segments: BTreeMap<(i64, Uuid), ListedSegment>,
     ends: BTreeMap<Uuid, i64>,
     abandoned: VecDeque<Uuid>,
     /// The largest end of a segment that expired.
@@ -164,7 +165,7 @@ pub struct RemoteLog {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct ListedSegment {
     segment: Arc<RemoteSegment>,
     state: SegmentState,
     /// The offset of the record that announced it.
@@ -258,6 +259,7 @@ impl RemoteLog {
         if deleted.max(self.stamped_start) <= offsets.start {
             return offsets.start;
         }
+
         let spans = || self.spans_beyond(offsets.start, lineage);
         let readable = spans()
             .map(|span| span.offsets.start)
@@ -289,13 +291,14 @@ impl RemoteLog {
         if self.ends.contains_key(&segment.id) || self.abandoned.contains(&segment.id) {
             return;
         }
+
         self.metadata_offset = self.metadata_offset.max(segment.stamp.metadata_offset);
         self.stamped_start = self.stamped_start.max(segment.stamp.log_start_offset);
         self.ends.insert(segment.id, segment.offsets.end);
         let key = (segment.offsets.end, segment.id);
         self.segments.insert(
             key,
-            Entry {
+            ListedSegment {
                 segment: Arc::new(segment),
                 state: SegmentState::Copying,
                 announced_at,
@@ -308,9 +311,10 @@ impl RemoteLog {
         let Some(&end) = self.ends.get(&id) else {
             return;
         };
-        let Some(Entry { state, .. }) = self.segments.get_mut(&(end, id)) else {
+        let Some(ListedSegment { state, .. }) = self.segments.get_mut(&(end, id)) else {
             return;
         };
+
         match (*state, transition) {
             (SegmentState::Copying, Transition::Finish) => *state = SegmentState::Copied,
             (SegmentState::Copying, Transition::Abandon | Transition::Expire) => {
