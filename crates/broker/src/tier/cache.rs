@@ -57,12 +57,14 @@ impl Entries {
         let content = self.remove(block).unwrap_or_default();
         let rank = rank(self.turn);
         self.turn += 1;
+
         self.bytes += block.bytes + ENTRY_BYTES;
         if let Rank::Ahead(..) = rank {
             self.bytes_ahead += block.bytes;
         }
         self.by_rank.insert(rank, block.clone());
         self.by_block.insert(block.clone(), (rank, content.clone()));
+
         while self.bytes > bytes_max
             && let Some((_, oldest)) = self.by_rank.pop_first()
         {
@@ -95,7 +97,8 @@ impl Cache {
         self.entries.lock().bytes
     }
 
-    /// Returns the work that loads a block before it is needed; `None` if it is there, or there is no room.
+    /// Returns the work that loads a block before it is needed; `None` if it is cached, or there is
+    /// no room.
     pub(super) fn read_ahead(&self, block: Block) -> Option<impl Future<Output = ()> + '_> {
         let mut entries = self.entries.lock();
         entries.drop_unclaimed();
@@ -104,6 +107,7 @@ impl Cache {
         {
             return None;
         }
+
         let content = entries.touch(
             &block,
             |turn| Rank::Ahead(Instant::now(), turn),
@@ -121,7 +125,9 @@ impl Cache {
             .filter(|block| block.key.starts_with(key))
             .cloned()
             .collect();
-        blocks.iter().for_each(|block| drop(entries.remove(block)));
+        for block in &blocks {
+            entries.remove(block);
+        }
     }
 
     async fn load(&self, block: Block, content: Content) -> Result<Bytes, StoreError> {
@@ -129,6 +135,7 @@ impl Cache {
             .get_or_init(|| self.store.block(block.clone()))
             .await
             .clone();
+        // A failure is not cached, so the next reader asks the store again.
         loaded.inspect_err(|_| drop(self.entries.lock().remove(&block)))
     }
 }

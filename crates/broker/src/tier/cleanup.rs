@@ -23,10 +23,11 @@ impl Tier {
             let image = self.replicas.node().image();
             let catalog = &replay.catalog;
             let hosted = self.replicas.hosted();
+
             let is_led = |home| {
                 hosted
                     .partition(METADATA_TOPIC, home)
-                    .is_some_and(|it| it.leadership().is_here)
+                    .is_some_and(|partition| partition.leadership().is_here)
             };
             let is_due = |id: TopicIdPartition| {
                 !self.replicas.log_dirs().has_deleted_topic(id.topic_id)
@@ -34,17 +35,20 @@ impl Tier {
                     && catalog.is_deleted(id, &image)
                     && catalog.home(id).is_some_and(is_led)
             };
+
             catalog
                 .logs()
                 .filter(|(id, _)| is_due(*id))
                 .map(|(id, log)| (id, log.topic().to_owned()))
                 .collect()
         };
+
         if !deleted.is_empty()
             && let Err(error) = self.recognize_store().await
         {
             return tracing::warn!("the remote segments of deleted topics stay for now: {error}");
         }
+
         let mut failures = Vec::new();
         for (id, topic) in deleted {
             match self.remove_partition(&topic, id).await {
@@ -57,6 +61,7 @@ impl Tier {
                 Err(error) => failures.push(format!("{topic}-{}: {error}", id.partition)),
             }
         }
+
         if let Some(first) = failures.first() {
             tracing::warn!(
                 "the remote segments of {} deleted partitions stay for now: {first}",
@@ -77,7 +82,8 @@ impl Tier {
             .await
     }
 
-    /// The first sweep also tells the operator at once whether the store can be reached, and is the cluster's.
+    /// Sweeps the store periodically. The first sweep also tells the operator at once whether the
+    /// store can be reached, and whether it is the cluster's.
     pub(super) async fn sweep_for_ever(self) {
         loop {
             match self
@@ -105,6 +111,7 @@ impl Tier {
         if let Err(error @ TierError::OtherStore { .. }) = self.recognize_store().await {
             return tracing::error!("{error}");
         }
+
         let mut failures = Vec::new();
         for name in folders {
             let Some((partition, topic_id)) = parse_partition_folder(&name) else {
@@ -124,6 +131,7 @@ impl Tier {
                 failures.push(error);
             }
         }
+
         if let Some(first) = failures.first() {
             tracing::warn!(
                 "{} folders of the remote store are swept next time: {first}",
@@ -143,10 +151,13 @@ impl Tier {
         if was_removed {
             return Ok(store.remove_folder(folder).await?);
         }
-        let Some(log_start) = led(&self.replicas.hosted(), id).map(|it| it.log_start_offset())
+
+        let Some(log_start) =
+            led(&self.replicas.hosted(), id).map(|partition| partition.log_start_offset())
         else {
             return Ok(());
         };
+
         let is_orphan = |name: &String| {
             let is_orphan = |(last, segment)| {
                 replay
@@ -157,6 +168,7 @@ impl Tier {
             };
             parse_segment_folder(name).is_some_and(is_orphan)
         };
+
         let names = store.folders(folder).await?;
         if names.iter().any(is_orphan) {
             // Every listed segment was announced before the listing, so the catalog has it after this.
@@ -171,7 +183,8 @@ impl Tier {
         Ok(())
     }
 
-    /// Deletes the records of segments that are long gone, so that a start does not take ever longer.
+    /// Deletes the records of segments that are long gone, so that the replay at a start does not
+    /// keep growing.
     fn trim_metadata_topic(&self) {
         let hosted = self.replicas.hosted();
         for partition in hosted

@@ -106,7 +106,7 @@ impl Tier {
 }
 
 impl TierState {
-    /// Says how many replicas are in trouble, and why one of them is.
+    /// Describes how many replicas have an error, and the error of one of them.
     pub(crate) fn trouble(&self) -> Option<String> {
         let troubles = &self.counters.lock().troubles;
         let first = troubles.values().next()?;
@@ -123,6 +123,7 @@ impl TierState {
             figures.add(partition.topic(), segments, backlog.segments);
             figures.add(partition.topic(), bytes, backlog.bytes);
         };
+
         let copied_to = self.counters.lock().copied_to.clone();
         for (id, offset) in copied_to {
             let Some(partition) = led(hosted, id) else {
@@ -137,6 +138,7 @@ impl TierState {
                 waiting.collect(),
             );
         }
+
         for (id, remote) in self.replay.lock().catalog.logs() {
             let Some(partition) = led(hosted, id) else {
                 continue;
@@ -145,7 +147,7 @@ impl TierState {
                 remote
                     .segments()
                     .filter(|(_, state)| states.contains(state))
-                    .map(|(it, _)| it.bytes())
+                    .map(|(segment, _)| segment.bytes())
                     .collect()
             };
             add(
@@ -160,6 +162,7 @@ impl TierState {
                 doomed,
             );
         }
+
         figures
     }
 

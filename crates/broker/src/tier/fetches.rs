@@ -83,7 +83,8 @@ impl Fetches {
 }
 
 impl RemoteWish<'_> {
-    /// Completes a partition's answer whose offset is remote. It stays `is_remote` while the read is running.
+    /// Completes the answer for a partition whose fetch offset is remote. The answer stays
+    /// `is_remote` while the read is running.
     pub(crate) fn serve(&self, partition: &Arc<Partition>, fetched: &mut FetchedPartition) {
         let is_read_committed = matches!(
             self.reader,
@@ -104,12 +105,14 @@ impl RemoteWish<'_> {
             bytes_max: self.wanted.max_bytes.clamp(0, TIER_FETCH_BYTES_MAX),
             is_read_committed,
         };
+
         let outcome = match self.tier {
             _ if key.offset >= end_offset || self.room == Some(0) => None,
             Some(tier) => self.claim(tier.clone(), partition, key, end_offset),
             None => Some(Outcome::Failed),
         };
         fetched.is_remote = outcome.is_none() && key.offset < end_offset;
+
         match outcome {
             None => {}
             Some(Outcome::Failed) => fetched.error_code = ErrorCode::KAFKA_STORAGE_ERROR,
@@ -128,7 +131,8 @@ impl RemoteWish<'_> {
         }
     }
 
-    /// Takes the read's result if it is there and fits. Starts the read if there is none.
+    /// Takes the read's result if it has ended and fits the response. Starts the read if there is
+    /// none.
     fn claim(
         &self,
         tier: Tier,
@@ -141,11 +145,12 @@ impl RemoteWish<'_> {
         let mut fetches = state.fetches.lock();
         match fetches.reads.get_mut(&key) {
             Some(Read::Running(waiters)) => {
-                waiters.retain(|it| {
-                    it.strong_count() > 0 && waiter.as_ref().is_none_or(|own| !own.ptr_eq(it))
+                waiters.retain(|other| {
+                    other.strong_count() > 0 && waiter.as_ref().is_none_or(|own| !own.ptr_eq(other))
                 });
                 waiters.extend(waiter);
             }
+            // A result that does not fit this response waits for the next request.
             Some(Read::Done(_, Outcome::Records(slice, _)))
                 if self.room.is_some_and(|room| room < slice.length) => {}
             Some(Read::Done(..)) => {
@@ -182,15 +187,18 @@ impl Tier {
             Ok(read) => read,
             Err(error) => {
                 self.note_failed_read(&partition, key.offset, &error);
-                // Some clients ask again at once.
+                // Some clients retry at once, so the failure is reported after a pause.
                 tokio::time::sleep(Duration::from_millis(TIER_RETRY_MS / 4)).await;
                 (Outcome::Failed, Vec::new())
             }
         };
+
+        // The next blocks are reserved now, but loaded only after the waiting requests are woken.
         let ahead: Vec<_> = ahead
             .into_iter()
             .filter_map(|block| self.state.cache.read_ahead(block))
             .collect();
+
         let running = self
             .state
             .fetches
@@ -198,11 +206,11 @@ impl Tier {
             .reads
             .insert(key, Read::Done(Instant::now(), outcome));
         if let Some(Read::Running(waiters)) = running {
-            waiters
-                .iter()
-                .filter_map(Weak::upgrade)
-                .for_each(|waiter| waiter.notify_one());
+            for waiter in waiters.iter().filter_map(Weak::upgrade) {
+                waiter.notify_one();
+            }
         }
+
         join_all(ahead).await;
     }
 
@@ -227,6 +235,7 @@ impl Tier {
             Vec::new()
         };
         drop(slot);
+
         let length: usize = batches.pieces.iter().map(Bytes::len).sum();
         let waited_ms = self
             .state
@@ -235,6 +244,7 @@ impl Tier {
             .await;
         self.count(partition, Figure::FetchThrottleMs, waited_ms);
         self.count(partition, Figure::FetchBytes, length as u64);
+
         let slice = FileSlice {
             source: Arc::new(Pieces(batches.pieces)),
             position: 0,
@@ -244,14 +254,16 @@ impl Tier {
     }
 
     fn note_failed_read(&self, partition: &Partition, offset: i64, error: &TierError) {
-        // Retention was faster than the reader.
+        // Retention deleted the offset during the read, which is no failure of the store.
         if offset < partition.log_start_offset() {
             return;
         }
+
         self.count(partition, Figure::FetchErrors, 1);
         if let TierError::Store(StoreError::Damaged { key, .. }) = error {
             self.state.cache.forget(key);
         }
+
         let warned_at = &mut self.state.fetches.lock().warned_at;
         if warned_at.is_none_or(|at| at.elapsed() > Duration::from_millis(TIER_UNCLAIMED_MS_MAX)) {
             *warned_at = Some(Instant::now());

@@ -20,7 +20,8 @@ const MARKER: &str = "klamm-store 1\n\
     This store holds a cluster's remote segments. Brokers use only a store that has this object.\n";
 
 impl Tier {
-    /// Fails unless the store is the cluster's. A cluster without remote segments makes it so.
+    /// Fails unless the store is the cluster's. A cluster without remote segments marks the store
+    /// as its own.
     pub(super) async fn claim_store(&self) -> Result<(), TierError> {
         if self.recognize_store().await? {
             Ok(())
@@ -45,6 +46,8 @@ impl Tier {
             Err(StoreError::Missing(_)) => {}
             Err(error) => return Err(error.into()),
         }
+
+        // A store without the marker is adopted if it has one of the listed segments.
         let caught_up = self.catch_up_all().await;
         let witnesses = self.witnesses();
         for objects in &witnesses {
@@ -54,6 +57,7 @@ impl Tier {
                 Err(error) => return Err(error),
             }
         }
+
         if was_marked || !witnesses.is_empty() {
             return Err(self.other_store(key));
         }

@@ -66,7 +66,7 @@ impl Replay {
     fn apply(&mut self, home: i32, bytes: &[u8], end_offset: i64) -> Result<(), ErrorCode> {
         for batch in any_batches(bytes)
             .map_while(Result::ok)
-            .take_while(|it| it.last_offset() < end_offset)
+            .take_while(|batch| batch.last_offset() < end_offset)
         {
             batch.check_crc().map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
             let mut records = batch
@@ -86,6 +86,7 @@ impl Replay {
                     );
                 }
             }
+
             self.catalog.skip_to(home, batch.last_offset() + 1);
             self.check_invariants();
         }
@@ -110,7 +111,8 @@ struct Home {
     led: Option<Arc<Partition>>,
 }
 
-/// Returns the topic as it has to be created. With the retention of ordinary topics it would lose segments.
+/// Returns the request to create the topic. With the retention of ordinary topics it would lose
+/// segments.
 pub(crate) fn new_metadata_topic(config: &RemoteConfig) -> CreatableTopic<'static> {
     let settings = [
         ("cleanup.policy", "delete".to_owned()),
@@ -149,6 +151,7 @@ impl Tier {
         {
             return true;
         }
+
         let is_created = self
             .replicas
             .controller_client()
@@ -168,14 +171,16 @@ impl Tier {
     pub(super) async fn catch_up_all(&self) -> Result<(), TierError> {
         let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
         if let Some(topic) = self.replicas.node().image().topics.by_name(METADATA_TOPIC) {
-            topic
-                .partitions()
-                .for_each(|(index, state)| by_leader.entry(state.leader).or_default().push(index));
+            for (index, state) in topic.partitions() {
+                by_leader.entry(state.leader).or_default().push(index);
+            }
         }
+
         let of_leader = async |indexes: Vec<i32>| {
             let mut result = Ok(());
             for index in indexes {
                 match result {
+                    // The leader did not answer, so its other partitions are not tried.
                     Err(TierError::Peer(_)) => {
                         _ = self.state.replay.lock().caught_up.remove(&index)
                     }
@@ -184,6 +189,7 @@ impl Tier {
             }
             result
         };
+
         join_all(by_leader.into_values().map(of_leader))
             .await
             .into_iter()
@@ -212,6 +218,7 @@ impl Tier {
         if position > end_offset {
             position = self.start_over(&home).await?;
         }
+
         while position < end_offset {
             let bytes = match self.read(&home, position).await {
                 Err(Metadata(ErrorCode::OFFSET_OUT_OF_RANGE)) => {
@@ -220,6 +227,7 @@ impl Tier {
                 }
                 read => read?,
             };
+
             let mut replay = self.state.replay.lock();
             if replay.topic_id != home.topic_id || replay.catalog.position(index) < position {
                 return Err(TierError::Outdated);
@@ -230,6 +238,7 @@ impl Tier {
             }
             position = replay.catalog.position(index);
         }
+
         let mut replay = self.state.replay.lock();
         if replay.topic_id == home.topic_id && replay.catalog.position(index) >= end_offset {
             replay.caught_up.insert(index);
@@ -256,7 +265,8 @@ impl Tier {
         }
     }
 
-    /// Writes records about a partition and reads them back. After an error they may be written all the same.
+    /// Writes records about a partition and reads them back. They may have been written even after
+    /// an error.
     pub(super) async fn write(
         &self,
         id: TopicIdPartition,
@@ -265,6 +275,7 @@ impl Tier {
         if records.is_empty() {
             return Ok(());
         }
+
         let mut batch = BatchBuilder::new(0);
         for record in records {
             let value = record
@@ -277,6 +288,7 @@ impl Tier {
                 headers: &[],
             });
         }
+
         let index = {
             let replay = self.state.replay.lock();
             replay.catalog.home_among(id, replay.partition_count as i32)
@@ -285,7 +297,8 @@ impl Tier {
         self.catch_up_home(index).await
     }
 
-    /// Looks a partition up. A topic that was created anew empties the catalog.
+    /// Looks up a partition of the metadata topic. If the topic was created again, the catalog is
+    /// emptied.
     fn home(&self, index: i32) -> Result<Home, TierError> {
         let mut replay = self.state.replay.lock();
         let image = self.replicas.node().image();
@@ -300,6 +313,7 @@ impl Tier {
             };
         }
         replay.partition_count = topic.partition_count();
+
         let state = topic.partition(index).filter(|state| state.has_leader());
         let state = state.ok_or(Metadata(ErrorCode::LEADER_NOT_AVAILABLE))?;
         let led = (state.leader == self.replicas.node().node_id())
@@ -326,6 +340,7 @@ impl Tier {
                 .await?
                 .map_err(Metadata);
         };
+
         let is_known = led.knows_committed_end();
         let offset = if timestamp == LATEST {
             led.high_watermark()
@@ -333,9 +348,11 @@ impl Tier {
             led.log_start_offset()
         };
         led.check_leader(home.leader_epoch).map_err(Metadata)?;
-        is_known
-            .then_some(offset)
-            .ok_or(Metadata(ErrorCode::OFFSET_NOT_AVAILABLE))
+        if is_known {
+            Ok(offset)
+        } else {
+            Err(Metadata(ErrorCode::OFFSET_NOT_AVAILABLE))
+        }
     }
 
     pub(super) async fn list_offset(
@@ -359,6 +376,7 @@ impl Tier {
                 },
             )
             .await?;
+
         let found = only(response.topics.iter().flat_map(|topic| &topic.partitions))?;
         Ok(found.error_code.check().map(|()| found.offset))
     }
@@ -373,6 +391,7 @@ impl Tier {
                 .await?;
             return read.map_err(|_| Metadata(ErrorCode::KAFKA_STORAGE_ERROR));
         }
+
         let partitions = vec![FetchPartition {
             partition: home.index,
             current_leader_epoch: home.leader_epoch,
@@ -394,6 +413,7 @@ impl Tier {
                 },
             )
             .await?;
+
         let data = only(
             response
                 .responses
@@ -419,6 +439,7 @@ impl Tier {
                 .await
                 .map_err(Metadata);
         }
+
         let data = PartitionProduceData {
             index: home.index,
             records: Some(Records::Bytes(batch.build().into())),
@@ -435,6 +456,7 @@ impl Tier {
             topic_data: vec![topic],
             ..ProduceRequest::default()
         };
+
         let response = self.ask(home.leader_id, &request).await?;
         only(
             response

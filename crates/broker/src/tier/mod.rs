@@ -110,8 +110,9 @@ impl From<ExecutorStopped> for TierError {
 }
 
 impl TierState {
-    /// A file taken over from Kafka may turn tiered storage on and name only a plug-in. The setting is then
-    /// dropped, so that the node starts and its controller refuses tiered topics.
+    /// Returns the state if tiered storage is enabled and has a store. A file taken over from Kafka
+    /// may turn tiered storage on and name only a plug-in. The setting is then dropped, so that the
+    /// node starts and its controller refuses tiered topics.
     pub(crate) fn configured(
         layers: &mut Layers,
         store: Option<Arc<dyn RemoteStore>>,
@@ -194,7 +195,7 @@ pub(crate) struct Tier {
     state: Arc<TierState>,
 }
 
-/// Starts the rounds, or says which topics lack them.
+/// Starts the rounds. Without tiered storage, it logs an error for each tiered topic.
 pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
     let Some(tier) = tier else {
         for topic in replicas
@@ -210,6 +211,7 @@ pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
         }
         return;
     };
+
     tier.spawn(Job::Sweep, Tier::sweep_for_ever);
     replicas
         .node()
@@ -247,6 +249,7 @@ impl Tier {
         let mut due: Vec<_> = tiered
             .flat_map(|topic| topic.partitions().cloned())
             .collect();
+
         if !due.is_empty() && !self.create_metadata_topic().await {
             return;
         }
@@ -254,15 +257,20 @@ impl Tier {
             tracing::debug!("tiered storage waits for {METADATA_TOPIC}: {error}");
             self.state.round_due.notify_one();
         }
+
+        // A partition that is no longer tiered is due until its remote segments are removed.
         for (id, remote) in self.state.replay.lock().catalog.logs() {
             let here = hosted
                 .by_id(id.topic_id)
                 .and_then(|topic| topic.partition(id.partition));
             due.extend(
-                here.filter(|it| !is_tiered(it) && remote.segments().next().is_some())
-                    .cloned(),
+                here.filter(|partition| {
+                    !is_tiered(partition) && remote.segments().next().is_some()
+                })
+                .cloned(),
             );
         }
+
         let due_ids = BTreeSet::from_iter(due.iter().map(|partition| id_of(partition)));
         for partition in due {
             self.spawn(Job::Replica(id_of(&partition)), move |tier| {
@@ -270,6 +278,7 @@ impl Tier {
             });
         }
         self.spawn(Job::DeletedTopics, Self::remove_deleted_topics);
+
         self.state
             .fetches
             .lock()

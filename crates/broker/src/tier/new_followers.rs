@@ -20,11 +20,13 @@ use crate::replicas::partition::Partition;
 const EARLIEST_LOCAL: i64 = -4;
 
 impl Tier {
-    /// The leader answered a fetch at `asked` with OFFSET_MOVED_TO_TIERED_STORAGE.
+    /// Starts a follower from tiered storage, after the leader answered its fetch at `asked` with
+    /// OFFSET_MOVED_TO_TIERED_STORAGE.
     pub(crate) fn start_follower(&self, partition: Arc<Partition>, asked: Position) {
         if partition.position() != Some(asked) || !is_tiered(&partition) {
             return;
         }
+
         self.spawn(
             Job::NewFollower(id_of(&partition)),
             move |tier| async move {
@@ -62,6 +64,7 @@ impl Tier {
         if !(log_start..local_start).contains(&asked.fetch_offset) {
             return Err(TierError::Outdated);
         }
+
         let segment = self
             .segment_reaching(&partition, asked, local_start)
             .await?;
@@ -69,6 +72,7 @@ impl Tier {
         let start = SegmentReader::new(&objects, &*self.state.store)
             .state_at_end(log_start)
             .await?;
+
         let started = self
             .on_disk(move || partition.start_from_tier(asked, &start))
             .await?;
@@ -102,6 +106,7 @@ impl Tier {
         if self.config().followers_skip_tiered {
             segments.reverse();
         }
+
         for segment in segments {
             if self.is_leaders(partition, asked, &segment).await? {
                 return Ok(segment);
@@ -110,6 +115,7 @@ impl Tier {
         Err(TierError::NoSegment(offset - 1))
     }
 
+    /// Whether the segment belongs to the leader's history.
     async fn is_leaders(
         &self,
         partition: &Partition,
@@ -119,6 +125,7 @@ impl Tier {
         let Some(&(leader_epoch, _)) = segment.epochs.last() else {
             return Ok(true);
         };
+
         let wanted = OffsetForLeaderPartition {
             partition: partition.index(),
             current_leader_epoch: asked.leader_epoch,
@@ -132,6 +139,7 @@ impl Tier {
             replica_id: self.replicas.node().node_id(),
             topics,
         };
+
         let response = self.ask(partition.leadership().leader_id, &request).await?;
         let end = only(response.topics.iter().flat_map(|topic| &topic.partitions))?;
         end.error_code.check().map_err(TierError::Leader)?;

@@ -41,6 +41,7 @@ impl Tier {
                     next.segment.offsets.start == end && partition.log().is_remote(end)
                 });
                 let next = next.map(|next| self.objects(partition, &next.segment));
+
                 let ahead = blocks(&objects, RemoteFile::Log, batches.end_position);
                 let ahead = ahead.chain(
                     next.iter()
@@ -71,6 +72,7 @@ impl Tier {
         let mut found = self
             .on_disk(move || log.aborted_transactions(start, end))
             .await??;
+
         while let Some(span) = self
             .next_span(partition, start, |span| span.segment.has_aborts())
             .await?
@@ -86,6 +88,7 @@ impl Tier {
                 break;
             }
         }
+
         found.sort_by_key(|aborted| aborted.last_offset);
         found.dedup_by_key(|aborted| aborted.last_offset);
         Ok(found)
@@ -101,6 +104,7 @@ impl Tier {
         let local = self
             .on_disk(move || log.offset_for_timestamp(timestamp))
             .await??;
+
         let mut offset = partition.log_start_offset();
         while let Some(span) = self
             .next_span(partition, offset, |span| {
@@ -129,13 +133,16 @@ impl Tier {
         let log = partition.log().clone();
         let local = self.on_disk(move || log.max_timestamp_record()).await??;
         let start = partition.log_start_offset();
+
+        // No span is wanted here. The search fails if the remote part of the log has a gap.
         self.next_span(partition, start, |_| false).await?;
         let largest = self.look(partition, |remote, lineage| {
             remote
                 .spans(start, lineage)
-                .map(|it| it.segment.max_timestamp)
+                .map(|span| span.segment.max_timestamp)
                 .max()
         });
+
         match largest.filter(|largest| local.is_none_or(|local| local.timestamp <= *largest)) {
             Some(largest) => Ok(self
                 .offset_for_timestamp(partition, largest)
@@ -209,9 +216,12 @@ impl Tier {
                 Err(TierError::NoSegment(reached))
             }
         };
+
         if let Ok(found) = find() {
             return Ok(found);
         }
+
+        // The catalog may be behind, so a gap counts only after a replay.
         let caught_up = self.catch_up(id_of(partition)).await;
         find().map_err(|missing| {
             // After a restart the log start may be stale. The next plan corrects it.

@@ -22,7 +22,7 @@ use crate::environment::random_uuid;
 use crate::limits::{TIER_DELETION_NEWS_MS, TIER_REQUESTS_PER_REPLICA_MAX};
 use crate::replicas::partition::{Leadership, Partition};
 
-/// Works until there is nothing to do or something fails. The next round starts anew.
+/// Works until there is nothing to do or something fails. The next round starts again.
 pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
     let outcome = work(&tier, &partition).await;
     if let Err(error) = &outcome
@@ -48,8 +48,9 @@ pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
     }
 }
 
-/// Whether an error is explained by the replica's end. Another broker may remove a deleted topic's objects before this
-/// one has heard of the deletion, so the first object that is missing waits for that news.
+/// Whether the replica's deletion explains an error. Another broker may remove a deleted topic's
+/// objects before this one has heard of the deletion, so the first missing object waits for that
+/// news.
 async fn is_of_deletion(tier: &Tier, partition: &Partition, error: &TierError) -> bool {
     if matches!(error, TierError::OtherStore { .. }) && !tier.has_trouble(partition) {
         let is_deleted = |image: &MetadataImage| image.topics.by_id(partition.topic_id()).is_none();
@@ -86,6 +87,7 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
         if let Some(gap) = &gap {
             tracing::error!("{}: {gap}", partition.name());
         }
+
         let is_done = plan.is_idle() || plan == previous;
         if !is_done {
             step.carry_out(&plan).await?;
@@ -120,6 +122,7 @@ impl<'a> Step<'a> {
                 tier.replicas.node().image().provenance.last_offset,
             )
         };
+
         let log = Arc::clone(&partition.log());
         let now_ms = tier.now_ms();
         let looked_at = log.clone();
@@ -136,6 +139,7 @@ impl<'a> Step<'a> {
             leads_at: leadership.is_here.then_some(metadata_offset),
             suspect_end_offset: log.holes().last().map_or(0, |hole| hole.offsets.end),
         };
+
         let step = Self {
             tier,
             partition,
@@ -146,6 +150,7 @@ impl<'a> Step<'a> {
             local,
         };
         step.check_unchanged()?;
+
         let replay = tier.state.replay.lock();
         let id = id_of(partition);
         let plan = replay
@@ -161,7 +166,11 @@ impl<'a> Step<'a> {
             && now.leader_epoch >= 0
             && policy(&self.partition.config()) == self.policy
             && !self.tier.replicas.node().is_stopping();
-        is_same.then_some(()).ok_or(TierError::Outdated)
+        if is_same {
+            Ok(())
+        } else {
+            Err(TierError::Outdated)
+        }
     }
 
     async fn carry_out(&self, plan: &Plan) -> Result<(), TierError> {
@@ -178,6 +187,7 @@ impl<'a> Step<'a> {
                 .restore_epochs(&self.seen, &epochs.collect::<Vec<_>>());
             tracing::info!("{name}: restored leader epochs from tiered storage");
         }
+
         if let Some(offset) = plan.log_start_offset {
             self.partition
                 .delete_records(offset)
@@ -187,17 +197,17 @@ impl<'a> Step<'a> {
         if plan.roll {
             self.on_log(Log::roll_for_tier).await?;
         }
+
+        // Eviction stops before the first segment whose copy is not found in this broker's store.
         let mut found = Ok(());
         if let Some(mut offset) = plan.evict_below {
-            found =
-                self.find_copies(&plan.evicted_copies)
-                    .await
-                    .map_err(|(missing_from, error)| {
-                        offset = missing_from;
-                        error
-                    });
+            if let Err((missing_from, error)) = self.find_copies(&plan.evicted_copies).await {
+                offset = missing_from;
+                found = Err(error);
+            }
             self.evict(offset).await?;
         }
+
         self.check_unchanged()?;
         self.write(&plan.changes).await?;
         // A store that refuses removals must not stop copies: the local disk would fill.
@@ -215,8 +225,9 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Deletes the local segments below `offset`. Those below the log start may have no copy, so the log start is
-    /// stored first. A full disk cannot store it and needs the eviction most: it loses what leaves no gap.
+    /// Deletes the local segments below `offset`. Those below the log start may have no copy, so
+    /// the log start is stored first. A full disk cannot store it, but needs the eviction most. It
+    /// then deletes only the segments whose loss leaves no gap.
     async fn evict(&self, mut offset: i64) -> Result<(), TierError> {
         let name = self.partition.name();
         let dirs = Arc::clone(self.tier.replicas.log_dirs());
@@ -237,6 +248,7 @@ impl<'a> Step<'a> {
             }
             Err(error) => return Err(error),
         }
+
         let evicted = self
             .on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms))
             .await?;
@@ -256,6 +268,7 @@ impl<'a> Step<'a> {
         if !replay.is_current(id) {
             return Err(TierError::Outdated);
         }
+
         let remote = replay.catalog.log(id);
         let lineage = self.local.lineage();
         // This counts on the first leader epoch, which the log stores before it deletes a segment.
@@ -264,6 +277,7 @@ impl<'a> Step<'a> {
             .spans(start, lineage)
             .last()
             .map_or(start, |span| span.offsets.end);
+
         // A copy that is announced may still be finished, and would then be readable before the gap.
         let announced = remote
             .segments()
@@ -278,6 +292,7 @@ impl<'a> Step<'a> {
         let Some(first) = copies.first() else {
             return Ok(());
         };
+
         self.tier
             .claim_store()
             .await
@@ -324,6 +339,7 @@ impl<'a> Step<'a> {
                 .await
                 .inspect_err(|_| self.count(Figure::DeleteErrors, 1))?;
         }
+
         let state = &self.tier.state;
         let mut removed = Vec::new();
         let mut result = Ok(());
@@ -340,6 +356,7 @@ impl<'a> Step<'a> {
             }
             removed.push((segment.id, Transition::Removed));
         }
+
         self.write(&removed).await?;
         Ok(result?)
     }
@@ -353,12 +370,14 @@ impl<'a> Step<'a> {
         let uploads = tier.state.uploads.of_segment(id_of(self.partition)).await;
         let _slot = tier.state.copies.take().await;
         self.count(Figure::CopyRequests, 1);
+
         tier.claim_store().await?;
         if let Some(before) = follows {
             tier.find_segment(&tier.objects(self.partition, before))
                 .await?;
         }
         self.check_unchanged()?;
+
         let log = self.log.clone();
         let seen = self.seen.clone();
         let offsets = local.offsets.clone();
@@ -366,6 +385,7 @@ impl<'a> Step<'a> {
             .on_disk(move || log.closed_segment(&seen, offsets))
             .await??;
         let closed = Arc::new(closed.ok_or(TierError::Outdated)?);
+
         let segment = RemoteSegment {
             id: random_uuid(tier.replicas.node().environment()),
             offsets: local.offsets.clone(),
@@ -378,6 +398,9 @@ impl<'a> Step<'a> {
                 sizes: closed.sizes,
             },
         };
+
+        // The segment is announced before its first object is stored, so the objects of a failed
+        // copy are known and can be removed.
         let author = tier.author(self.partition.topic(), id_of(self.partition));
         tier.write(author.partition, &[author.announce(&segment)])
             .await?;
@@ -389,6 +412,7 @@ impl<'a> Step<'a> {
             .try_collect::<()>()
             .await?;
         uploads.finish();
+
         // The store may have been unmounted during the upload.
         tier.claim_store().await?;
         self.write(&[(segment.id, Transition::Finish)]).await?;
@@ -416,6 +440,7 @@ impl<'a> Step<'a> {
             Figure::CopyThrottleMs,
             state.copy_quota.spend(range.end - range.start, clock).await,
         );
+
         let executors = self.tier.replicas.node().environment().executors.clone();
         let bytes = range.end - range.start;
         let read = move || {
@@ -423,6 +448,7 @@ impl<'a> Step<'a> {
             executors.run_at_low_priority(&mut || content = closed.read(file, range.clone()));
             content
         };
+
         let upload = async {
             self.check_unchanged()?;
             let content = self.tier.on_disk(read).await??.ok_or(TierError::Outdated)?;

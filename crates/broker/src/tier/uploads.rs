@@ -102,7 +102,7 @@ impl Uploads {
 }
 
 impl SegmentUploads<'_> {
-    /// Waits until another upload may run. It may do so while the result lives.
+    /// Waits until another upload may run. The upload must hold the returned permits.
     pub(super) async fn turn(&self) -> [Option<SemaphorePermit<'_>>; 2] {
         let lane = tokio::select! {
             biased;
