@@ -63,7 +63,7 @@ pub(crate) const TRANSACTIONS_READ_MAX: u64 = 128;
 /// Bytes of a remote segment's batches that one request reads.
 pub const REMOTE_BLOCK_BYTES: u64 = 1 << 20;
 
-/// The same for its other files.
+/// Bytes of a remote segment's other files that one request reads.
 pub const REMOTE_INDEX_BLOCK_BYTES: u64 = 256 << 10;
 
 /// Blocks that the reader of a remote segment holds.
@@ -81,7 +81,7 @@ pub(crate) const JOURNAL_RANGE_BYTES_MAX: u64 = 256 << 10;
 /// A journal is created only on a disk with room for so many of its files.
 pub(crate) const JOURNAL_ROOM_FACTOR: u64 = 16;
 
-/// Flushes after which it is tried again to create a journal.
+/// Flushes between two attempts to create a journal.
 pub(crate) const JOURNAL_FLUSHES_BETWEEN_ATTEMPTS: u32 = 10_000;
 
 /// Bytes of a journal's file that a replay reads. The last write may exceed the file's size; a larger file is damaged.

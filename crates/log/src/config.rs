@@ -19,13 +19,13 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`: the oldest segments may be deleted while the log stays this large.
     pub retention_bytes: i64,
-    /// Whether `cleanup.policy` has `delete`: without it only DeleteRecords makes segments go.
+    /// Whether `cleanup.policy` has `delete`. Without it, only DeleteRecords deletes segments.
     pub delete: bool,
     /// Whether `cleanup.policy` has `compact`.
     pub compact: bool,
     /// `remote.storage.enable`: the log may start before its first segment.
     pub is_tiered: bool,
-    /// `min.cleanable.dirty.ratio`: a compaction is due when a larger share of what it would go over is new.
+    /// `min.cleanable.dirty.ratio`: a compaction is due when the share of dirty bytes exceeds this.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: a record is not compacted before it has this age.
     pub min_compaction_lag_ms: i64,

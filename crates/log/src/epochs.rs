@@ -34,12 +34,14 @@ impl LeaderEpochs {
         let Some(entries) = checkpoint::read::<EpochStart>(disk, path)? else {
             return Ok(None);
         };
+
         let ascending = |pair: &[EpochStart]| {
             pair[0].epoch < pair[1].epoch && pair[0].start_offset <= pair[1].start_offset
         };
         if !entries.windows(2).all(ascending) {
             return Err(StorageError::damaged("read", path, "epochs do not ascend"));
         }
+
         Ok(Some(Self {
             entries,
             unsaved_from: None,
@@ -94,8 +96,8 @@ impl LeaderEpochs {
         self.entries.first().copied()
     }
 
-    /// Notes that `epoch` begins at `start_offset`. Entries that contradict it, from a history that was cut
-    /// off, go.
+    /// Notes that `epoch` begins at `start_offset`. Removes the entries of a truncated history that
+    /// contradict it.
     pub(crate) fn assign(&mut self, epoch: i32, start_offset: i64) {
         if epoch < 0
             || self
@@ -104,12 +106,14 @@ impl LeaderEpochs {
         {
             return;
         }
+
         while let Some(last) = self
             .entries
             .pop_if(|last| last.epoch >= epoch || last.start_offset >= start_offset)
         {
             self.note_change(last.start_offset);
         }
+
         self.entries.push(EpochStart {
             epoch,
             start_offset,
@@ -141,6 +145,7 @@ impl LeaderEpochs {
         if containing == 0 && self.entries[0].start_offset == start_offset {
             return false;
         }
+
         self.entries.drain(..containing);
         self.entries[0].start_offset = start_offset;
         self.note_change(i64::MIN);
@@ -166,6 +171,7 @@ impl LeaderEpochs {
                 end_offset: log_end_offset,
             });
         }
+
         let above = self.entries.partition_point(|entry| entry.epoch <= epoch);
         // Below the first known epoch the records are gone; the follower may go on where the log begins.
         let epoch = above

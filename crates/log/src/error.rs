@@ -115,8 +115,8 @@ impl StorageError {
         self.is_of_broken_disk() && self.source.kind() != io::ErrorKind::PermissionDenied
     }
 
-    /// Whether the volume had no room for a write: a state that passes, unlike a broken disk. A sync that
-    /// finds no room is not meant: by then what was written before may be lost, as after any other failed
+    /// Whether the volume had no room for a write. Unlike a broken disk, that is temporary. A sync
+    /// that finds no room does not count, because earlier writes may be lost, as after any failed
     /// sync.
     pub fn is_full(&self) -> bool {
         self.operation != SYNC
@@ -126,8 +126,9 @@ impl StorageError {
             )
     }
 
-    /// Whether the process has no file descriptor left, or the machine no memory: a state that passes, unlike
-    /// a broken disk. A sync that runs out of memory is not meant, as above.
+    /// Whether the process has no file descriptor left, or the machine no memory. Unlike a broken
+    /// disk, that is temporary. A sync that runs out of memory does not count, because earlier
+    /// writes may be lost.
     pub fn is_shortage(&self) -> bool {
         let is_memory = Errno::from_io_error(&self.source) == Some(Errno::NOMEM);
         is_shortage(&self.source) && !(is_memory && self.operation == SYNC)
@@ -156,7 +157,7 @@ impl StorageError {
         self.source.kind() == io::ErrorKind::InvalidData
     }
 
-    /// Whether a reader gets it that reads while the files are being cut.
+    /// Whether a read that overlaps with a truncation can get this error.
     pub(crate) fn may_be_of_a_cut(&self) -> bool {
         self.is_damage()
             || self.is_not_found()

@@ -77,27 +77,33 @@ impl BatchEntry {
     }
 
     fn parse_old(position: u64, magic: i8, bytes: &[u8]) -> Result<Self, String> {
+        // The shortest length of a message: its checksum, magic, attributes, and the lengths of its
+        // key and value. Magic 1 adds a timestamp.
         let smallest = match magic {
             0 => 14,
             1 => 22,
             other => return Err(format!("magic {other} is no known format")),
         };
+
+        // A message begins with its offset (8 bytes), its length (4), its checksum (4), its magic
+        // and its attributes (1 each). In magic 1 the timestamp follows.
         let number = |at: usize| {
             bytes
                 .get(at..at + 8)
-                .and_then(|b| b.try_into().ok())
+                .and_then(|field| field.try_into().ok())
                 .map(i64::from_be_bytes)
         };
         let offset = number(0).ok_or("the file ends within a message")?;
         let length = bytes
             .get(8..12)
-            .and_then(|b| b.try_into().ok())
+            .and_then(|field| field.try_into().ok())
             .map_or(0, i32::from_be_bytes);
         let max_timestamp = if magic == 0 {
             -1
         } else {
             number(18).ok_or("the file ends within a message")?
         };
+
         if offset < 0 || length < smallest {
             return Err(format!(
                 "a message at offset {offset} of length {length} is impossible"
@@ -164,6 +170,7 @@ impl<'a> Headers<'a> {
         if left == 0 {
             return Ok(None);
         }
+
         let position = self.position;
         let wanted = left.min(BatchHeader::SIZE as u64) as usize;
         let bytes = self
@@ -171,6 +178,7 @@ impl<'a> Headers<'a> {
             .map_err(|source| ScanError::Read { position, source })?;
         let entry = BatchEntry::parse(position, bytes)
             .map_err(|what| ScanError::Malformed { position, what })?;
+
         if entry.size > left {
             let what = format!(
                 "the batch has {} bytes, but only {left} are there",
@@ -229,6 +237,7 @@ impl<'a> Batches<'a> {
         if left == 0 {
             return Ok(None);
         }
+
         let malformed = |what| ScanError::Malformed { position, what };
         let read = |source| ScanError::Read { position, source };
         let head = left.min(BatchHeader::SIZE as u64);
@@ -241,6 +250,7 @@ impl<'a> Batches<'a> {
             );
             return Err(malformed(what));
         }
+
         self.fill(entry.size).map_err(read)?;
         self.position = entry.end();
         let at = (position - self.buffered_at) as usize;
@@ -256,12 +266,14 @@ impl<'a> Batches<'a> {
         &self.buffer[at..at + length as usize]
     }
 
-    /// Has `length` bytes from the position in the buffer, reading ahead where it reads at all.
+    /// Makes the buffer hold `length` bytes from the position on. If it has to read, it also reads
+    /// ahead.
     fn fill(&mut self, length: u64) -> std::io::Result<()> {
         let at = (self.position - self.buffered_at) as usize;
         if at + length as usize <= self.buffer.len() {
             return Ok(());
         }
+
         self.buffer.drain(..at);
         self.buffered_at = self.position;
         let kept = self.buffer.len();
@@ -269,6 +281,7 @@ impl<'a> Batches<'a> {
             .max(crate::bounds::RECOVERY_READ_BYTES)
             .min(self.end - self.position);
         self.buffer.resize(size as usize, 0);
+
         let result = disk::read_exact_at(
             self.file,
             &mut self.buffer[kept..],

@@ -50,10 +50,12 @@ pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Vec<Finding>, StorageError>
             _ => None,
         })
         .collect();
+
     for (name, base, _) in files.iter().filter(|(_, _, kind)| *kind == FileKind::Log) {
         verifier.check_log(name, *base)?;
     }
     verifier.check_order();
+
     for (name, base, kind) in &files {
         match kind {
             FileKind::Log => {}
@@ -107,6 +109,7 @@ impl Verifier<'_> {
         let size = file
             .size()
             .map_err(|e| StorageError::new("look at", &self.dir.join(name), e))?;
+
         let mut walk = Batches::new(&*file, 0, size);
         let mut batches: Vec<BatchEntry> = Vec::new();
         loop {
@@ -122,6 +125,7 @@ impl Verifier<'_> {
                 }
             }
         }
+
         let mut next_offset = base;
         for batch in &batches {
             if batch.base_offset < next_offset {
@@ -153,6 +157,7 @@ impl Verifier<'_> {
                     what,
                 });
             }
+
             for batch in batches {
                 let epoch = batch
                     .header
@@ -179,12 +184,14 @@ impl Verifier<'_> {
         let Some(entries) = self.content(name, read_offset_index(&*file, base))? else {
             return Ok(());
         };
+
         if entries
             .windows(2)
             .any(|pair| pair[0].offset >= pair[1].offset || pair[0].position >= pair[1].position)
         {
             self.find(name, "entries do not ascend");
         }
+
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
         for entry in entries {
             let at = batches.binary_search_by_key(&entry.position, |batch| batch.position);
@@ -203,12 +210,14 @@ impl Verifier<'_> {
         let Some(entries) = self.content(name, read_time_index(&*file, base))? else {
             return Ok(());
         };
+
         if entries
             .windows(2)
             .any(|pair| pair[0].offset > pair[1].offset || pair[0].timestamp >= pair[1].timestamp)
         {
             self.find(name, "entries do not ascend");
         }
+
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
         for entry in entries {
             let seen = batches
@@ -232,18 +241,20 @@ impl Verifier<'_> {
         let Some(entries) = self.content(name, read_transaction_index(&*file))? else {
             return Ok(());
         };
+
         if entries
             .windows(2)
             .any(|pair| pair[0].last_offset >= pair[1].last_offset)
         {
             self.find(name, "entries do not ascend");
         }
+
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
         for entry in entries {
             let is_marker = |batch: &&BatchEntry| {
                 let header = batch.header.filter(|header| header.attributes.is_control());
                 batch.last_offset == entry.last_offset
-                    && header.is_some_and(|h| h.producer_id == entry.producer_id)
+                    && header.is_some_and(|header| header.producer_id == entry.producer_id)
             };
             if batches.iter().find(is_marker).is_none() {
                 let what = format!(
@@ -276,11 +287,13 @@ impl Verifier<'_> {
             }
             other => other?.unwrap_or_default(),
         };
+
         if epochs.windows(2).any(|pair| {
             pair[0].epoch >= pair[1].epoch || pair[0].start_offset > pair[1].start_offset
         }) {
             self.find(name, "epochs do not ascend");
         }
+
         let of = |offset: i64| {
             epochs
                 .iter()
@@ -302,7 +315,9 @@ impl Verifier<'_> {
             })
         });
         let wrong: Vec<String> = wrong.collect();
-        wrong.into_iter().for_each(|what| self.find(name, what));
+        for what in wrong {
+            self.find(name, what);
+        }
         Ok(())
     }
 }

@@ -82,14 +82,17 @@ impl Volume {
         if self.covers(ticket) {
             return Ok(());
         }
+
         self.unsynced_topic_ids.store(0, SeqCst);
         let mut lost = self.lost.lock();
         if let Some(error) = &*lost {
             return Err(error.clone());
         }
+        // The sync that this call has waited for may have covered the ticket.
         if self.covers(ticket) {
             return Ok(());
         }
+
         let number = self.syncs_begun.fetch_add(1, SeqCst) + 1;
         let synced = disk
             .sync_volume(&self.path)

@@ -1,9 +1,9 @@
-//! `.kafka_cleanshutdown`: there when the logs of the directory were closed in order, so that no recovery is
-//! needed.
+//! `.kafka_cleanshutdown` exists if the directory's logs were closed cleanly, so that no recovery
+//! is needed.
 //!
-//! A start takes it away, and keeps the broker's epoch of that stop under another name. A broker that dies
-//! before the controller has given it a new epoch has taken no records: at the next start it still has all
-//! that it had in the old one, and may say so (KIP-966).
+//! A start renames the file, which keeps the broker epoch of that stop. A broker that dies before
+//! the controller has given it a new epoch has taken no records. At its next start it still has all
+//! records of the old epoch, and may report that (KIP-966).
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::error::{SYNC, StorageError};
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 const LAST_CLEAN_SHUTDOWN_FILE: &str = ".klamm_last_cleanshutdown";
 
-/// What the file says.
+/// The content of `.kafka_cleanshutdown`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanShutdown {
     /// The broker's epoch when it stopped (KIP-966); `None` in files of brokers that did not write it.
@@ -48,6 +48,7 @@ impl CleanShutdown {
             read => read?,
         };
         let Some(text) = text else { return Ok(None) };
+
         let content: Option<serde_json::Value> = serde_json::from_str(&text).ok();
         let broker_epoch = content.and_then(|content| content.get("brokerEpoch")?.as_i64());
         Ok(Some(Self { broker_epoch }))
@@ -59,7 +60,8 @@ impl CleanShutdown {
         write_text(disk, &dir.join(CLEAN_SHUTDOWN_FILE), &text, true)
     }
 
-    /// Takes the file away; durable on return, so that a crash from now on is not taken for a clean stop.
+    /// Renames the file, and is durable on return. A later crash is then not taken for a clean
+    /// stop.
     pub fn set_aside(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
         let path = dir.join(CLEAN_SHUTDOWN_FILE);
         match disk.rename(&path, &dir.join(LAST_CLEAN_SHUTDOWN_FILE)) {

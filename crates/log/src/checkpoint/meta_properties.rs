@@ -1,4 +1,4 @@
-//! `meta.properties`: whose log directory this is.
+//! `meta.properties`: the cluster and the node that a log directory belongs to.
 
 use std::path::Path;
 
@@ -41,10 +41,12 @@ impl MetaProperties {
     fn parse(text: &str) -> Result<Self, String> {
         let get = |key| property(text, key, '=').filter(|value| !value.is_empty());
         let need = |key| get(key).ok_or_else(|| format!("{key} is missing"));
+
         match need("version")? {
             "0" | "1" => {}
             other => return Err(format!("version {other} is not known")),
         }
+
         // Version 0 is that of ZooKeeper brokers, which called the node a broker.
         let node_id = get("node.id")
             .or(get("broker.id"))
@@ -56,6 +58,7 @@ impl MetaProperties {
             ),
             None => None,
         };
+
         Ok(Self {
             cluster_id: need("cluster.id")?.to_owned(),
             node_id: node_id

@@ -56,6 +56,7 @@ impl OffsetTable {
         if text.is_empty() {
             return Ok(table);
         }
+
         let mut checksum = None;
         let parsed = parse_lines(&text, |fields| {
             let [topic, index, offset] = fields else {

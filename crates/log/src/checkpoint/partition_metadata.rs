@@ -10,7 +10,7 @@ use crate::error::StorageError;
 
 pub(crate) const PARTITION_METADATA_FILE: &str = "partition.metadata";
 
-/// What the file says.
+/// The content of `partition.metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionMetadata {
     /// The topic's id.
@@ -25,11 +25,13 @@ impl PartitionMetadata {
         let Some(text) = read_replaceable_text(disk, &path)? else {
             return Ok(None);
         };
+
         if text.bytes().all(|byte| byte == 0) {
             return Ok(Some(Self {
                 topic_id: Uuid::ZERO,
             }));
         }
+
         Self::parse(&text)
             .map(Some)
             .map_err(|what| StorageError::damaged("read", &path, what))
@@ -50,6 +52,7 @@ impl PartitionMetadata {
             .bytes()
             .zip(expected.bytes())
             .filter(|(one, other)| one != other);
+
         // Ids that are mostly zeros were counted, and not drawn.
         let is_random = topic_id.0.iter().filter(|byte| **byte == 0).count() < 8;
         is_random && differences.count() == 1

@@ -1,7 +1,7 @@
 //! The checkpoints of one log directory.
 //!
-//! They are keyed by the partition's name alone, and so an entry must be gone before another log takes the
-//! name: it would cut a recovery short, or take the new log's records for deleted ones.
+//! Their key is only the partition's name, so an entry must be removed before another log takes
+//! that name. Otherwise it would cut the new log's recovery short, or mark its records as deleted.
 //!
 //! Several threads write them. A writer holds the lock from gathering the offsets until they are written, so
 //! that older offsets never replace newer ones.
@@ -49,6 +49,7 @@ impl Checkpoint {
         if let Some(known) = &self.content {
             return Ok(Arc::clone(known));
         }
+
         let table = match OffsetTable::read(disk, &self.path) {
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, "ignoring an unreadable checkpoint file");
@@ -64,9 +65,13 @@ impl Checkpoint {
         disk: &dyn Disk,
         table: OffsetTable,
     ) -> Result<(), StorageError> {
-        (self.content, self.is_durable) = (None, false);
+        self.content = None;
+        self.is_durable = false;
+
         table.write(disk, &self.path)?;
-        (self.content, self.is_durable) = (Some(Arc::new(table)), true);
+
+        self.content = Some(Arc::new(table));
+        self.is_durable = true;
         Ok(())
     }
 
@@ -84,21 +89,24 @@ impl Checkpoint {
 
     /// Removes the file for good, which needs no room.
     fn remove(&mut self, disk: &dyn Disk) -> io::Result<()> {
-        (self.content, self.is_durable) = (None, false);
-        disk.remove(&self.path).or_else(|error| {
-            if error.kind() == io::ErrorKind::NotFound {
-                Ok(())
-            } else {
-                Err(error)
-            }
-        })?;
-        self.path
-            .parent()
-            .map_or(Ok(()), |directory| disk.sync_dir(directory))?;
-        (self.content, self.is_durable) = (Some(Arc::default()), true);
+        self.content = None;
+        self.is_durable = false;
+
+        if let Err(error) = disk.remove(&self.path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(error);
+        }
+        if let Some(directory) = self.path.parent() {
+            disk.sync_dir(directory)?;
+        }
+
+        self.content = Some(Arc::default());
+        self.is_durable = true;
         Ok(())
     }
 
+    /// Whether the content is known, and `holds` accepts the partition's entry.
     fn says(&self, name: &TopicPartition, holds: impl FnOnce(Option<i64>) -> bool) -> bool {
         self.content
             .as_ref()
@@ -138,6 +146,7 @@ impl Checkpoints {
         if known.get(partition) <= Some(offset) {
             return Ok(());
         }
+
         let mut lowered = OffsetTable::clone(&known);
         lowered.insert(&partition.topic, partition.partition, offset);
         self.recovery_points.write(disk, lowered)
@@ -211,6 +220,7 @@ impl Checkpoints {
         if self.deleted.is_empty() {
             return Ok(());
         }
+
         let deleted = std::mem::take(&mut self.deleted);
         let forgotten = self.forget(disk, |name| deleted.contains(name));
         forgotten.inspect_err(|_| self.deleted = deleted)
@@ -262,6 +272,7 @@ impl Offsets {
         let of = |offsets: &OffsetTable| offsets.get(partition).unwrap_or(0);
         let log_start_offset = of(&self.log_starts);
         let recovery_point = of(&self.recovery_points);
+
         LogOpening {
             dir,
             config,

@@ -91,7 +91,7 @@ impl LogDirs {
         let current = self.get(partition);
         let failed = self.failed(partition);
 
-        // An only copy stays in its place for a person. Any other is fetched again.
+        // The only copy of a partition is left for the operator. Any other is fetched again.
         let unusable_id = match (&current, &failed) {
             _ if claim.is_alone => None,
             (Some(current), _) => Some(current.topic_id).filter(|id| *id == Some(Uuid::ZERO)),
@@ -156,6 +156,7 @@ impl LogDirs {
         if self.online().count() < self.directories.len() {
             return Err(CreateError::NoDirectory);
         }
+
         if claim.may_adopt(&future) {
             return self.adopt(partition, future);
         }

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 use klamm_protocol::Uuid;
 
-use super::trash::{Expiring, Place, TrashError};
+use super::trash::{Expiring, FolderKey, TrashError};
 use super::{Claim, CreateError, LogDirectory, LogDirs, Replica};
 use crate::checkpoint::{OffsetTable, summed};
 use crate::config::LogConfig;
@@ -33,7 +33,7 @@ pub struct DeletedTopic {
     pub metadata_offset: i64,
     /// When it was deleted.
     pub deleted_ms: i64,
-    /// When it goes.
+    /// When it expires.
     pub expires_ms: i64,
 }
 
@@ -177,6 +177,7 @@ impl LogDirs {
             topic.expires_ms.to_string(),
             hexadecimal(description),
         ];
+
         let name = format!("{TOPIC_FILE_PREFIX}{}", topic.topic_id);
         let mut outcome = Ok(());
         for directory in self.online() {
@@ -270,19 +271,19 @@ impl LogDirs {
 
     /// Removes a deleted topic for good, with its replicas.
     pub fn remove_deleted_topic(&self, topic_id: Uuid, now_ms: i64) -> Result<(), TrashError> {
-        let places: Vec<Place> = {
+        let keys: Vec<FolderKey> = {
             let contents = self.trash.contents.lock();
             if contents.is_held(topic_id, now_ms) {
                 return Err(TrashError::Held(topic_id));
             }
             let replicas = contents.replicas_from(topic_id, 0);
-            replicas.map(|(place, _)| place.clone()).collect()
+            replicas.map(|(key, _)| key.clone()).collect()
         };
 
         self.forget_deleted_topic(topic_id);
-        let outcomes: Vec<_> = places
+        let outcomes: Vec<_> = keys
             .iter()
-            .map(|place| self.remove_expiring(place, now_ms))
+            .map(|key| self.remove_expiring(key, now_ms))
             .collect();
         outcomes.into_iter().collect()
     }
@@ -318,20 +319,20 @@ impl LogDirs {
         let mut indexes: Vec<i32> = {
             let contents = self.trash.contents.lock();
             let replicas = contents.replicas_from(topic_id, 0);
-            replicas.map(|(place, _)| place.index).collect()
+            replicas.map(|(key, _)| key.index).collect()
         };
         indexes.dedup();
 
         let mut held = Vec::new();
         for index in indexes {
             let _reopening = self.trash.reopening.lock();
-            let Some((place, folder)) = self.deleted_replica(topic_id, index) else {
+            let Some((key, folder)) = self.deleted_replica(topic_id, index) else {
                 continue;
             };
             if !folder.directory.is_online() {
                 continue;
             }
-            match self.reopen(&place, &folder, config, now_ms) {
+            match self.reopen(&key, &folder, config, now_ms) {
                 Ok(log) => held.push(self.describe_held(index, &log)),
                 Err(error) => tracing::warn!("a deleted replica cannot come back: {error}"),
             }
@@ -354,19 +355,19 @@ impl LogDirs {
     }
 
     /// Returns a partition's folder from the latest deletion of its topic.
-    fn deleted_replica(&self, topic_id: Uuid, index: i32) -> Option<(Place, Expiring)> {
+    fn deleted_replica(&self, topic_id: Uuid, index: i32) -> Option<(FolderKey, Expiring)> {
         let contents = self.trash.contents.lock();
-        let (place, folder) = contents
+        let (key, folder) = contents
             .replicas_from(topic_id, index)
-            .take_while(|(place, _)| place.index == index)
+            .take_while(|(key, _)| key.index == index)
             .max_by_key(|(_, folder)| folder.expiry.since_ms)?;
-        Some((place.clone(), folder.clone()))
+        Some((key.clone(), folder.clone()))
     }
 
     /// Returns a log of the folder that takes appends. The caller holds `reopening`.
     fn reopen(
         &self,
-        place: &Place,
+        key: &FolderKey,
         folder: &Expiring,
         config: &Arc<LogConfig>,
         now_ms: i64,
@@ -377,9 +378,9 @@ impl LogDirs {
             None => {}
         }
 
-        let offsets = Offsets::read(&*self.disk, &place.path).unwrap_or_default();
+        let offsets = Offsets::read(&*self.disk, &key.path).unwrap_or_default();
         let opening = LogOpening {
-            dir: place.path.clone(),
+            dir: key.path.clone(),
             config: Arc::clone(config),
             log_start_offset: offsets.log_start,
             recovery_point: offsets.recovery_point,
@@ -392,13 +393,13 @@ impl LogDirs {
         };
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
         if !report.is_empty() {
-            tracing::warn!("{} was recovered: {report}", place.path.display());
+            tracing::warn!("{} was recovered: {report}", key.path.display());
         }
         log.set_high_watermark(offsets.high_watermark);
         log.set_compacted_to(offsets.compacted_to);
 
         let log = Arc::new(log);
-        if let Some(folder) = self.trash.contents.lock().folders.get_mut(place) {
+        if let Some(folder) = self.trash.contents.lock().folders.get_mut(key) {
             folder.log = Some(Arc::clone(&log));
         }
         Ok(log)
@@ -416,36 +417,38 @@ impl LogDirs {
         if self.deleted_replica(claim.topic_id, index).is_none() {
             return Ok(None);
         }
+
         let _reopening = self.trash.reopening.lock();
-        let Some((place, folder)) = self.deleted_replica(claim.topic_id, index) else {
+        let Some((key, folder)) = self.deleted_replica(claim.topic_id, index) else {
             return Ok(None);
         };
 
         // The metadata no longer says that it is deleted, so it stays whatever fails below.
-        if let Some(folder) = self.trash.contents.lock().folders.get_mut(&place) {
+        if let Some(folder) = self.trash.contents.lock().folders.get_mut(&key) {
             folder.is_wanted = true;
         }
         if !folder.directory.is_online() {
             return Err(CreateError::NoDirectory);
         }
 
-        let log = match self.reopen(&place, &folder, &claim.config, now_ms) {
+        let log = match self.reopen(&key, &folder, &claim.config, now_ms) {
             Ok(log) => log,
             Err(error) if claim.is_alone || error.is_full() || error.is_shortage() => {
                 return Err(error.into());
             }
             Err(error) => {
-                self.give_up_deleted_replica(&claim.partition, &place, &error, now_ms)?;
+                self.give_up_deleted_replica(&claim.partition, &key, &error, now_ms)?;
                 return Ok(None);
             }
         };
+
         let replica = Replica {
             log,
             directory: folder.directory,
             topic_id: Some(claim.topic_id),
         };
         self.bring_back(&claim.partition, &replica)?;
-        self.trash.contents.lock().folders.remove(&place);
+        self.trash.contents.lock().folders.remove(&key);
         Ok(Some(replica))
     }
 
@@ -453,17 +456,17 @@ impl LogDirs {
     fn give_up_deleted_replica(
         &self,
         partition: &TopicPartition,
-        place: &Place,
+        key: &FolderKey,
         error: &StorageError,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let offsets = Offsets::read(&*self.disk, &place.path).unwrap_or_default();
+        let offsets = Offsets::read(&*self.disk, &key.path).unwrap_or_default();
         let cause = "the partition's folder in the trash could not be loaded";
         self.remember_copy(partition, offsets.high_watermark, cause);
 
         let reason = format!("its topic was undeleted, and it cannot be loaded: {error}");
-        self.make_stray(partition, &place.path, &reason, now_ms)?;
-        self.trash.contents.lock().folders.remove(place);
+        self.make_stray(partition, &key.path, &reason, now_ms)?;
+        self.trash.contents.lock().folders.remove(key);
         Ok(())
     }
 
@@ -483,6 +486,7 @@ impl LogDirs {
             starts.insert(&partition.topic, partition.partition, start);
             self.on(directory, checkpoints.log_starts.write(&*self.disk, starts))?;
         }
+
         let name = folder_name(partition, FolderKind::Current, 0);
         self.on(directory, log.rename(&directory.path().join(name)))?;
         {

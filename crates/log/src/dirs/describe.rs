@@ -16,11 +16,11 @@ pub struct DirectoryDescription {
     pub path: String,
     /// Its id.
     pub id: Option<Uuid>,
-    /// What took it offline, if anything did.
+    /// The error that took it offline, if any.
     pub error: Option<StorageError>,
     /// Whether it takes no new replicas.
     pub is_cordoned: bool,
-    /// Size and room of its volume; `None` if that cannot be asked.
+    /// The size and the free space of its volume; `None` if the system does not report them.
     pub space: Option<Space>,
     /// The replicas in it.
     pub replicas: Vec<ReplicaDescription>,
@@ -40,13 +40,15 @@ pub struct ReplicaDescription {
 }
 
 impl LogDirs {
-    /// All directories and their replicas.
+    /// Returns all directories with their replicas.
     pub fn describe(&self) -> Vec<DirectoryDescription> {
-        // One look at both: a move that ends between two would show its replica in neither.
+        // Both maps are read under one lock. A move that ended between two reads would show its
+        // replica in neither.
         let (current, futures) = {
             let contents = self.contents.read();
             (listed(&contents.replicas), listed(&contents.futures))
         };
+
         let describe = |directory: &Arc<super::LogDirectory>| {
             let is_here = |(_, replica): &&(TopicPartition, Replica)| {
                 Arc::ptr_eq(&replica.directory, directory)
@@ -55,6 +57,7 @@ impl LogDirs {
                 let lag = replica.log.high_watermark() - replica.log.log_end_offset();
                 describe_replica(partition, replica, lag.max(0), false)
             });
+
             let futures = futures.iter().filter(is_here).map(|(partition, future)| {
                 let end = self
                     .get(partition)
@@ -66,6 +69,7 @@ impl LogDirs {
                     true,
                 )
             });
+
             DirectoryDescription {
                 path: directory.path().to_string_lossy().into_owned(),
                 id: directory.id(),

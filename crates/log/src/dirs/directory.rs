@@ -20,9 +20,9 @@ pub struct LogDirectory {
     path: PathBuf,
     meta: Mutex<Option<MetaProperties>>,
     error: Mutex<Option<StorageError>>,
-    /// What the last stop left; `None` if it was not clean.
+    /// The marker of the last stop; `None` if that was not clean.
     clean_shutdown: Option<CleanShutdown>,
-    /// What the last clean stop left, even if one that was not clean came after it.
+    /// The marker of the last clean stop, even if an unclean one has followed.
     last_clean_shutdown: Option<CleanShutdown>,
     lock: Mutex<Option<Box<dyn Lock>>>,
     replica_count: AtomicUsize,
@@ -46,8 +46,9 @@ impl LogDirectory {
             stopped_ms: None,
             checkpoints: Mutex::new(Checkpoints::new(path)),
         };
+
         match directory.try_open(disk) {
-            // Told by whoever opens the directories: it is no news where no other is left to go on with.
+            // The caller logs the error, and only if another directory is usable.
             Err(DirsError::Storage(error)) if !error.is_damage() => {
                 *directory.error.lock() = Some(error)
             }
@@ -61,12 +62,14 @@ impl LogDirectory {
         if disk.metadata(path).is_err() {
             create_durably(disk, path)?;
         }
+
         let lock_path = path.join(LOCK_FILE);
         let lock = disk.lock(&lock_path).map_err(|e| match e.kind() {
             std::io::ErrorKind::WouldBlock => DirsError::Locked(path.clone()),
             _ => StorageError::new("lock", &lock_path, e).into(),
         })?;
         self.lock = Mutex::new(Some(lock));
+
         self.meta = Mutex::new(MetaProperties::read(disk, path)?);
         self.clean_shutdown = CleanShutdown::read(disk, path)?;
         self.stopped_ms = self
@@ -79,17 +82,17 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Its own id; `None` while it is not formatted.
+    /// Returns the directory's id; `None` while it is not formatted.
     pub fn id(&self) -> Option<Uuid> {
         self.meta.lock().as_ref()?.directory_id
     }
 
-    /// Whose it is; `None` while it is not formatted.
+    /// Returns its `meta.properties`; `None` while it is not formatted.
     pub fn meta(&self) -> Option<MetaProperties> {
         self.meta.lock().clone()
     }
@@ -99,7 +102,7 @@ impl LogDirectory {
         self.error.lock().is_none()
     }
 
-    /// What took it offline.
+    /// Returns the error that took it offline.
     pub fn error(&self) -> Option<StorageError> {
         self.error.lock().clone()
     }
@@ -119,8 +122,8 @@ impl LogDirectory {
         self.clean_shutdown.is_some()
     }
 
-    /// The broker's epoch at the last clean stop (KIP-966). A broker that has had a later one since has not
-    /// stopped cleanly in that.
+    /// Returns the broker epoch at the last clean stop (KIP-966). If the broker has had a later
+    /// epoch, it has not stopped cleanly in that one.
     pub fn previous_broker_epoch(&self) -> Option<i64> {
         self.last_clean_shutdown?.broker_epoch
     }
@@ -153,7 +156,7 @@ impl LogDirectory {
         true
     }
 
-    /// Says in the log what took the directory offline, if anything did.
+    /// Logs the error that took the directory offline, if there is one.
     pub(super) fn tell_offline(&self) {
         if let Some(error) = &*self.error.lock() {
             tracing::error!(directory = %self.path.display(), %error, "log directory is offline");
@@ -201,9 +204,10 @@ impl LogDirectory {
 fn create_durably(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
     disk.create_dir(path)
         .map_err(|e| StorageError::new("create", path, e))?;
-    // Folders above that were there already may belong to somebody else, who does not let them be opened.
-    path.ancestors()
-        .skip(1)
-        .for_each(|above| drop(disk.sync_dir(above)));
+
+    // The folders above may belong to another user and refuse to be opened, so errors are ignored.
+    for above in path.ancestors().skip(1) {
+        let _ = disk.sync_dir(above);
+    }
     Ok(())
 }

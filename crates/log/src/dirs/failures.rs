@@ -8,7 +8,7 @@ use super::{LogDirectory, LogDirs};
 use crate::error::StorageError;
 use crate::log::Log;
 
-/// Who is told.
+/// A callback that is set once.
 #[derive(Default)]
 pub(super) struct FailureListener(OnceLock<Box<dyn Fn() + Send + Sync>>);
 
@@ -40,8 +40,9 @@ impl fmt::Debug for FailureListener {
 }
 
 impl LogDirs {
-    /// Has `tell` called whenever a directory goes offline, on the thread that met the error and with locks
-    /// held: it must only pass the word on. The first call counts.
+    /// Registers `tell`, which is called whenever a directory goes offline. It runs on the thread
+    /// that met the error and with locks held, so it must only send a notification. Only the first
+    /// registration counts.
     pub fn tell_failures(&self, tell: impl Fn() + Send + Sync + 'static) {
         self.failure_listener.set(tell);
     }
@@ -62,7 +63,8 @@ impl LogDirs {
         }
     }
 
-    /// The same for the error of an append, which also counts in [`LogDirectory::refused_appends`].
+    /// Does what [`Self::note_error`] does, for the error of an append. A lack of space or
+    /// descriptors also counts in [`LogDirectory::refused_appends`].
     pub fn note_append_error(&self, error: &StorageError) {
         let directory = self
             .directories
@@ -77,10 +79,9 @@ impl LogDirs {
     /// Takes the directories offline in which a file could not be synced when it was closed. The next flush of its
     /// log would do that too, but an idle log has none.
     pub fn note_failed_syncs(&self) {
-        self.files
-            .take_failed_syncs()
-            .iter()
-            .for_each(|error| self.note_error(error));
+        for error in self.files.take_failed_syncs() {
+            self.note_error(&error);
+        }
     }
 
     /// Whether a path is in a directory that is offline.
@@ -89,6 +90,7 @@ impl LogDirs {
         directories.any(|directory| !directory.is_online() && path.starts_with(directory.path()))
     }
 
+    /// Returns `result`, after taking the directory offline if its error shows a broken disk.
     pub(super) fn on<T>(
         &self,
         directory: &Arc<LogDirectory>,
@@ -103,9 +105,9 @@ impl LogDirs {
         }
     }
 
-    /// A log cannot be brought to where it has to be, and takes no more changes. Its directory goes offline if the
-    /// disk is at fault, a full one too: a replica that quietly stands still would be missed by nobody. After any
-    /// other error only this replica is suspect.
+    /// Fails a log that cannot be changed as required, so that it takes no more changes. Its
+    /// directory goes offline if the disk is at fault, even if that is only full: otherwise nobody
+    /// would notice the stalled replica. After any other error only this replica becomes suspect.
     pub fn give_up(&self, log: &Log, error: &StorageError) {
         log.fail();
         if log.has_left() {

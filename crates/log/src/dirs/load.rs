@@ -22,7 +22,7 @@ use klamm_layout::names::{FolderKind, TopicPartition, parse_folder_name};
 pub struct Loading<'a> {
     /// The settings of each partition's log.
     pub config_of: &'a (dyn Fn(&TopicPartition) -> Arc<LogConfig> + Sync),
-    /// Whose folder is left alone, and whose name no partition gets: the metadata log's.
+    /// The metadata log. Its folder is not loaded, and no partition gets its name.
     pub except: &'a TopicPartition,
     /// How many threads share the work; with 1 it is done on the caller's.
     pub threads: usize,
@@ -37,7 +37,7 @@ pub struct LoadReport {
     pub loaded: usize,
     /// How many of them were opened from the summaries of a clean stop, without reading their files.
     pub summarized: usize,
-    /// Replicas of which there is something to tell.
+    /// Replicas whose recovery has something to report.
     pub recovered: Vec<(TopicPartition, RecoveryReport)>,
     /// Replicas that could not be loaded.
     pub failed: Vec<(TopicPartition, StorageError)>,
@@ -57,8 +57,8 @@ struct Folder {
 type Loaded = (Replica, Option<Box<RecoveryReport>>);
 type Outcome = Result<Loaded, StorageError>;
 
-/// The directories in which a log ends before what its checkpoint says is on the device: it was cut right
-/// before a crash. What is appended to it from now on must not be trusted for that.
+/// Returns the directories in which a log ends below its checkpointed recovery point. Such a log
+/// was truncated right before a crash, and its next appends must not count as flushed.
 fn directories_with_shorter_logs(
     folders: &[Folder],
     outcomes: &[Outcome],
@@ -75,6 +75,7 @@ fn directories_with_shorter_logs(
             .map(|(replica, _)| replica.log.log_end_offset());
         known.zip(loaded).is_some_and(|(known, end)| known > end)
     };
+
     let mut shorter: Vec<_> = folders
         .iter()
         .zip(outcomes)
@@ -91,12 +92,14 @@ impl LogDirs {
     /// others from it.
     ///
     /// # Errors
-    /// Also if a folder needs room or descriptors that are lacking. That passes, and only another start would load it.
+    /// Also if a folder cannot be loaded for lack of space or descriptors. That is temporary, but
+    /// only another start would load the folder.
     pub fn load(&self, loading: &Loading<'_>) -> Result<LoadReport, StorageError> {
         self.contents
             .write()
             .reserved
             .insert(loading.except.clone());
+
         let mut folders = Vec::new();
         let mut directories: Vec<_> = self.online().collect();
         directories.sort_by_key(|directory| directory.path());
@@ -109,10 +112,12 @@ impl LogDirs {
             let found = self.folders_of(directory, loading);
             folders.extend(self.on(directory, found).unwrap_or_default());
         }
+
         let outcomes = in_parallel(&folders, loading.threads, |folder| {
             self.load_folder(folder, loading)
         });
         let shorter = directories_with_shorter_logs(&folders, &outcomes);
+
         for (folder, outcome) in folders.into_iter().zip(outcomes) {
             match outcome {
                 Ok((replica, recovery)) => {
@@ -130,8 +135,9 @@ impl LogDirs {
                 }
             }
         }
+
         for directory in shorter {
-            // What fails takes the directory offline.
+            // An error takes the directory offline.
             let _ = self.on(&directory, self.write_checkpoints(&directory));
         }
         Ok(report)
@@ -145,7 +151,7 @@ impl LogDirs {
     ) -> Result<bool, StorageError> {
         let Replayed { notes, losses } =
             match replay::run(&*self.disk, directory.path(), directory.was_clean()) {
-                Ok(told) => told,
+                Ok(outcome) => outcome,
                 // A broken disk takes its directory offline. Any other error ends the start, or the directory would
                 // count as online and empty.
                 Err(error) => {
@@ -157,6 +163,7 @@ impl LogDirs {
                     };
                 }
             };
+
         replayed.extend(notes);
         self.losses.lock().extend(losses);
         self.volume(directory)
@@ -218,6 +225,7 @@ impl LogDirs {
     ) -> Result<Vec<Folder>, StorageError> {
         directory.begin(&*self.disk)?;
         let mut summaries = self.take_summaries(directory, now_ms)?;
+
         let names = directory.folders(&*self.disk)?.into_iter();
         let mut names: Vec<_> = names
             .filter_map(|name| Some((parse_folder_name(&name)?, name)))
@@ -252,8 +260,8 @@ impl LogDirs {
         Ok(folders)
     }
 
-    /// The checkpoints, from which partitions without a folder are removed: a stop came between a deletion
-    /// and that.
+    /// Returns the checkpoints, after removing the entries of partitions without a folder. A stop
+    /// right after a deletion leaves such entries.
     fn offsets_of(
         &self,
         directory: &LogDirectory,
@@ -267,6 +275,7 @@ impl LogDirs {
         {
             current.insert(&name.topic, name.partition, 0);
         }
+
         let mut checkpoints = directory.checkpoints();
         let offsets = checkpoints.load(&*self.disk)?;
         checkpoints.deleted = offsets
@@ -296,12 +305,14 @@ impl LogDirs {
             was_clean,
             loading.now_ms,
         );
+
         if folder.kind == FolderKind::Future {
             // The checkpoints are about the current replica.
             opening.recovery_point = 0;
             opening.log_start_offset = 0;
             opening.high_watermark = 0;
         }
+
         let (mut replica, report) = self.open_folder(folder, opening)?;
         if let Some(high_watermark) = folder.offsets.high_watermarks.get(partition) {
             replica.log.set_high_watermark(high_watermark);
@@ -309,6 +320,7 @@ impl LogDirs {
         if let Some(compacted_to) = folder.offsets.compacted_to.get(partition) {
             replica.log.set_compacted_to(compacted_to);
         }
+
         // Without records it does not matter whose folder it was.
         replica.topic_id = replica
             .topic_id
@@ -323,6 +335,7 @@ impl LogDirs {
         {
             return Ok((replica, None));
         }
+
         let topic_id = match PartitionMetadata::read(&*self.disk, &folder.path) {
             // The records may be intact. Whether they are trusted without the id depends on the other replicas.
             Err(error) if error.is_damage() => {
@@ -331,6 +344,7 @@ impl LogDirs {
             }
             read => read?.map(|metadata| metadata.topic_id),
         };
+
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
         let directory = Arc::clone(&folder.directory);
         Ok((
@@ -356,9 +370,11 @@ impl LogDirs {
             .directory
             .replica_count()
             .fetch_add(1, Ordering::Relaxed);
+
         if !recovery.is_empty() {
             report.recovered.push((folder.partition.clone(), recovery));
         }
+
         let duplicate = match folder.kind {
             FolderKind::Future => self.add_future(&folder.partition, replica),
             _ => self.add_replica(&folder.partition, replica),

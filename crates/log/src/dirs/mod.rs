@@ -168,13 +168,13 @@ pub enum DirsError {
     /// The settings name none.
     #[error("no log directory is configured")]
     None,
-    /// Another process has it.
+    /// Another process holds its lock.
     #[error("log directory {} is in use by another process, which holds its .lock file", .0.display())]
     Locked(PathBuf),
     /// No directory is left that works.
     #[error("no usable log directory is left: {0}")]
     AllOffline(StorageError),
-    /// Two directories say different things about whose they are.
+    /// Two directories belong to different nodes or clusters, or have the same id.
     #[error("log directory {}: {what}", path.display())]
     Mismatch {
         /// The directory.
@@ -207,7 +207,7 @@ pub enum CreateError {
         /// The folder.
         path: PathBuf,
     },
-    /// There is a folder of this name with files in it that nobody knows of.
+    /// A folder of this name exists, and has unknown files.
     #[error("{} is there already and is not empty", path.display())]
     NotEmpty {
         /// The folder.
@@ -222,8 +222,8 @@ pub enum CreateError {
 }
 
 impl LogDirs {
-    /// Makes the directories that are missing, and locks all. One that the disk refuses is offline from the
-    /// start; if none is left, or another process has one, this fails.
+    /// Creates the missing directories, and locks all. A directory whose disk fails is offline from
+    /// the start. Fails if none is usable, or if another process has locked one.
     pub fn open(
         disk: Arc<dyn Disk>,
         paths: &[PathBuf],
@@ -235,6 +235,7 @@ impl LogDirs {
         for path in paths {
             directories.push(Arc::new(LogDirectory::open(&*disk, path)?));
         }
+
         let usable = directories.iter().any(|directory| directory.is_online());
         if let Some(error) = directories
             .first()
@@ -246,10 +247,12 @@ impl LogDirs {
         if directories.is_empty() {
             return Err(DirsError::None);
         }
-        directories
-            .iter()
-            .for_each(|directory| directory.tell_offline());
+
+        for directory in &directories {
+            directory.tell_offline();
+        }
         check_same_node(directories.iter())?;
+
         Ok(Self {
             disk,
             files,
@@ -265,8 +268,8 @@ impl LogDirs {
         })
     }
 
-    /// The disk, for other files of the node: where no file descriptor is left, it closes log files and tries
-    /// again.
+    /// Returns the disk, for the node's other files. If no file descriptor is left, this disk
+    /// closes log files and tries again.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
@@ -276,7 +279,7 @@ impl LogDirs {
         &self.directories
     }
 
-    /// Whose the directories are, if at least one of them is formatted.
+    /// Returns the `meta.properties` of the first formatted directory.
     pub fn meta_properties(&self) -> Option<MetaProperties> {
         self.directories
             .iter()
@@ -357,14 +360,17 @@ impl LogDirs {
             self.set_namesakes_aside(partition, now_ms);
         }
         self.contents.read().check_unused(partition)?;
+
         let directory = match directory {
             Some(id) => self.online().find(|directory| directory.id() == Some(id)),
             None => self.choose_directory(),
         };
         let directory = Arc::clone(directory.ok_or(CreateError::NoDirectory)?);
+
         // Checkpoints are locked before the contents.
         self.free_name(&directory, partition)?;
         let mut contents = self.contents.write();
+        // Another thread may have taken the name since the first check.
         contents.check_unused(partition)?;
         let name = folder_name(partition, FolderKind::Current, 0);
         let replica = self.make_folder(directory, &name, topic_id, config, 0, now_ms)?;
@@ -390,7 +396,8 @@ impl LogDirs {
         self.online().min_by_key(rank)
     }
 
-    /// Replaces the set of directories that take no new replicas, by path. Whether it was another one.
+    /// Replaces the paths of the directories that take no new replicas. Returns whether they have
+    /// changed.
     pub fn set_cordoned(&self, paths: BTreeSet<PathBuf>) -> bool {
         let mut cordoned = self.cordoned.write();
         let is_change = *cordoned != paths;
@@ -403,7 +410,7 @@ impl LogDirs {
         self.cordoned.read().contains(directory.path())
     }
 
-    /// The partition's folder that could not be loaded, if that is so.
+    /// Returns the partition's folder if it could not be loaded.
     pub fn failed(&self, partition: &TopicPartition) -> Option<FailedReplica> {
         self.contents.read().failed.get(partition).cloned()
     }
@@ -422,10 +429,12 @@ impl LogDirs {
         if self.on(&directory, self.holds_log(&dir))? {
             return Err(CreateError::NotEmpty { path: dir });
         }
+
         if let Some(topic_id) = topic_id {
             // The first append syncs it. Most partitions of a cluster that is set up get none for a while.
             PartitionMetadata { topic_id }.write(&*self.disk, &dir, false)?;
         }
+
         let opening = LogOpening {
             dir,
             config,
@@ -438,6 +447,7 @@ impl LogDirs {
             is_contiguous: true,
             now_ms,
         };
+
         let log = Log::in_new_folder(Arc::clone(&self.disk), Arc::clone(&self.files), opening);
         directory.replica_count().fetch_add(1, Ordering::Relaxed);
         Ok(Replica {
@@ -476,23 +486,26 @@ impl LogDirs {
                 id != Uuid::ZERO && !PartitionMetadata::is_damaged_id(id, topic_id)
             })
         };
+
         let Some(replica) = replicas
             .get_mut(partition)
             .filter(|replica| !is_known(replica))
         else {
             return Ok(());
         };
+
         let written = PartitionMetadata { topic_id }.write(&*self.disk, &replica.log.dir(), true);
         self.on(&replica.directory, written)?;
         replica.topic_id = Some(topic_id);
         Ok(())
     }
 
-    /// Opens a log that the others have nothing to do with: the metadata log, which [`load`](Self::load)
-    /// leaves out, and which was never compacted. Its folder is made if it is missing. [`close`](Self::close)
-    /// closes this log as well; checkpoints include it. Call [`begin`](Self::begin) before it is changed:
-    /// until then a start that goes no further leaves the clean stop before it as one, so that the next start
-    /// does not recover what this one refused.
+    /// Opens the metadata log, which [`load`](Self::load) leaves out, and which was never
+    /// compacted. Creates its folder if that is missing. [`close`](Self::close) closes this log
+    /// too, and the checkpoints include it.
+    ///
+    /// Call [`begin`](Self::begin) before changing the log. Until then the last stop still counts
+    /// as clean, so that the next start does not recover a log that this start has refused.
     pub fn open_separately(
         &self,
         directory: &Arc<LogDirectory>,
@@ -502,6 +515,7 @@ impl LogDirs {
     ) -> Result<(Arc<Log>, RecoveryReport), StorageError> {
         let dir = directory.path().join(partition.to_string());
         self.create_empty_folder(&dir)?;
+
         let offsets = directory.checkpoints().load(&*self.disk)?;
         let opening = offsets.opening(partition, dir, config, directory.was_clean(), now_ms);
         let opening = LogOpening {
@@ -510,6 +524,7 @@ impl LogDirs {
             ..opening
         };
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
+
         if !report.is_empty() {
             self.begin(directory)?;
         }
@@ -520,6 +535,7 @@ impl LogDirs {
             partition,
             log.log_end_offset(),
         )?;
+
         let log = Arc::new(log);
         let separate = Separate {
             log: Arc::clone(&log),
@@ -584,13 +600,14 @@ impl LogDirs {
             .filter(|directory| directory.is_online())
     }
 
+    /// Returns the digits that tell a new folder from others of its partition.
     fn unique(&self, now_ms: i64) -> u128 {
         u128::from(now_ms as u64) << 64
             | u128::from(self.folders_made.fetch_add(1, Ordering::Relaxed))
     }
 }
 
-/// All formatted directories belong to one node of one cluster, and each is itself.
+/// Checks that all formatted directories belong to one node of one cluster, and have different ids.
 fn check_same_node<'d>(
     directories: impl Iterator<Item = &'d Arc<LogDirectory>>,
 ) -> Result<(), DirsError> {
@@ -603,6 +620,7 @@ fn check_same_node<'d>(
             what,
         })
     };
+
     for (number, (path, meta)) in formatted.iter().enumerate() {
         for (other_path, other) in &formatted[..number] {
             if (&meta.cluster_id, meta.node_id) != (&other.cluster_id, other.node_id) {

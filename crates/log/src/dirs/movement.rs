@@ -53,7 +53,7 @@ pub struct Copied {
     pub is_caught_up: bool,
 }
 
-/// A move as it is under way: it is over when one of the two logs is not the partition's any more.
+/// A running move. It is over when one of its two logs no longer belongs to the partition.
 #[derive(Clone, Debug)]
 pub struct Move {
     partition: TopicPartition,
@@ -69,9 +69,9 @@ impl Move {
 }
 
 impl LogDirs {
-    /// Begins to move a replica into the directory with this id, and ends a round of its compaction: there
-    /// must be none until the move is over. A move to another directory that was under way is given up.
-    /// `false`: the replica is there already, and nothing has to be moved.
+    /// Starts to move a replica into the directory with this id, and abandons a running move to
+    /// another one. Interrupts the replica's compaction, which must not run until the move is over.
+    /// Returns `false` if the replica is in that directory already.
     pub fn start_move(
         &self,
         partition: &TopicPartition,
@@ -84,17 +84,22 @@ impl LogDirs {
             .ok_or_else(|| MoveError::NoReplica(partition.clone()))?;
         let target = self.online().find(|target| target.id() == Some(directory));
         let target = Arc::clone(target.ok_or(MoveError::NoDirectory)?);
+
         let earlier = self
             .future(partition)
             .filter(|future| future.topic_id == current.topic_id);
         if earlier.is_some_and(|future| Arc::ptr_eq(&future.directory, &target)) {
             return Ok(true);
         }
+
         let earlier = self.contents.write().futures.remove(partition);
-        earlier.map_or(Ok(()), |earlier| self.retire(partition, &earlier, now_ms))?;
+        if let Some(earlier) = earlier {
+            self.retire(partition, &earlier, now_ms)?;
+        }
         if Arc::ptr_eq(&current.directory, &target) {
             return Ok(false);
         }
+
         self.check_place(&target, partition)?;
         let name = folder_name(partition, FolderKind::Future, self.unique(now_ms));
         let start = current.log.log_start_offset();
@@ -110,6 +115,7 @@ impl LogDirs {
             .write()
             .futures
             .insert(partition.clone(), future);
+
         // A tombstone that is not copied yet must not go as long as what it deletes is in the copy.
         current.log.interrupt_compaction();
         Ok(true)
@@ -119,17 +125,19 @@ impl LogDirs {
     pub fn give_up_move(&self, moving: &Move, now_ms: i64) -> Result<(), StorageError> {
         let removed = {
             let _changing = self.changing.lock();
-            let is_under_way = self.check_under_way(moving).is_ok();
-            is_under_way
-                .then(|| self.contents.write().futures.remove(&moving.partition))
-                .flatten()
+            if self.check_under_way(moving).is_err() {
+                return Ok(());
+            }
+            self.contents.write().futures.remove(&moving.partition)
         };
-        removed.map_or(Ok(()), |future| {
-            self.retire(&moving.partition, &future, now_ms)
-        })
+
+        match removed {
+            Some(future) => self.retire(&moving.partition, &future, now_ms),
+            None => Ok(()),
+        }
     }
 
-    /// The partition's move, if one is under way.
+    /// Returns the partition's running move, if any.
     pub fn move_of(&self, partition: &TopicPartition) -> Option<Move> {
         let (current, future) = self.get(partition).zip(self.future(partition))?;
         Some(Move {
@@ -142,7 +150,7 @@ impl LogDirs {
     /// Copies up to about `bytes_max` bytes into the future log. Blocks on the disk.
     ///
     /// # Errors
-    /// [`MoveError::NoReplica`] where the move is over.
+    /// [`MoveError::NoReplica`] if the move is over.
     pub fn copy_step(
         &self,
         moving: &Move,
@@ -161,17 +169,19 @@ impl LogDirs {
     }
 
     /// Ends appends to the current log, copies what is still missing, and puts the future log in its place.
-    /// Who holds the old log is refused from then on and must look the new one up.
+    /// The old log refuses appends from then on, so its holders must look the new one up.
     ///
     /// # Errors
     /// [`MoveError::NoReplica`] where the move is over. Whatever the error, the current log stays, and takes
     /// appends as before.
     pub fn finish_move(&self, moving: &Move, now_ms: i64) -> Result<Replica, MoveError> {
-        // What takes long comes first, while appends go on and others may change their minds.
+        // The slow part runs before the lock is taken. Appends go on meanwhile, and the move can
+        // still be cancelled.
         let caught_up = catch_up(&moving.current.log, &moving.future.log, now_ms);
         let _changing = self.changing.lock();
         self.check_under_way(moving)?;
         caught_up?;
+
         moving.current.log.end_appends();
         self.replace(moving, now_ms)
             .inspect_err(|_| moving.current.log.resume_appends())?;
@@ -179,8 +189,9 @@ impl LogDirs {
         Ok(moving.future.clone())
     }
 
-    /// Up to the last step, which cannot fail, the current log may stay as well. The new one counts as not
-    /// compacted: what a round took out of the current one may have been copied before.
+    /// Completes the future log and makes it the replica. After an error the current log stays the
+    /// replica. The new one counts as not compacted, since it may have records that compaction has
+    /// removed from the current one.
     fn replace(&self, moving: &Move, now_ms: i64) -> Result<(), MoveError> {
         let Move {
             partition,
@@ -188,6 +199,7 @@ impl LogDirs {
             future,
         } = moving;
         self.check_place(&future.directory, partition)?;
+
         cut_where_they_part(&current.log, &future.log, now_ms)?;
         copy_up_to(i64::MAX, &current.log, &future.log, now_ms)?;
         future
@@ -199,6 +211,7 @@ impl LogDirs {
             .log
             .raise_purged_offset(current.log.purged_offset())?;
         future.log.flush(i64::MAX)?;
+
         self.free_name(&future.directory, partition)?;
         let name = folder_name(partition, FolderKind::Current, 0);
         self.on(
@@ -206,6 +219,7 @@ impl LogDirs {
             future.log.rename(&future.directory.path().join(name)),
         )?;
         self.on(&future.directory, future.log.sync_names())?;
+
         let mut contents = self.contents.write();
         contents.replicas.insert(partition.clone(), future.clone());
         contents.futures.remove(partition);
@@ -268,8 +282,8 @@ impl LogDirs {
     }
 }
 
-/// Puts what was copied on the device, and then what was appended meanwhile: less each time, unless appends
-/// are faster than that.
+/// Flushes the copy, and then copies what was appended meanwhile. Each round has less to do, unless
+/// appends are faster than the copying.
 fn catch_up(current: &Log, future: &Log, now_ms: i64) -> Result<(), MoveError> {
     for _ in 0..CATCH_UP_ROUNDS {
         future.flush(i64::MAX)?;
@@ -286,8 +300,8 @@ fn copy_up_to(end_offset: i64, current: &Log, future: &Log, now_ms: i64) -> Resu
     Ok(())
 }
 
-/// Copies from where the future log ends; returns the bytes. The current log may be cut while it is read:
-/// what fails then is done again while nothing changes it.
+/// Copies from the future log's end, and returns the number of bytes. A truncation of the current
+/// log can make the read fail. It is then repeated under that log's lock.
 fn copy(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Result<usize, MoveError> {
     match copy_once(current, future, bytes_max, now_ms) {
         Err(error) if may_be_of_a_cut(&error) => {
@@ -321,6 +335,7 @@ fn copy_once(
         }
         return Ok(0);
     };
+
     let mut bytes = vec![0; data.length];
     disk::read_exact_at(&*data.file, &mut bytes, data.position)
         .map_err(|e| StorageError::new("read", &current.dir(), e))?;
@@ -333,7 +348,8 @@ fn copy_once(
     Ok(bytes.len())
 }
 
-/// Files that end too early, offsets that are gone, and bytes of which some are older than others.
+/// Whether a concurrent truncation explains the error: a short file, a missing offset, or a mix of
+/// old and new bytes.
 fn may_be_of_a_cut(error: &MoveError) -> bool {
     match error {
         MoveError::Read(ReadError::OffsetOutOfRange { .. }) => true,
@@ -366,9 +382,9 @@ fn append(future: &Log, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendErr
     }
 }
 
-/// The current log may have been cut since the last copy, and may have grown again with another leader's
-/// records; or its start has gone past what was copied. What the two agree on stays, as between a follower
-/// and its leader.
+/// Truncates the future log to what it shares with the current one, as a follower does. Since the
+/// last copy, the current log may have been truncated and have got another leader's records. Its
+/// start may also have passed the copy's end.
 fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), MoveError> {
     if current.is_remote(future.log_end_offset().max(current.log_start_offset())) {
         future.start_from_tier(&current.local_start()?, now_ms)?;
@@ -377,10 +393,12 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
     if future.log_end_offset() < start {
         future.truncate_fully_and_start_at(start, start, now_ms)?;
     }
+
     // What a loss of power took from the copy is still in the original.
     if let Some(gap) = future.first_suspect_offset() {
         future.truncate_to(gap, now_ms)?;
     }
+
     future.truncate_to(current.log_end_offset(), now_ms)?;
     while let Some(offset) =
         agreed_end(current, future).filter(|offset| *offset < future.log_end_offset())
@@ -390,7 +408,7 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
     Ok(())
 }
 
-/// Where the latest epoch that may be common to both ends in the log that has less of it; `None` where no
+/// Returns the lower of the two logs' ends of the latest epoch that both may have. `None` if no
 /// epochs are known.
 fn agreed_end(current: &Log, future: &Log) -> Option<i64> {
     let latest = current.latest_epoch()?.min(future.latest_epoch()?);

@@ -18,8 +18,8 @@ pub(super) struct Duplicate {
 }
 
 impl LogDirs {
-    /// Makes this topic's replica the partition's, if loading found one. The one that was it so far is kept
-    /// beside it.
+    /// Makes this topic's replica the partition's current one, if loading has found one. The former
+    /// current one becomes a namesake.
     pub(super) fn choose(&self, partition: &TopicPartition, topic_id: Uuid) {
         let _changing = self.changing.lock();
         let Contents {
@@ -30,6 +30,7 @@ impl LogDirs {
         let Some(others) = namesakes.get_mut(partition) else {
             return;
         };
+
         let chosen = others
             .iter()
             .position(|other| other.topic_id == Some(topic_id));
@@ -56,7 +57,7 @@ impl LogDirs {
         }
     }
 
-    /// Takes a replica in that was loaded. Returns both copies if its topic has one already.
+    /// Adds a loaded replica. Returns both copies if its topic has one already.
     pub(super) fn add_replica(
         &self,
         partition: &TopicPartition,
@@ -74,11 +75,13 @@ impl LogDirs {
                 return None;
             }
         };
+
         let mut known =
             std::iter::once(first).chain(namesakes.get_mut(partition).into_iter().flatten());
         if let Some(known) = known.find(|known| known.topic_id == replica.topic_id) {
             return Some(keep_better(known, replica));
         }
+
         namesakes
             .entry(partition.clone())
             .or_default()
@@ -98,8 +101,8 @@ pub(super) fn keep_better(kept: &mut Replica, mut other: Replica) -> Duplicate {
     }
 }
 
-/// Of two copies of a replica the one is kept that has more of the latest leader's records, lacks none in the
-/// middle, and knows more of what was deleted.
+/// Ranks a copy of a replica. The better one has more of the latest leader's records, lacks none in
+/// the middle, and has the higher log start.
 fn rank(replica: &Replica) -> (Option<i32>, i64, bool, i64) {
     let log = &replica.log;
     (

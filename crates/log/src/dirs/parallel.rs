@@ -11,6 +11,7 @@ pub(super) fn in_parallel<T: Sync, R: Send>(
     if threads <= 1 {
         return items.iter().map(map).collect();
     }
+
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
     // Small pieces even out logs of different sizes; single items would have threads wait for the queue.
     let piece = items.len() / (threads * 256) + 1;
@@ -21,11 +22,17 @@ pub(super) fn in_parallel<T: Sync, R: Send>(
             .next()
             .map(|(items, results)| items.iter().zip(results))
     };
+
     let work = || {
-        std::iter::from_fn(next)
-            .flatten()
-            .for_each(|(item, result)| *result = Some(map(item)))
+        for (item, result) in std::iter::from_fn(next).flatten() {
+            *result = Some(map(item));
+        }
     };
-    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(work);
+        }
+    });
+
     results.into_iter().flatten().collect()
 }

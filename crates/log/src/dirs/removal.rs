@@ -13,7 +13,7 @@ use klamm_protocol::Uuid;
 use super::deleted_topics::store_offsets;
 use super::expiry::Expiry;
 use super::namesakes::adds_nothing;
-use super::trash::{Expiring, Place};
+use super::trash::{Expiring, FolderKey};
 use super::{FailedReplica, LogDirectory, LogDirs, Replica};
 use crate::checkpoint::PartitionMetadata;
 use crate::config::LogConfig;
@@ -41,7 +41,7 @@ pub enum RemovalCause {
     Deleted {
         /// When it was deleted.
         deleted_ms: i64,
-        /// When it goes.
+        /// When it expires.
         expires_ms: i64,
     },
 }
@@ -199,8 +199,8 @@ impl LogDirs {
         outcome
     }
 
-    /// Removes what the checkpoints of these directories say of partitions whose folders were renamed: they
-    /// are not to be taken for those of the next partition of that name.
+    /// Removes the entries of partitions whose folders were renamed from these directories'
+    /// checkpoints. The next partition of that name must not inherit them.
     pub(super) fn forget(
         &self,
         directories: &[Arc<LogDirectory>],
@@ -315,7 +315,7 @@ impl LogDirs {
         })
     }
 
-    /// The counter begins anew with each start, so a folder from before may have the first name.
+    /// The counter restarts at 0 with each start, so an older folder may have the first name.
     fn unused_path(&self, path_of: impl Fn(u64) -> PathBuf) -> PathBuf {
         loop {
             let path = path_of(self.folders_made.fetch_add(1, Ordering::Relaxed));
@@ -357,13 +357,14 @@ impl LogDirs {
             replica.log.end_work();
             store_offsets(&*self.disk, &replica.log);
         }
+
         if !self.rename_replica(replica, &path)? {
             return Ok(());
         }
 
-        let place = Place::new(replica.topic_id, expiry, partition.partition, path);
+        let key = FolderKey::new(replica.topic_id, expiry, partition.partition, path);
         let folder = Expiring::new(&replica.directory, expiry, Some(Arc::clone(&replica.log)));
-        self.trash.contents.lock().folders.insert(place, folder);
+        self.trash.contents.lock().folders.insert(key, folder);
         Ok(())
     }
 
@@ -376,9 +377,9 @@ impl LogDirs {
         let path = self.expiring_path(partition, &failed.directory, expiry);
         self.on(&failed.directory, self.rename_folder(&failed.path, &path))?;
 
-        let place = Place::new(failed.topic_id, expiry, partition.partition, path);
+        let key = FolderKey::new(failed.topic_id, expiry, partition.partition, path);
         let folder = Expiring::new(&failed.directory, expiry, None);
-        self.trash.contents.lock().folders.insert(place, folder);
+        self.trash.contents.lock().folders.insert(key, folder);
         Ok(())
     }
 

@@ -1,8 +1,9 @@
 //! Room on a disk that is full.
 //!
-//! A node writes a little when it starts, and only a node that runs can delete what fills its disk. The
-//! folders in the trash that would expire go first. Then indexes are the one thing that a log can spare: they are
-//! made anew by the first start that has room for them, and until then reads take longer.
+//! A node writes a little when it starts, and only a running node can delete what fills its disk.
+//! The expiring folders in the trash are removed first. Indexes come next, since they are all that
+//! a log can spare. The first start with enough room rebuilds them, and until then reads take
+//! longer.
 
 use std::path::Path;
 
@@ -55,11 +56,16 @@ impl LogDirs {
         names.retain(|name| matches!(parse_folder_name(name), Some((_, FolderKind::Deleted))));
         names.sort_by_key(|name| Expiry::of_folder(name).expires_ms);
 
-        names
-            .iter()
-            .take_while(|_| !has_room(&*self.disk, directory.path()))
-            .filter(|name| remove_folder(&*self.disk, &directory.path().join(name)).is_ok())
-            .count()
+        let mut removed = 0;
+        for name in &names {
+            if has_room(&*self.disk, directory.path()) {
+                break;
+            }
+            if remove_folder(&*self.disk, &directory.path().join(name)).is_ok() {
+                removed += 1;
+            }
+        }
+        removed
     }
 
     fn remove_indexes(
@@ -72,22 +78,22 @@ impl LogDirs {
             let is_current = parse_folder_name(&name).is_some_and(|(partition, kind)| {
                 kind == FolderKind::Current && partition != *except
             });
+            if !is_current {
+                continue;
+            }
+
             let dir = directory.path().join(name);
-            for base_offset in if is_current {
-                self.finished_segments(&dir)?
-            } else {
-                Vec::new()
-            } {
+            for base_offset in self.finished_segments(&dir)? {
                 if has_room(&*self.disk, directory.path()) {
                     return Ok(count);
                 }
-                // A segment without the first is one whose indexes are made anew.
+
+                // The offset index goes first, because its absence makes a start rebuild both.
                 for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-                    count += usize::from(
-                        self.disk
-                            .remove(&dir.join(file_name(base_offset, kind)))
-                            .is_ok(),
-                    );
+                    let path = dir.join(file_name(base_offset, kind));
+                    if self.disk.remove(&path).is_ok() {
+                        count += 1;
+                    }
                 }
             }
         }
@@ -100,6 +106,7 @@ impl LogDirs {
             .disk
             .list(dir)
             .map_err(|e| StorageError::new("list", dir, e))?;
+
         let logs = entries
             .iter()
             .filter_map(|entry| match parse_file_name(&entry.name)? {

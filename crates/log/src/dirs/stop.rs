@@ -30,10 +30,10 @@ impl LogDirs {
     /// # Errors
     /// The first directory's that cannot be written.
     pub fn checkpoint_starts_of(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
-        for directory in self
-            .online()
-            .filter(|it| logs.iter().any(|log| log.dir().starts_with(it.path())))
-        {
+        for directory in self.online().filter(|directory| {
+            logs.iter()
+                .any(|log| log.dir().starts_with(directory.path()))
+        }) {
             let mut checkpoints = directory.checkpoints();
             let starts = self.log_starts(directory, &checkpoints);
             let written = checkpoints.log_starts.write_if_changed(&*self.disk, starts);
@@ -50,6 +50,7 @@ impl LogDirs {
         if !log.config().is_tiered || !log.has_segment_below_start() {
             return Ok(start);
         }
+
         let dir = log.dir();
         let name = dir
             .file_name()
@@ -60,6 +61,7 @@ impl LogDirs {
         else {
             return Ok(start);
         };
+
         if !name.is_some_and(|name| directory.checkpoints().hold_for(&name, log)) {
             self.on(directory, self.write_checkpoints(directory))?;
         }
@@ -79,6 +81,7 @@ impl LogDirs {
         let directory = self
             .online()
             .find(|directory| dir.starts_with(directory.path()));
+
         let is_due = log.config().is_tiered
             && directory.zip(name).is_some_and(|(directory, name)| {
                 !directory
@@ -92,8 +95,8 @@ impl LogDirs {
         }
     }
 
-    /// Writes down from where on a log is to be recovered, after it was cut: what is appended behind the cut
-    /// was never looked at, whatever the checkpoint says so far. A full disk drops the checkpoint instead. Where that
+    /// Checkpoints a log's recovery point after a truncation, since later appends are unverified
+    /// whatever the checkpoint has said. On a full disk the checkpoint is removed instead. If that
     /// fails too, the log is [given up](Self::give_up).
     ///
     /// # Errors
@@ -107,6 +110,7 @@ impl LogDirs {
         else {
             return Ok(());
         };
+
         let name = dir
             .file_name()
             .and_then(|name| TopicPartition::parse(name.to_str()?));
@@ -133,9 +137,9 @@ impl LogDirs {
         written.inspect_err(|error| self.give_up(log, error))
     }
 
-    /// Sees to it that a start after a crash does not trust what a log that was opened separately gets from
-    /// `offset` on: to be called before such a log is cut while the other logs are not loaded, whose
-    /// checkpoints stay as they are.
+    /// Lowers the checkpointed recovery point of a separately opened log to `offset`, so that a
+    /// start after a crash verifies it from there. Call it before truncating such a log while the
+    /// other logs are not loaded. Their entries stay as they are.
     pub fn lower_recovery_point(
         &self,
         partition: &TopicPartition,
@@ -172,7 +176,8 @@ impl LogDirs {
             .forget(&*self.disk, |name| name == partition)
     }
 
-    /// Writes up to where logs are compacted, so that the next round after a start goes on there.
+    /// Writes the offsets up to which the logs are compacted, so that compaction continues there
+    /// after a restart.
     pub fn checkpoint_compaction(&self) -> Result<(), StorageError> {
         for directory in self.online() {
             self.on(directory, self.write_compacted_to(directory))?;
@@ -221,6 +226,7 @@ impl LogDirs {
         let mut logs = Vec::new();
         self.visit_logs(directory, |_, log| logs.push(Arc::clone(log)));
         logs.extend(futures.map(|future| Arc::clone(&future.log)));
+
         let volume = self.volume(directory);
         let are_many = logs.len() >= self.disk.many_logs();
         let journal = volume.journal.get().inspect(|journal| journal.stop());
@@ -229,14 +235,17 @@ impl LogDirs {
             (are_many || changed >= CHANGED_LOGS_FOR_VOLUME_SYNC) && volume.reports_errors();
         // Closing raises the recovery points before the volume is synced: no checkpoint may record them yet.
         let checkpoints = directory.checkpoints();
+
         let closed = in_parallel(&logs, threads, |log| log.close(!together).map(drop));
         if together {
             self.on(directory, volume.sync(&*self.disk))?;
         }
         closed.into_iter().collect::<Result<(), _>>()?;
         drop(checkpoints);
+
         self.write_checkpoints(directory)?;
         self.write_high_watermarks(directory)?;
+
         // The next start has to look at a log that failed, since what it has on the disk contradicts itself,
         // at one that misses records, and at one that has not been recovered since a crash.
         let has_unrecovered = !directory.was_clean() && !self.failed_in(directory).is_empty();
@@ -247,7 +256,10 @@ impl LogDirs {
         {
             return self.remove_summaries(directory);
         }
-        journal.map_or(Ok(()), |journal| journal.remove(&*self.disk))?;
+
+        if let Some(journal) = journal {
+            journal.remove(&*self.disk)?;
+        }
         directory.end(&*self.disk, broker_epoch)?;
         // A summary also vouches for `partition.metadata`, which only the sync of the volume covers.
         if are_many && together {
@@ -267,6 +279,7 @@ impl LogDirs {
             recovery_points.insert(&name.topic, name.partition, log.verified_to())
         });
         let log_starts = self.log_starts(directory, &checkpoints);
+
         checkpoints
             .recovery_points
             .write(&*self.disk, recovery_points)?;
@@ -282,18 +295,16 @@ impl LogDirs {
         let mut leaving = Vec::new();
         self.visit_logs(directory, |name, log| match log.log_start_to_checkpoint() {
             Some(offset) => starts.insert(&name.topic, name.partition, offset),
-            None => leaving.extend(
-                written
-                    .has_log_start(name)
-                    .then(|| (name.clone(), Arc::clone(log))),
-            ),
+            None if written.has_log_start(name) => leaving.push((name.clone(), Arc::clone(log))),
+            None => {}
         });
-        for (name, log) in leaving
-            .into_iter()
-            .filter(|(_, log)| self.disk.sync_dir(&log.dir()).is_err())
-        {
-            starts.insert(&name.topic, name.partition, log.log_start_offset());
+
+        for (name, log) in leaving {
+            if self.disk.sync_dir(&log.dir()).is_err() {
+                starts.insert(&name.topic, name.partition, log.log_start_offset());
+            }
         }
+
         for (name, failed) in self.failed_in(directory) {
             if let Some(offset) = failed.log_start_offset {
                 starts.insert(&name.topic, name.partition, offset);
@@ -316,7 +327,9 @@ impl LogDirs {
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         let checkpoint = &mut directory.checkpoints().high_watermarks;
         let mut offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
-        offsets.insert(OWN_ENTRY.0, OWN_ENTRY.1, 1);
+        let (own_name, own_index) = OWN_ENTRY;
+        offsets.insert(own_name, own_index, 1);
+
         if offsets.len() >= self.disk.many_logs() {
             checkpoint.write_if_changed(&*self.disk, offsets)
         } else {

@@ -4,8 +4,9 @@
 //! belongs to, so it is ignored after Kafka or an older Klamm has run on the directory. A missing or damaged file
 //! costs only time.
 //!
-//! A start writes it anew in the name of the machine's boot. If the process is then killed, the next start
-//! recovers only the logs that have changed. After a loss of power, modification times prove nothing.
+//! A start writes it again, with the machine's boot id. If the process is then killed, the next
+//! start recovers only the logs that have changed. After a loss of power, modification times prove
+//! nothing.
 //!
 //! Layout: a CRC-32C of the rest, the [`Validity`], then for each log its folder's name and its summary.
 
@@ -57,11 +58,13 @@ impl LogDirs {
         let Some(marked_ms) = CleanShutdown::written_ms(&*self.disk, directory.path()) else {
             return;
         };
+
         let mut replicas = Vec::new();
         self.visit_replicas(directory, |name, replica| {
             replicas.push((name.to_string(), replica.clone()))
         });
         let entries = in_parallel(&replicas, threads, |(name, replica)| entry(name, replica));
+
         let validity = Validity::Stop(broker_epoch, marked_ms);
         self.store_summaries(
             directory,
@@ -76,6 +79,7 @@ impl LogDirs {
             .space(directory.path())
             .map_or(0, |space| space.usable_bytes);
         let path = directory.path().join(SUMMARIES_FILE);
+
         if bytes.len() as u64 <= room.saturating_sub(ROOM_BYTES_MIN).min(SUMMARIES_BYTES_MAX)
             && let Err(error) = disk::replace_file(&*self.disk, &path, bytes, sync)
         {
@@ -95,11 +99,13 @@ impl LogDirs {
         let path = directory.path().join(SUMMARIES_FILE);
         let bytes = disk::read_file(&*self.disk, &path, SUMMARIES_BYTES_MAX).unwrap_or_default();
         let boot = self.disk.boot_id().map(Validity::Boot);
+
         if !directory.was_clean()
             && let Some(summaries) = boot.and_then(|boot| decode(&bytes, boot))
         {
             return Ok(summaries);
         }
+
         self.remove_summaries(directory)?;
         let stop = directory
             .previous_broker_epoch()
@@ -108,6 +114,7 @@ impl LogDirs {
         let Some(summaries) = stop.and_then(|stop| decode(&bytes, stop)) else {
             return Ok(Summaries::new());
         };
+
         if let Some(boot) = boot {
             let settled = summaries
                 .iter()
@@ -134,13 +141,13 @@ impl LogDirs {
         opening: LogOpening,
         summary: &[u8],
     ) -> Option<Replica> {
-        let mut r = Reader::new(summary);
-        let topic_id = Some(r.uuid().ok()?);
+        let mut reader = Reader::new(summary);
+        let topic_id = Some(reader.uuid().ok()?);
         let log = Log::from_summary(
             Arc::clone(&self.disk),
             Arc::clone(&self.files),
             opening,
-            &mut r,
+            &mut reader,
         )?;
         Some(Replica {
             log: Arc::new(log),
@@ -166,19 +173,26 @@ fn named(name: &str, summary: &[u8]) -> Option<Vec<u8>> {
 
 /// Whether each change of the log from now on gives it another modification time than its summary has.
 fn is_settled(summary: &[u8], now_ms: i64) -> bool {
-    let mut r = Reader::new(summary);
-    let changed_ms = r.uuid().ok().and_then(|_| Log::summary_changed_ms(&mut r));
+    let mut reader = Reader::new(summary);
+    let changed_ms = reader
+        .uuid()
+        .ok()
+        .and_then(|_| Log::summary_changed_ms(&mut reader));
     changed_ms.is_some_and(|changed_ms| changed_ms < now_ms.saturating_sub(TIMESTAMP_STEP_MS))
 }
 
 fn encode(validity: Validity, entries: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut out = Writer::new();
+    // This is the place of the checksum, which is filled in last.
     out.u32(0);
     let (kind, first, second) = validity.fields();
     out.i16(kind);
     out.i64(first);
     out.i64(second);
-    entries.for_each(|entry| out.raw(&entry));
+    for entry in entries {
+        out.raw(&entry);
+    }
+
     let mut bytes = out.into_bytes();
     let (crc, rest) = bytes.split_at_mut(size_of::<u32>());
     crc.copy_from_slice(&crc32c::crc32c(rest).to_be_bytes());
@@ -186,16 +200,19 @@ fn encode(validity: Validity, entries: impl Iterator<Item = Vec<u8>>) -> Vec<u8>
 }
 
 fn decode(bytes: &[u8], validity: Validity) -> Option<Summaries> {
-    let mut r = Reader::new(bytes);
-    let is_intact = r.u32().ok()? == crc32c::crc32c(r.remaining());
-    if !is_intact || (r.i16().ok()?, r.i64().ok()?, r.i64().ok()?) != validity.fields() {
+    let mut reader = Reader::new(bytes);
+    let is_intact = reader.u32().ok()? == crc32c::crc32c(reader.remaining());
+    if !is_intact
+        || (reader.i16().ok()?, reader.i64().ok()?, reader.i64().ok()?) != validity.fields()
+    {
         return None;
     }
+
     let mut entries = Vec::new();
-    while !r.remaining().is_empty() {
+    while !reader.remaining().is_empty() {
         entries.push((
-            r.string(true).ok()?.into_owned(),
-            r.bytes(true).ok()?.into_owned(),
+            reader.string(true).ok()?.into_owned(),
+            reader.bytes(true).ok()?.into_owned(),
         ));
     }
     Some(entries.into_iter().collect())

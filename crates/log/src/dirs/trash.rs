@@ -39,7 +39,7 @@ pub(super) struct Trash {
 
 #[derive(Debug, Default)]
 pub(super) struct TrashContents {
-    pub(super) folders: BTreeMap<Place, Expiring>,
+    pub(super) folders: BTreeMap<FolderKey, Expiring>,
     pub(super) topics: BTreeMap<Uuid, KeptTopic>,
     /// The topics that are being undeleted, each with the time until which nothing of it goes.
     pub(super) holds: BTreeMap<Uuid, i64>,
@@ -47,7 +47,7 @@ pub(super) struct TrashContents {
 
 /// The key of a folder. The replicas of one deleted topic are neighbours.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct FolderKey {
     /// Zero unless an undelete can bring the folder back.
     pub(super) topic_id: Uuid,
     pub(super) index: i32,
@@ -139,7 +139,7 @@ impl TrashKind {
     }
 }
 
-impl Place {
+impl FolderKey {
     pub(super) fn new(topic_id: Option<Uuid>, expiry: Expiry, index: i32, path: PathBuf) -> Self {
         let topic_id = topic_id.filter(|_| expiry.is_of_deleted_topic);
         Self {
@@ -178,31 +178,31 @@ impl TrashContents {
         &self,
         topic_id: Uuid,
         index: i32,
-    ) -> impl Iterator<Item = (&Place, &Expiring)> {
-        let first = Place {
+    ) -> impl Iterator<Item = (&FolderKey, &Expiring)> {
+        let first = FolderKey {
             topic_id,
             index,
             path: PathBuf::new(),
         };
         self.folders
             .range(first..)
-            .take_while(move |(place, _)| place.topic_id == topic_id && !topic_id.is_zero())
+            .take_while(move |(key, _)| key.topic_id == topic_id && !topic_id.is_zero())
     }
 
     /// Returns the folders that may go now if `is_meant`, the first to expire first.
-    fn removable(&self, now_ms: i64, is_meant: impl Fn(&Expiring) -> bool) -> Vec<Place> {
+    fn removable(&self, now_ms: i64, is_meant: impl Fn(&Expiring) -> bool) -> Vec<FolderKey> {
         let mut found: Vec<_> = self
             .folders
             .iter()
-            .filter(|(place, folder)| {
+            .filter(|(key, folder)| {
                 is_meant(folder)
                     && !folder.is_wanted
                     && folder.directory.is_online()
-                    && !self.is_held(place.topic_id, now_ms)
+                    && !self.is_held(key.topic_id, now_ms)
             })
             .collect();
         found.sort_by_key(|(_, folder)| folder.expiry.expires_ms);
-        found.into_iter().map(|(place, _)| place.clone()).collect()
+        found.into_iter().map(|(key, _)| key.clone()).collect()
     }
 }
 
@@ -211,14 +211,15 @@ impl LogDirs {
     pub(super) fn find_in_trash(&self, directory: &Arc<LogDirectory>, name: &str, index: i32) {
         let path = directory.path().join(name);
         let expiry = Expiry::of_folder(name);
-        let topic_id = expiry
-            .is_of_deleted_topic
-            .then(|| self.topic_id_in(&path))
-            .flatten();
+        let topic_id = if expiry.is_of_deleted_topic {
+            self.topic_id_in(&path)
+        } else {
+            None
+        };
 
-        let place = Place::new(topic_id, expiry, index, path);
+        let key = FolderKey::new(topic_id, expiry, index, path);
         let folder = Expiring::new(directory, expiry, None);
-        self.trash.contents.lock().folders.insert(place, folder);
+        self.trash.contents.lock().folders.insert(key, folder);
     }
 
     /// Removes the folders, deleted topics and segments that have expired. Takes as long as the file system needs.
@@ -228,8 +229,8 @@ impl LogDirs {
     pub fn remove_deleted(&self, now_ms: i64) -> Result<(), StorageError> {
         let is_due = |folder: &Expiring| folder.expiry.expires_ms <= now_ms;
         let due = self.trash.contents.lock().removable(now_ms, is_due);
-        for place in due {
-            let _ = self.remove_expiring(&place, now_ms);
+        for key in due {
+            let _ = self.remove_expiring(&key, now_ms);
         }
         self.expire_deleted_topics(now_ms);
 
@@ -256,23 +257,29 @@ impl LogDirs {
 
         let is_here =
             |folder: &Expiring| Arc::ptr_eq(&folder.directory, directory) && folder.error.is_none();
-        let places = self.trash.contents.lock().removable(now_ms, is_here);
-        places
-            .iter()
-            .take_while(|_| lacks_room())
-            .filter(|place| self.remove_expiring(place, now_ms).is_ok())
-            .count()
+        let keys = self.trash.contents.lock().removable(now_ms, is_here);
+
+        let mut removed = 0;
+        for key in &keys {
+            if !lacks_room() {
+                break;
+            }
+            if self.remove_expiring(key, now_ms).is_ok() {
+                removed += 1;
+            }
+        }
+        removed
     }
 
     /// Removes a folder of the trash for good, whatever its kind.
     pub fn remove_from_trash(&self, path: &Path, now_ms: i64) -> Result<(), TrashError> {
-        let place = {
+        let key = {
             let contents = self.trash.contents.lock();
-            let mut places = contents.folders.keys();
-            places.find(|place| place.path == path).cloned()
+            let mut keys = contents.folders.keys();
+            keys.find(|key| key.path == path).cloned()
         };
-        if let Some(place) = place {
-            return self.remove_expiring(&place, now_ms);
+        if let Some(key) = key {
+            return self.remove_expiring(&key, now_ms);
         }
 
         let is_in_directory = self
@@ -290,13 +297,13 @@ impl LogDirs {
     }
 
     /// Removes a `-delete` folder, unless another thread has taken it.
-    pub(super) fn remove_expiring(&self, place: &Place, now_ms: i64) -> Result<(), TrashError> {
+    pub(super) fn remove_expiring(&self, key: &FolderKey, now_ms: i64) -> Result<(), TrashError> {
         let taken = {
             let mut contents = self.trash.contents.lock();
-            if contents.is_held(place.topic_id, now_ms) {
-                return Err(TrashError::Held(place.topic_id));
+            if contents.is_held(key.topic_id, now_ms) {
+                return Err(TrashError::Held(key.topic_id));
             }
-            contents.folders.remove(place)
+            contents.folders.remove(key)
         };
         let Some(mut folder) = taken else {
             return Ok(());
@@ -305,7 +312,7 @@ impl LogDirs {
         if let Some(log) = folder.log.take() {
             log.release();
         }
-        let Err(error) = remove_folder(&*self.disk, &place.path) else {
+        let Err(error) = remove_folder(&*self.disk, &key.path) else {
             return Ok(());
         };
 
@@ -314,11 +321,11 @@ impl LogDirs {
         }
         folder.expiry.expires_ms = now_ms.saturating_add(REMOVAL_RETRY_MS);
         // A part of it is gone, so it is no replica any more.
-        let place = Place {
+        let key = FolderKey {
             topic_id: Uuid::ZERO,
-            ..place.clone()
+            ..key.clone()
         };
-        self.trash.contents.lock().folders.insert(place, folder);
+        self.trash.contents.lock().folders.insert(key, folder);
         Err(error.into())
     }
 
@@ -333,6 +340,7 @@ impl LogDirs {
         if volume.take_deleted_files() {
             self.visit_replicas(directory, |_, replica| logs.push(Arc::clone(&replica.log)));
         }
+
         for log in logs {
             let next_due_ms = log.remove_deleted_files(now_ms);
             if !matches!(next_due_ms, Ok(None)) {
@@ -358,9 +366,9 @@ impl LogDirs {
             }
         }
 
-        for (place, folder) in &self.trash.contents.lock().folders {
+        for (key, folder) in &self.trash.contents.lock().folders {
             if folder.directory.is_online() && (includes_expiring || folder.error.is_some()) {
-                found.push((place.path.clone(), Some(folder.clone())));
+                found.push((key.path.clone(), Some(folder.clone())));
             }
         }
 
@@ -395,6 +403,7 @@ impl LogDirs {
             expires_ms: None,
             path,
         };
+
         match expiring {
             Some(Expiring {
                 error: Some(error), ..

@@ -64,7 +64,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// one.
     fn sync_volume(&self, path: &Path) -> io::Result<()>;
 
-    /// Whether [`sync_volume`](Self::sync_volume) fails where a write was lost. Elsewhere files are to be
+    /// Whether [`sync_volume`](Self::sync_volume) fails if a write was lost. If not, files must be
     /// synced one by one.
     fn syncs_volumes(&self) -> bool {
         true
@@ -219,6 +219,7 @@ pub fn write_all_at(
     // A call takes no more than this many parts (IOV_MAX on Linux is 1024).
     const PARTS_MAX: usize = 1024;
     IoSlice::advance_slices(&mut parts, 0);
+
     while !parts.is_empty() {
         let count = parts.len().min(PARTS_MAX);
         match file.write_vectored_at(&parts[..count], position) {
@@ -237,7 +238,7 @@ pub fn write_all_at(
 /// Removes a folder with all that it holds. A symbolic link in it is removed, and not followed.
 pub fn remove_tree(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let mut outcome = Ok(());
-    // An entry that cannot be removed keeps no other one.
+    // An entry that cannot be removed does not stop the removal of the others.
     for entry in disk.list(dir)? {
         let path = dir.join(&entry.name);
         let removed = if entry.is_dir {
@@ -287,6 +288,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path, size_max: u64) -> io::Result<Vec<
         let message = format!("the file has {size} bytes, more than the {size_max} it may have");
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
+
     let mut content = vec![0; size as usize];
     let read = read_up_to_at(&*file, &mut content, 0)?;
     content.truncate(read);
@@ -300,8 +302,9 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8], sync: bool) ->
     name.push(".tmp");
     let temporary = path.with_file_name(name);
     let file = disk.open(&temporary, Access::Create)?;
-    // Only what an attempt before has left: a file that was cut to nothing is written to the device by ext4
-    // as soon as it is closed.
+
+    // Only a file that an earlier attempt has left is truncated, because ext4 writes a truncated
+    // file to the device as soon as it is closed.
     if file.size()? > 0 {
         file.set_size(0)?;
     }
@@ -309,6 +312,7 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8], sync: bool) ->
     if sync {
         file.sync_data()?;
     }
+
     disk.rename(&temporary, path)?;
     match path.parent() {
         Some(dir) if sync => disk.sync_dir(dir),

@@ -14,15 +14,16 @@ use rustix::fs::FlockOperation;
 
 use super::{Access, Disk, Entry, File, Lock, Metadata, Space};
 
-/// Distance between the pages that are looked at to tell whether a range is cached. The kernel forgets what
-/// was not used for long, which is the beginning of a range or its end, much rather than a piece within.
+/// The distance between the pages that are probed to tell whether a range is cached. The kernel
+/// evicts the pages that were unused for longest. Those are usually at the beginning or the end of
+/// a range.
 const CACHE_PROBE_BYTES: usize = 512 * 1024;
 
 /// Below this the kernel takes longer over a list of parts than it takes to copy them together.
 const GATHERED_BYTES_MAX: usize = 512;
 
-/// The files that this process has locked, by device and inode. The system's lock is the process's, not the
-/// part's that took it, and closing the file anywhere in the process releases it: so one that is locked must
+/// The files that this process has locked, by device and inode. The system's lock belongs to the
+/// whole process, and closing the file anywhere in the process releases it. So a locked file must
 /// not even be opened.
 static LOCKED: Mutex<BTreeMap<(u64, u64), LockedFolder>> = Mutex::new(BTreeMap::new());
 
@@ -137,6 +138,7 @@ impl Disk for RealDisk {
         if fs::metadata(path).is_ok_and(|found| locked.contains_key(&(found.dev(), found.ino()))) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+
         let file = fs::OpenOptions::new()
             .read(true)
             .write(true)
@@ -148,6 +150,7 @@ impl Disk for RealDisk {
             Err(rustix::io::Errno::ACCESS) => return Err(io::ErrorKind::WouldBlock.into()),
             Err(e) => return Err(e.into()),
         }
+
         let found = file.metadata()?;
         let folder = path.with_file_name(".");
         let opened = Arc::new(fs::File::open(&folder)?);
@@ -242,7 +245,7 @@ impl File for RealFile {
     }
 }
 
-/// The parts behind one another, where they are small.
+/// Copies the parts into `buffer`. `None` if they do not fit.
 fn gather<'b>(parts: &[IoSlice<'_>], buffer: &'b mut [u8; GATHERED_BYTES_MAX]) -> Option<&'b [u8]> {
     let mut filled = 0;
     for part in parts {

@@ -122,12 +122,14 @@ impl Home {
         self.volume.note_unsynced_topic_id();
     }
 
-    /// Makes the topic's id durable; nothing to do mostly. Records must never be in a folder without it:
-    /// nobody could tell whose they are once another topic has the name.
+    /// Makes the topic's id durable, which it usually is already. A folder must never have records
+    /// without the id: once another topic has the name, nobody could tell which topic they belong
+    /// to.
     pub(crate) fn sync_topic_id(&self) -> Result<(), StorageError> {
         if self.volume.covers(&self.topic_id) {
             return Ok(());
         }
+
         let path = self.join(PARTITION_METADATA_FILE);
         match self.on(SYNC, &path, |disk| {
             disk.open(&path, Access::Write)?.sync_data()
@@ -138,7 +140,7 @@ impl Home {
         Ok(())
     }
 
-    /// Makes changed names durable; nothing to do mostly.
+    /// Makes changed names durable. Usually there are none.
     pub(crate) fn sync_names(&self) -> Result<(), StorageError> {
         let path = self.path.load();
         self.sync_if(&self.names_unsynced, &path)?;
@@ -290,6 +292,7 @@ impl SegmentFile {
             }
             return Ok(FileHandle(open));
         }
+
         let opened = self.on_path("open", |disk, path| disk.open(path, access))?;
         if access == Access::Create {
             self.home.name_changed();
@@ -300,6 +303,7 @@ impl SegmentFile {
         } else {
             opened
         });
+
         // Threads that open the file at the same time share the first handle, since a tail must see every write.
         let earlier = self
             .open
@@ -307,6 +311,7 @@ impl SegmentFile {
         if let Some(first) = &*earlier {
             return Ok(FileHandle(Arc::clone(first)));
         }
+
         self.home.files.admit(self);
         Ok(FileHandle(opened))
     }
@@ -353,7 +358,7 @@ impl SegmentFile {
         result
     }
 
-    /// The content was changed: called after the write, before anybody is told of it.
+    /// Notes a change of the content. Call it after the write, and before publishing it.
     pub(crate) fn note_change(&self) {
         self.is_written.store(true, Ordering::Release);
         self.is_unsynced.store(true, Ordering::Release);
@@ -372,8 +377,9 @@ impl SegmentFile {
         self.sync_alone()
     }
 
-    /// The same without waiting for the volume. A write that was lost while the file was closed is reported
-    /// by the next [`sync`](Self::sync), so this must not raise the recovery point.
+    /// Syncs the file without waiting for the volume. A write that was lost while the file was
+    /// closed is reported by the next [`sync`](Self::sync), so this must not raise the recovery
+    /// point.
     pub(crate) fn sync_alone(self: &Arc<Self>) -> Result<(), StorageError> {
         if let Some(error) = self.lost.get() {
             return Err(StorageError::clone(error));
@@ -381,6 +387,7 @@ impl SegmentFile {
         if !self.is_unsynced.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
+
         self.is_written.store(false, Ordering::Release);
         let result = match self.handle() {
             Ok(file) => file.sync_data().map_err(|e| {
@@ -403,6 +410,7 @@ impl SegmentFile {
             tracing::error!(%error, "cannot sync a log file before closing it; its last records may be lost");
             self.home.files.note_failed_sync(error);
         }
+
         self.is_flushed_often
             .fetch_and(!is_written, Ordering::Relaxed);
         self.close();
@@ -422,11 +430,13 @@ impl SegmentFile {
         if self.stage.swap(stage as u8, Ordering::AcqRel) == stage as u8 {
             return Ok(());
         }
+
         let to = self.path();
         if stage == Stage::Deleted {
             self.home.volume.note_deleted_files();
         }
         self.home.name_changed();
+
         match self
             .home
             .on("rename", &from, |disk| disk.rename(&from, &to))

@@ -111,7 +111,7 @@ impl OpenFiles {
         self.close_beyond(self.limit);
     }
 
-    /// Closes some files, those longest unused; whether there were any.
+    /// Closes some of the files that were unused for longest. Returns whether there were any.
     fn close_some(&self) -> bool {
         loop {
             let count = self.queue.lock().len();

@@ -74,6 +74,7 @@ impl Tails {
             let Some(tail) = tail.upgrade() else {
                 return false;
             };
+
             let mut window = tail.window.lock();
             let recent_bytes = std::mem::take(&mut window.recent_bytes);
             window.is_listed = recent_bytes > 0;
@@ -113,12 +114,14 @@ impl Tail {
         if count > TAIL_WRITE_BYTES_MAX || !self.make_room(&mut window, count) {
             return self.release(&mut window);
         }
+
         let mut left = count;
         for part in parts {
             let taken = left.min(part.len());
             window.bytes.extend_from_slice(&part[..taken]);
             left -= taken;
         }
+
         window.recent_bytes = window.recent_bytes.saturating_add(count);
         if !std::mem::replace(&mut window.is_listed, true) {
             self.all.listed.lock().push(Arc::downgrade(self));
@@ -131,11 +134,13 @@ impl Tail {
             // Half goes at once, so that a byte is moved only once.
             window.keep_last(TAIL_BYTES_MAX / 2);
         }
+
         let needed = window.bytes.len() + count;
         let capacity = window.bytes.capacity();
         if needed <= capacity {
             return true;
         }
+
         let wanted = needed.next_power_of_two().min(TAIL_BYTES_MAX);
         let has_room = self.all.bytes.load(Relaxed) + wanted - capacity <= TAILS_BYTES_MAX;
         if has_room {

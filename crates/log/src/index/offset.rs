@@ -91,7 +91,8 @@ impl OffsetIndex {
         &self,
         position: u64,
     ) -> Result<Option<OffsetPosition>, StorageError> {
-        Ok(self.search(position as i64, by_position)?.1)
+        let (_, found) = self.search(position as i64, by_position)?;
+        Ok(found)
     }
 
     /// Adds an entry, after writing those that wait if they are many.
@@ -100,11 +101,12 @@ impl OffsetIndex {
         if (count - self.written.load(Ordering::Acquire)) as usize == INDEX_ENTRIES_PENDING_MAX {
             self.write()?;
         }
+
         let ring = self
             .ring
             .get_or_init(|| Box::new([const { AtomicU64::new(0) }; INDEX_ENTRIES_PENDING_MAX]));
         let packed = ((offset - self.base_offset) as u64) << 32 | position;
-        // Whoever sees this value also sees that the one before is in the file.
+        // A reader that sees this value also sees that the slot's former entry is in the file.
         ring[count as usize % INDEX_ENTRIES_PENDING_MAX].store(packed, Ordering::Release);
         self.entries.store(count + 1, Ordering::Release);
         Ok(())
@@ -116,6 +118,7 @@ impl OffsetIndex {
         if self.file.size()? == 0 {
             return Ok(true);
         }
+
         let file = self.file.handle()?;
         let mut entries =
             read_offset_index(&*file, self.base_offset).map_err(|e| self.file.error("read", e))?;
@@ -136,10 +139,12 @@ impl OffsetIndex {
         else {
             return Ok(());
         };
+
         let slot = |n: u32| ring[n as usize % INDEX_ENTRIES_PENDING_MAX].load(Ordering::Acquire);
         let bytes: Vec<u8> = (written..count)
             .flat_map(|n| slot(n).to_be_bytes())
             .collect();
+
         let position = u64::from(written) * ENTRY_BYTES as u64;
         let file = self.file.handle_or_create()?;
         disk::write_all_at(&*file, &mut [io_slice(&bytes)], position)
@@ -159,6 +164,7 @@ impl OffsetIndex {
                 .store(self.written.load(Ordering::Acquire), Ordering::Release),
             written => written?,
         }
+
         let (keep, _) = self.search(offset - 1, by_offset)?;
         self.entries.store(keep, Ordering::Release);
         self.written.store(keep, Ordering::Release);
@@ -201,7 +207,9 @@ impl OffsetIndex {
             Err(e) if e.is_not_found() => 0,
             Err(e) => return Err(e),
         };
-        // Another thread may have counted and the writer appended meanwhile: its numbers stand.
+
+        // Another thread may have counted, and the writer appended, meanwhile. Their numbers are
+        // kept.
         let _ = self
             .written
             .compare_exchange(UNKNOWN, count, Ordering::AcqRel, Ordering::Acquire);
@@ -221,12 +229,13 @@ impl OffsetIndex {
         }
     }
 
-    /// How many entries have a key of at most `bound`, and the last of them. Searches near the end need no
-    /// read, others few.
+    /// Returns how many entries have a key of at most `bound`, and the last of them. A search near
+    /// the end needs no read, and others need few.
     fn search(&self, bound: i64, key: Key) -> Result<(u32, Option<OffsetPosition>), StorageError> {
         let len = self.len()?;
         let written = self.written.load(Ordering::Acquire).min(len);
         let mut above = None;
+
         if written < len {
             let first_waiting = key(&self.entry(written)?);
             if first_waiting <= bound || written == 0 {
@@ -239,12 +248,15 @@ impl OffsetIndex {
             }
             above = Some(first_waiting);
         }
+
         self.search_file(written, above, bound, key)
     }
 
-    /// The same among the first entries of the file, behind which one with the key `above` follows. Keys grow
-    /// about evenly, so that a guess is seldom wrong; every second step halves what is left, for where they
-    /// do not.
+    /// Does what [`Self::search`] does, among the first `count` entries of the file. `above` is the
+    /// key of the entry that follows them.
+    ///
+    /// Keys grow about evenly, so interpolation usually finds the right place. Every second step
+    /// bisects instead, in case they do not.
     fn search_file(
         &self,
         count: u32,
@@ -261,6 +273,7 @@ impl OffsetIndex {
             None if count > ENTRIES_READ_AT_ONCE => key(&self.entry(count - 1)?),
             None => i64::MAX,
         };
+
         let mut halves = false;
         while low < high {
             let part = if halves {
@@ -275,13 +288,17 @@ impl OffsetIndex {
                 .clamp(low, last_from);
             let to = (from + ENTRIES_READ_AT_ONCE).min(high);
             let entries = self.read_entries(from, to)?;
+
             let lows = entries.count_up_to(bound, key);
             if let Some(last) = lows.checked_sub(1) {
                 let entry = entries.get(last);
-                (low, below, found) = (from + lows, key(&entry), Some(entry));
+                low = from + lows;
+                below = key(&entry);
+                found = Some(entry);
             }
             if from + lows < to {
-                (high, above) = (from + lows, key(&entries.get(lows)));
+                high = from + lows;
+                above = key(&entries.get(lows));
             }
             halves = !halves;
         }
@@ -312,6 +329,7 @@ impl OffsetIndex {
                 return Ok(unpack(self.base_offset, packed));
             }
         }
+
         let file = self.file.handle()?;
         let bytes = read_entry::<ENTRY_BYTES>(&*file, u64::from(number))
             .map_err(|e| self.file.error("read", e))?;

@@ -93,6 +93,7 @@ impl TimeIndex {
         if self.file.size()? == 0 {
             return Ok(true);
         }
+
         let file = self.file.handle()?;
         let entries =
             read_time_index(&*file, self.base_offset).map_err(|e| self.file.error("read", e))?;
@@ -111,6 +112,7 @@ impl TimeIndex {
             if entry.timestamp <= last.timestamp || entry.offset < last.offset {
                 return Ok(());
             }
+
             if loaded.pending.len() == INDEX_ENTRIES_PENDING_MAX {
                 self.write_pending(loaded)?;
             }
@@ -129,6 +131,7 @@ impl TimeIndex {
                 Err(error) if error.is_full() => loaded.pending.clear(),
                 written => written?,
             }
+
             let keep =
                 partition_point(loaded.len(), |n| Ok(self.entry(loaded, n)?.offset < offset))?;
             loaded.last = keep
@@ -136,6 +139,7 @@ impl TimeIndex {
                 .map(|n| self.entry(loaded, n))
                 .transpose()?;
             loaded.written = keep;
+
             if self.file.size()? > u64::from(keep) * ENTRY_BYTES as u64 {
                 self.file.set_size(u64::from(keep) * ENTRY_BYTES as u64)?;
             }
@@ -190,6 +194,7 @@ impl TimeIndex {
             Err(e) if e.is_not_found() => 0,
             Err(e) => return Err(e),
         };
+
         let mut loaded = Loaded {
             written,
             ..Loaded::default()
@@ -215,6 +220,7 @@ impl TimeIndex {
         if loaded.pending.is_empty() {
             return Ok(());
         }
+
         let bytes: Vec<u8> = loaded
             .pending
             .iter()
@@ -225,6 +231,7 @@ impl TimeIndex {
         disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], position)
             .map_err(|e| self.file.error("write", e))?;
         self.file.note_change();
+
         loaded.written += loaded.pending.len() as u32;
         loaded.pending.clear();
         Ok(())

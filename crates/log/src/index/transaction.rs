@@ -138,6 +138,7 @@ impl TransactionIndex {
             &mut [IoSlice::new(&vec![0; entries * ENTRY_BYTES])],
             position,
         );
+
         if let Err(e) = written {
             self.give_room_back(&file)?;
             return Err(self.file.error("write", e));
@@ -210,6 +211,7 @@ impl TransactionIndex {
         mut visit: impl FnMut(AbortedTransaction) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, StorageError> {
         let count = self.length()? / ENTRY_BYTES as u64;
+
         let mut low = 0;
         let mut high = count;
         while high - low > TRANSACTIONS_READ_MAX {
@@ -224,6 +226,7 @@ impl TransactionIndex {
                 high = middle
             }
         }
+
         for first in (low..count).step_by(TRANSACTIONS_READ_MAX as usize) {
             let entries = self.read(first, TRANSACTIONS_READ_MAX.min(count - first))?;
             if entries

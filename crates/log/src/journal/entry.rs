@@ -62,6 +62,7 @@ impl<'a> Entry<'a> {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.resize(start + KIND_AT, 0);
+
         let (kind, folder) = match self {
             Self::Records(records) => (RECORDS, records.folder),
             Self::Void { folder } => (VOID, *folder),
@@ -70,12 +71,14 @@ impl<'a> Entry<'a> {
         out.push(kind);
         out.extend_from_slice(&(folder.len() as u16).to_le_bytes());
         out.extend_from_slice(folder.as_bytes());
+
         if let Self::Records(records) = self {
             out.extend_from_slice(&records.topic_id.as_u128().to_le_bytes());
             out.extend_from_slice(&records.base_offset.to_le_bytes());
             out.extend_from_slice(&records.position.to_le_bytes());
             out.extend_from_slice(records.batches);
         }
+
         let length = (out.len() - start) as u32;
         out[start + CHECKSUM_BYTES..start + GENERATION_AT].copy_from_slice(&length.to_le_bytes());
     }
@@ -105,6 +108,7 @@ pub(super) fn seal(mut entries: &mut [u8], generation: u64, mut checksum: u32) -
     if let Some(kind) = entries.get_mut(KIND_AT) {
         *kind |= BEGINS_WRITE;
     }
+
     while let Some(entry) = length_of(entries).and_then(|length| entries.split_off_mut(..length)) {
         entry[GENERATION_AT..KIND_AT].copy_from_slice(&generation.to_le_bytes());
         checksum = crc32c::crc32c_append(checksum, &entry[CHECKSUM_BYTES..]);
@@ -137,6 +141,7 @@ pub(super) fn has_later_write(rest: &[u8], generations: &RangeInclusive<u64>) ->
         let generation = u64::from_le_bytes(take(&mut from.get(GENERATION_AT..)?)?);
         from.get(..length_of(from).filter(|_| generations.contains(&generation))?)
     };
+
     let pairs = (0..rest.len())
         .filter_map(|at| entry_at(at).and_then(|entry| Some((entry, entry_at(at + entry.len())?))));
     pairs

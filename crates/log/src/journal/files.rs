@@ -72,12 +72,14 @@ impl Files {
             }
             file.sync_data().map(|()| file)
         };
+
         let mut files = Vec::new();
         for path in [path(directory, 0), path(directory, 1)] {
             files.push(create(&path).map_err(|e| StorageError::new("create", &path, e))?);
         }
         disk.sync_dir(directory)
             .map_err(|e| StorageError::new(SYNC, directory, e))?;
+
         Ok(Self {
             directory: directory.to_owned(),
             files,
@@ -89,7 +91,9 @@ impl Files {
 
     /// Goes on at the beginning of the other file.
     pub(super) fn begin_generation(&mut self) {
-        (self.generation, self.position, self.checksum) = (self.generation + 1, 0, 0);
+        self.generation += 1;
+        self.position = 0;
+        self.checksum = 0;
     }
 
     /// Makes these entries durable. After an error the next call writes at the same place.
@@ -98,10 +102,13 @@ impl Files {
         let file = &*self.files[(self.generation % 2) as usize];
         let failed =
             |operation, e| StorageError::new(operation, &path(&self.directory, self.generation), e);
+
         disk::write_all_at(file, &mut [IoSlice::new(entries)], self.position)
             .map_err(|e| failed("write", e))?;
         file.sync_data().map_err(|e| failed(SYNC, e))?;
-        (self.position, self.checksum) = (self.position + entries.len() as u64, checksum);
+
+        self.position += entries.len() as u64;
+        self.checksum = checksum;
         Ok(())
     }
 }

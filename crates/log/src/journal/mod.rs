@@ -43,13 +43,14 @@ pub(crate) trait Flushable: Send + Sync {
 pub struct Journal {
     directory: PathBuf,
     file_bytes: u64,
-    /// Held during a write and its sync. Those who wait for it share the next one.
+    /// Held during a write and its sync. The threads that wait for it share the next write.
     files: Mutex<Option<Files>>,
-    state: Mutex<State>,
+    state: Mutex<Bookkeeping>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+/// The entries that wait for a write, and what is known of the files without locking them.
+struct Bookkeeping {
     /// The entries behind `durable` that are not being written.
     pending: Vec<u8>,
     added: Sequence,
@@ -60,7 +61,8 @@ struct State {
     has_files: bool,
     /// The file in use is full, and the other one is not free yet.
     is_full: bool,
-    /// So many flushes go without the journal before it is tried again to create its files.
+    /// The number of flushes that go without the journal before the next attempt to create its
+    /// files.
     pause: u32,
     is_stopped: bool,
 }
@@ -119,6 +121,7 @@ impl Journal {
         if self.state.lock().has_files {
             return true;
         }
+
         let mut files = self.files.lock();
         if files.is_none() && self.takes_records() {
             *files = self.create_files(disk);
@@ -157,6 +160,7 @@ impl Journal {
         if state.is_full || state.is_stopped || state.pending.len() as u64 >= self.file_bytes {
             return None;
         }
+
         let last = state.add(Entry::Records(records));
         state
             .members
@@ -186,6 +190,7 @@ impl Journal {
         let Some(files) = files.as_mut().filter(|_| state.durable < sequence) else {
             return Ok(());
         };
+
         let mut entries = std::mem::take(&mut state.pending);
         let last = state.added;
         let fits = files.position == 0 || files.position + entries.len() as u64 <= self.file_bytes;
@@ -193,13 +198,17 @@ impl Journal {
             files.begin_generation();
             state.older = OlderFile::Needed(state.durable);
         }
+
+        // Other logs can add entries during the write and its sync.
         drop(state);
         let appended = files.append(&mut entries);
+
         let mut state = self.state.lock();
         if appended.is_ok() {
             state.durable = last;
             state.is_full = files.position >= self.file_bytes && state.older != OlderFile::Free;
         } else {
+            // The entries go back in front of those that were added meanwhile.
             entries.append(&mut state.pending);
             state.pending = entries;
         }
@@ -234,7 +243,7 @@ impl Journal {
     }
 }
 
-impl State {
+impl Bookkeeping {
     fn add(&mut self, entry: Entry<'_>) -> Sequence {
         entry.write(&mut self.pending);
         self.added += 1;
@@ -249,7 +258,8 @@ impl Retirement {
         let mut state = self.journal.state.lock();
         if matches!(retired, Ok(true)) {
             state.members.retain(|_, member| member.last > self.up_to);
-            (state.older, state.is_full) = (OlderFile::Free, false);
+            state.older = OlderFile::Free;
+            state.is_full = false;
         } else if !state.is_stopped {
             state.older = OlderFile::Needed(self.up_to);
         }
@@ -266,10 +276,12 @@ impl Retirement {
                 .values()
                 .map(|member| member.log.clone()),
         );
+
         // A log that is gone was deleted, and its records with it.
         for log in members.iter().filter_map(Weak::upgrade) {
             log.flush_all()?;
         }
+
         let mut state = self.journal.state.lock();
         if state.is_stopped {
             return Ok(false);

@@ -22,7 +22,8 @@ use klamm_layout::names::{FileKind, TopicPartition, file_name, parse_file_name};
 /// The end of a batch's base offset and length. The length counts the bytes from there on.
 const LENGTH_END: usize = 12;
 
-/// The operation of a replay's errors. Whoever makes room for it might otherwise remove the journal.
+/// The operation of a replay's errors. It warns an operator who frees space not to remove the
+/// journal.
 const RESTORE: &str = "restore acknowledged records from .klamm-journal-*, which must be kept, to";
 
 /// The outcome of one entry.
@@ -79,6 +80,7 @@ pub(crate) fn run(
             cut.map_err(|e| StorageError::new("truncate", path, e))?;
         }
     }
+
     contents.sort_by_key(|content| content.generation);
     let mut notes = Vec::new();
     let by_folder = live_records(&contents);
@@ -89,6 +91,7 @@ pub(crate) fn run(
             directory.display()
         );
     }
+
     for (folder, entries) in by_folder.into_iter().filter(|_| !was_clean) {
         // A folder that was renamed has no such name, and neither has a path.
         let Some(partition) = TopicPartition::parse(folder).filter(|_| !folder.contains('/'))
@@ -210,17 +213,20 @@ fn restore_log(
             None => return Ok(None),
         },
     };
+
     let own = Vec::from_iter(
         entries
             .iter()
             .filter(|records| topic_id.is_none_or(|id| id == records.topic_id)),
     );
+
     let names = disk
         .list(folder)
         .map_err(|e| StorageError::new("list", folder, e))?;
     let files = names.iter().filter_map(|file| parse_file_name(&file.name));
     let segments = files.filter(|(_, kind, suffix)| *kind == FileKind::Log && suffix.is_empty());
     let base_offsets = Vec::from_iter(segments.map(|(base_offset, ..)| base_offset));
+
     let mut restored_bytes = 0;
     for of_segment in own.chunk_by(|one, next| one.base_offset == next.base_offset) {
         let path = folder.join(file_name(of_segment[0].base_offset, FileKind::Log));
@@ -228,11 +234,13 @@ fn restore_log(
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             opened => opened.map_err(|e| StorageError::new("open", &path, e))?,
         };
+
         let later = base_offsets
             .iter()
             .copied()
             .filter(|offset| *offset > of_segment[0].base_offset);
         let end_offset = later.min().unwrap_or(i64::MAX);
+
         let mut conflict = None;
         for records in of_segment {
             match restore(&Forgiving::new(&*file), records, end_offset)
@@ -245,6 +253,7 @@ fn restore_log(
                 }
             }
         }
+
         file.sync_data()
             .map_err(|e| StorageError::new(SYNC, &path, e))?;
         if let Some(position) = conflict {
@@ -264,6 +273,7 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
     if file.size()? < records.position {
         return Ok(Restored::Conflict);
     }
+
     // Bytes behind the file's end stay zero, like those of a lost block.
     let mut present = vec![0; records.batches.len()];
     let count = disk::read_up_to_at(file, &mut present, records.position)?;
@@ -272,12 +282,14 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
         disk::write_all_at(file, &mut [IoSlice::new(records.batches)], records.position)?;
         return Ok(Restored::Bytes(0));
     }
+
     let mut batches = klamm_records::batches(records.batches).map_while(Result::ok);
     let overlaps = batches.any(|batch| batch.header().last_offset() >= end_offset);
     // Compaction has moved the batches if none begins where the entry does.
     if overlaps || !is_torn(&present, records.batches) && !begins_batch(file, records.position)? {
         return Ok(Restored::Conflict);
     }
+
     let mut at = 0;
     while let Some(length) =
         batch_length(&records.batches[at..]).filter(|length| at + length <= present.len())
@@ -290,6 +302,7 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
         }
         at += length;
     }
+
     disk::write_all_at(file, &mut [IoSlice::new(records.batches)], records.position)?;
     Ok(Restored::Bytes(records.batches.len()))
 }
@@ -330,6 +343,7 @@ fn is_intact_batch(file: &dyn File, position: u64) -> io::Result<bool> {
     let Some(length) = batch_length(&front).filter(|length| *length as u64 <= left) else {
         return Ok(false);
     };
+
     let mut bytes = vec![0; length];
     disk::read_exact_at(file, &mut bytes, position)?;
     let batch = klamm_records::batches(&bytes).next().and_then(Result::ok);

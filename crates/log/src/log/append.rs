@@ -67,7 +67,8 @@ pub struct Appended {
     pub log_append_time_ms: i64,
     /// Where the log begins.
     pub log_start_offset: i64,
-    /// Whether the batch was here already and nothing was appended: these are the offsets it got then.
+    /// Whether the batch is a duplicate. Nothing was appended then, and the offsets are those of
+    /// the original.
     pub is_duplicate: bool,
     /// Whether something should be flushed now.
     pub flush_due: FlushDue,
@@ -155,6 +156,7 @@ impl Log {
         if let Some(duplicate) = self.find_duplicate(&state, batches, how.origin) {
             return Ok(duplicate);
         }
+
         let batches = Batches::stamped(batches, self.log_end_offset(), how.leader_epoch)?;
         let segment_bytes = self.config.load().segment_bytes;
         if batches.bytes > segment_bytes {
@@ -163,6 +165,7 @@ impl Log {
                 segment_bytes,
             });
         }
+
         let LeaderAppend {
             origin,
             is_transaction_v2,
@@ -192,6 +195,7 @@ impl Log {
     ) -> Result<Appended, AppendError> {
         let mut state = self.lock_for_append(leader_epoch)?;
         let copied = Batches::copied(bytes, self.log_end_offset(), leader_epoch)?;
+
         // Not the latest epoch: a former leader may have begun one and written nothing in it.
         let last_epoch = self
             .epoch_for_offset(self.log_end_offset() - 1)
@@ -293,30 +297,35 @@ impl Log {
         // The topic id is durable before the first record. Otherwise a crash could leave records
         // that a later topic of the same name takes for its own.
         self.home.sync_topic_id()?;
+
         // The checks change only copies of the producers, which are dropped if the write fails.
         let staged = batches.stage(state, rules)?;
         let (first, last) = batches.first_and_last();
         let rolled = self.roll_if_due(state, batches, now_ms)?;
         let segment = self.active();
         state.is_changed = true;
+
         // A full disk has to refuse an abort's index entry before its marker is written.
         let aborts = staged.aborts();
-        let index = (aborts > 0)
-            .then(|| segment.transaction_index().make_room(aborts))
-            .transpose()?;
+        let index = if aborts > 0 {
+            Some(segment.transaction_index().make_room(aborts)?)
+        } else {
+            None
+        };
         if let Err(error) = batches.write(&segment, &mut state.appender, &self.config.load()) {
-            index
-                .iter()
-                .try_for_each(|file| segment.transaction_index().give_room_back(file))?;
+            if let Some(file) = &index {
+                segment.transaction_index().give_room_back(file)?;
+            }
             return Err(error.into());
         }
+
         let next_offset = last.last_offset + 1;
         // The epoch is noted after the write, so that a failed write leaves none. It is noted
         // before the log end moves, so that a reader finds an epoch for every offset.
-        batches
-            .iter()
-            .filter_map(|batch| batch.header.as_ref())
-            .for_each(|header| self.note_epoch(header));
+        for header in batches.iter().filter_map(|batch| batch.header.as_ref()) {
+            self.note_epoch(header);
+        }
+
         // The producer state is updated before the log end moves. Otherwise the last stable offset
         // could pass the first batch of a transaction.
         self.commit(
@@ -333,12 +342,14 @@ impl Log {
             "the producer state is at the log end"
         );
         self.end_offset.store(next_offset, Ordering::Release);
+
         let flush_due = self.flush_due(next_offset, rolled);
         // Without followers the append is committed now. If it must be flushed first, the flush
         // commits it.
         if state.is_alone && !matches!(flush_due, FlushDue::BeforeAnswer(_)) {
             self.advance_locked(state, next_offset);
         }
+
         Ok(Appended {
             base_offset: first.base_offset,
             last_offset: last.last_offset,
@@ -385,6 +396,7 @@ impl Log {
                 io::Error::other(error.source),
             ));
         }
+
         if !is_unchanged {
             self.publish_first_unstable(state);
         }
@@ -413,6 +425,7 @@ impl Log {
         let segment = self.active();
         let config = self.config.load();
         let offset = last.last_offset;
+
         if !segment.should_roll(
             &mut state.appender,
             &config,

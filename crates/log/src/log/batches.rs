@@ -70,6 +70,7 @@ impl<'a> Batches<'a> {
             offset = header.next_offset();
             stamped.push(OneBatch::new(header, batch.body()));
         }
+
         if stamped.batches.is_empty() {
             Err(AppendError::Empty)
         } else {
@@ -120,9 +121,10 @@ impl<'a> Batches<'a> {
         Ok(mirrored)
     }
 
-    /// Fails if a batch has an older leader epoch than the one before it, or the first than `last_epoch`. An
-    /// answer whose sender truncated its log meanwhile may have such a batch. So may a log whose cluster once
-    /// lost its metadata, and that gives the same batch again: those in `doubted` pass.
+    /// Fails if a batch has an older leader epoch than the one before it, or the first than
+    /// `last_epoch`. A response may have such a batch if the leader truncated its log while sending
+    /// it. So may the log of a cluster that once lost its metadata. That leader sends the same
+    /// batch again, so the batches in `doubted` pass.
     pub(super) fn check_epochs_ascend(
         &self,
         mut last_epoch: i32,
@@ -130,6 +132,7 @@ impl<'a> Batches<'a> {
     ) -> Result<(), AppendError> {
         let seen_before = std::mem::take(doubted);
         let mut checked = Ok(());
+
         let headers = self
             .batches
             .iter()
@@ -197,6 +200,7 @@ impl<'a> Batches<'a> {
             else {
                 continue;
             };
+
             let marker = if header.attributes.is_control() {
                 EndMarker::parse(header, batch.body)
             } else {
@@ -225,6 +229,7 @@ impl<'a> Batches<'a> {
             let mut parts = [IoSlice::new(&head), IoSlice::new(batch.body)];
             return segment.append(appender, &[batch.new_batch()], &mut parts, config);
         }
+
         let heads: Vec<_> = self
             .batches
             .iter()
@@ -237,6 +242,7 @@ impl<'a> Batches<'a> {
                 head.into_iter().chain([IoSlice::new(batch.body)])
             })
             .collect();
+
         let new: Vec<_> = self.batches.iter().map(OneBatch::new_batch).collect();
         segment.append(appender, &new, &mut parts, config)
     }
@@ -251,6 +257,7 @@ impl<'a> OneBatch<'a> {
                 log_end_offset,
             })
         };
+
         // No checksum covers the offset, and sums with it must not overflow.
         let offsets = log_end_offset..i64::MAX / 2;
         match batch {

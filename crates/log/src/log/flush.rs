@@ -83,11 +83,13 @@ impl Log {
         if self.recovery_point() >= offset {
             return Ok(done(self.recovery_point()));
         }
+
         let exclusion = self.flush.exclude();
         // The flush that this call has waited for may have covered the offset. A log in the trash is written no more.
         if self.recovery_point() >= offset || self.has_left() {
             return Ok(done(self.recovery_point()));
         }
+
         // The flush covers the whole log, not only what was asked for. The end is read before the
         // sync, because later appends may miss it.
         let (segment, end, end_offset) = self.active_with_ends();
@@ -97,6 +99,7 @@ impl Log {
             }
             synced => synced.map_err(|error| self.failed(error))?,
         }
+
         exclusion.set_recovery_point(end_offset);
         self.journaled.note_flush(&segment, end);
         Ok(Flushed {
@@ -147,6 +150,7 @@ impl Log {
         if std::mem::replace(&mut state.is_closed, true) {
             return Ok(false);
         }
+
         let is_changed = state.is_changed;
         if is_changed {
             self.active().finish(&mut state.appender)?;
@@ -156,6 +160,7 @@ impl Log {
         if sync || state.producers.len() > 0 || self.size() > SCAN_BYTES as u64 {
             state.snapshots.take(&self.home, &state.producers)?;
         }
+
         let has_unsynced = is_changed || state.snapshots.has_unsynced();
         // `sync_range` takes the lock itself. No append can come in between, since the log is
         // closed.
@@ -168,11 +173,11 @@ impl Log {
             // Epochs without records are not worth a write: the next start drops them.
             self.save_epochs(sync)?;
         }
+
         exclusion.set_recovery_point(end_offset);
-        self.segments
-            .load()
-            .iter()
-            .for_each(|segment| segment.close_files());
+        for segment in self.segments.load().iter() {
+            segment.close_files();
+        }
         Ok(is_changed)
     }
 

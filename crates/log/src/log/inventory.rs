@@ -113,6 +113,7 @@ impl Log {
         if durable == 0 || self.has_unsaved_flaws() || self.first_suspect_offset().is_some() {
             return Ok(());
         }
+
         let known = self.lock().inventory.clone();
         if known.iter().filter(|entry| entry.is_closed).count() == durable {
             return Ok(());
@@ -174,6 +175,7 @@ impl Log {
         if !state.is_changed && state.producers.len() == 0 {
             return Ok(());
         }
+
         // An index that cannot be read keeps the entry that shows its damage.
         let Ok(seal) = active.transaction_index().seal() else {
             return Ok(());

@@ -25,22 +25,25 @@ pub(super) struct Journaled {
     /// The records below it are durable, whatever the recovery point says.
     offset: AtomicI64,
     /// It is never held while the disk works.
-    state: Mutex<State>,
+    state: Mutex<JournalProgress>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+/// How much of the log is in the journal.
+struct JournalProgress {
     /// The start of the next entry. The bytes before it are synced or in the journal, and the segment's name is
     /// synced. `None` until the next flush.
-    next: Option<Place>,
+    next: Option<SegmentPosition>,
     /// It is read before the first entry.
     identity: Option<Identity>,
-    /// Counts the times that the place was forgotten. An entry from before says nothing about the log as it is.
+    /// Counts the times that `next` was reset. An entry of an earlier era says nothing about the
+    /// log as it is.
     era: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+/// A position in a segment's log file.
+struct SegmentPosition {
     base_offset: i64,
     position: u64,
 }
@@ -71,7 +74,7 @@ impl Default for Journaled {
 impl Journaled {
     /// Notes that a flush has synced the active segment up to this end.
     pub(super) fn note_flush(&self, segment: &Segment, end: SegmentEnd) {
-        self.state.lock().next = Some(Place {
+        self.state.lock().next = Some(SegmentPosition {
             base_offset: segment.base_offset(),
             position: end.size,
         });
@@ -80,7 +83,8 @@ impl Journaled {
     /// Notes that the records from `offset` on are removed. The next ones need a flush of the log itself.
     pub(super) fn note_cut(&self, offset: i64) {
         let mut state = self.state.lock();
-        (state.next, state.era) = (None, state.era + 1);
+        state.next = None;
+        state.era += 1;
         self.offset.fetch_min(offset, Ordering::AcqRel);
     }
 }
@@ -94,6 +98,7 @@ pub fn flush_together(logs: &[Arc<Log>]) -> Vec<Result<(), StorageError>> {
         logs.iter()
             .map(|log| if is_alone { None } else { log.add_to_journal() }),
     );
+
     let finish = |(log, added): (&Arc<Log>, Option<Added<'_>>)| match added
         .map(|added| log.commit_entry(&added))
     {
@@ -162,16 +167,19 @@ impl Log {
         let journal = self
             .journal()
             .filter(|journal| !self.is_failed() && journal.prepare(self.home.disk()))?;
+
         let _exclusion = self.flush.exclude();
         let (segment, end, end_offset) = self.active_with_ends();
         // In this order, a rename either finds the identity or has taken the position away.
         let Identity { folder, topic_id } = self.identity()?;
         let position = self.journal_position(&segment, end)?;
+
         let mut batches = vec![0; end.size.checked_sub(position)? as usize];
         let file = segment.handle().ok()?;
         // The next entry's bytes then come from memory, also on a follower, whose file has no other readers.
         file.expect_reads();
         disk::read_exact_at(&*file, &mut batches, position).ok()?;
+
         let base_offset = segment.base_offset();
         // Even an entry without bytes is added, because the one before it may not be durable yet.
         let records = Records {
@@ -182,8 +190,9 @@ impl Log {
             batches: &batches,
         };
         let sequence = journal.add(Arc::<Self>::downgrade(self), &folder, records)?;
+
         let mut state = self.journaled.state.lock();
-        state.next = Some(Place {
+        state.next = Some(SegmentPosition {
             base_offset,
             position: end.size,
         });
@@ -197,6 +206,7 @@ impl Log {
 
     fn commit_entry(&self, added: &Added<'_>) -> Result<(), StorageError> {
         added.journal.commit(added.sequence)?;
+
         let state = self.journaled.state.lock();
         if state.era == added.era {
             self.journaled
@@ -204,6 +214,8 @@ impl Log {
                 .fetch_max(added.end_offset, Ordering::AcqRel);
             return Ok(());
         }
+
+        // The log was truncated or renamed since the entry was added.
         drop(state);
         self.flush_all()
     }
@@ -212,6 +224,7 @@ impl Log {
         if let Some(known) = self.journaled.state.lock().identity.clone() {
             return Some(known);
         }
+
         let dir = self.dir();
         let topic_id = PartitionMetadata::read(self.home.disk(), &dir)
             .ok()??
@@ -220,6 +233,7 @@ impl Log {
         if topic_id.is_zero() {
             return None;
         }
+
         let identity = Identity {
             folder: dir.file_name()?.to_str()?.into(),
             topic_id,
@@ -240,6 +254,7 @@ impl Log {
         let Some((journal, folder)) = self.journal_with_entries() else {
             return Ok(());
         };
+
         let left = self
             .sync_segments(self.recovery_point(), i64::MAX)
             .and_then(|()| journal.void(&folder));
@@ -260,6 +275,7 @@ impl Log {
     pub(super) fn leave_journal_for_rename(&self) -> Option<Exclusion<'_>> {
         self.journaled.note_cut(i64::MAX);
         self.journaled.state.lock().identity.as_ref()?;
+
         let exclusion = self.flush.exclude();
         // A full or failing disk must not keep a topic from being deleted. The topic id guards the entries that stay.
         if let Err(error) = self.leave_journal(&exclusion) {
@@ -268,6 +284,7 @@ impl Log {
                 self.dir().display()
             );
         }
+
         self.journaled.note_cut(i64::MAX);
         self.journaled.state.lock().identity = None;
         Some(exclusion)

@@ -69,6 +69,7 @@ impl Listing {
                 }
             }
         }
+
         for (offset, kind) in &indexes {
             if !listing.logs.contains_key(offset) {
                 report.repairs.push(format!(
@@ -78,6 +79,7 @@ impl Listing {
                 home.remove_file(&file_name(*offset, *kind))?;
             }
         }
+
         let lacks_index = |offset: &&i64| !indexes.contains(&(**offset, FileKind::OffsetIndex));
         listing.without_index = listing.logs.keys().filter(lacks_index).copied().collect();
         let with_aborts = indexes
@@ -135,6 +137,7 @@ fn finish_swaps(
         .map(|(_, (offset, _, _))| *offset)
         .min()
         .unwrap_or(i64::MAX);
+
     let mut replaced: Option<(i64, i64)> = None;
     for (name, (offset, kind, suffix)) in &parsed {
         if *suffix == CLEANED_SUFFIX || *suffix == SWAP_SUFFIX && *offset >= unfinished_from {
@@ -145,12 +148,14 @@ fn finish_swaps(
             replaced = Some((from.min(*offset), to.max(next)));
         }
     }
+
     let Some((from, to)) = replaced else {
         return finish_renames(home, &parsed, unfinished_from, report);
     };
     report.repairs.push(format!(
         "an interrupted compaction of offsets {from} to {to} is finished"
     ));
+
     // The old segments are removed before the new ones are renamed. After a crash in between, the
     // swap files are still there, and the next start finishes the job.
     for (name, (offset, _, suffix)) in &parsed {
@@ -158,6 +163,7 @@ fn finish_swaps(
             home.remove_file(name)?;
         }
     }
+
     for (name, (offset, kind, suffix)) in &parsed {
         if *suffix == SWAP_SUFFIX && *offset < unfinished_from {
             let old = home.join(name);
@@ -213,6 +219,7 @@ fn next_offset_of(home: &Home, name: &str, base_offset: i64) -> Result<i64, Stor
     let size = file
         .size()
         .map_err(|e| StorageError::new("look at", &path, e))?;
+
     let mut headers = crate::scan::Headers::new(&*file, 0, size);
     let mut next_offset = base_offset;
     loop {

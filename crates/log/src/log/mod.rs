@@ -159,7 +159,7 @@ impl Log {
         self.home.path()
     }
 
-    /// The settings in force.
+    /// Returns the current settings.
     pub fn config(&self) -> Arc<LogConfig> {
         self.config.load_full()
     }
@@ -258,8 +258,8 @@ impl Log {
         Some((old, offset))
     }
 
-    /// Sets the high watermark, also backwards: to what a checkpoint or a new leader says. Returns what it is
-    /// now, which is between log start and log end.
+    /// Sets the high watermark to the value of a checkpoint or a new leader, even if that is lower.
+    /// Returns the new one, which is between log start and log end.
     pub fn set_high_watermark(&self, offset: i64) -> i64 {
         let mut state = self.state.lock();
         self.set_high_watermark_locked(&mut state, offset)
@@ -386,6 +386,7 @@ impl Log {
         {
             return None;
         }
+
         Some(
             state
                 .producers
@@ -410,6 +411,8 @@ impl Log {
                     if entry.first_offset < end_offset {
                         found.push(entry);
                     }
+                    // Every transaction that began below `end_offset` had ended by this marker, so
+                    // no later entry is needed.
                     if entry.last_stable_offset >= end_offset {
                         ControlFlow::Break(())
                     } else {
@@ -433,7 +436,7 @@ impl Log {
         self.is_failed.load(Ordering::Acquire)
     }
 
-    /// Panics if what must always hold does not.
+    /// Panics if an invariant is broken.
     pub fn check_invariants(&self) {
         let state = self.state.lock();
         // An I/O error stops an append or a truncation halfway. The log then refuses all changes,
@@ -454,6 +457,7 @@ impl Log {
             "{} <= {end}",
             self.durable_offset()
         );
+
         let segments = self.segments.load();
         assert!(
             segments
@@ -470,6 +474,7 @@ impl Log {
             segments[segments.len() - 1].end().next_offset <= end,
             "the last segment ends at the log end"
         );
+
         assert_eq!(
             state.producers.end_offset(),
             end,
@@ -483,7 +488,7 @@ impl Log {
         self.segments.load().len() + self.producer_count()
     }
 
-    /// Does something that only reads, while the log does not change.
+    /// Runs `act`, which must only read, while the log cannot change.
     pub(crate) fn while_unchanged<T>(&self, act: impl FnOnce() -> T) -> T {
         let _state = self.lock();
         act()

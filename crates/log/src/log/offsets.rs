@@ -32,6 +32,7 @@ impl Log {
     pub fn max_timestamp_record(&self) -> Result<Option<RecordPosition>, StorageError> {
         self.check_whole(0..i64::MAX)?;
         let segments = self.segments.load_full();
+
         let mut largest = None;
         for segment in segments.iter() {
             let timestamp = segment.max_timestamp()?.timestamp;
@@ -39,6 +40,7 @@ impl Log {
                 largest = Some((timestamp, segment));
             }
         }
+
         match largest {
             Some((_, segment)) => segment.find_max_timestamp(),
             None => Ok(None),

@@ -54,7 +54,7 @@ pub struct LogOpening {
     pub now_ms: i64,
 }
 
-/// What opening had to do beyond reading.
+/// The repairs that opening a log has made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Segments whose batches were verified.
@@ -71,6 +71,7 @@ pub struct RecoveryReport {
 
 /// A log was cut at its first batch that is not whole and intact.
 #[derive(Clone, Debug, PartialEq, Eq)]
+/// The log end after the truncation.
 pub struct Truncation {
     /// The log end since.
     pub offset: i64,
@@ -81,7 +82,7 @@ pub struct Truncation {
 }
 
 impl RecoveryReport {
-    /// Whether there is nothing to tell.
+    /// Whether there is nothing to report.
     pub fn is_empty(&self) -> bool {
         self.truncation.is_none() && self.gap.is_none() && self.repairs.is_empty()
     }
@@ -158,6 +159,7 @@ impl Log {
         if is_news {
             log.note_unsaved_flaws();
         }
+
         // A full disk must not keep the node from starting. The flaws are stored later.
         match log
             .save_flaws()
@@ -199,6 +201,7 @@ impl Log {
             inventory,
             purged_offset,
         } = opened;
+
         let end_offset = producers.end_offset();
         let base_offset = if opening.config.is_tiered {
             0
@@ -206,10 +209,12 @@ impl Log {
             segments[0].base_offset()
         };
         let log_start_offset = opening.log_start_offset.max(base_offset);
+
         let mut epochs = epochs.unwrap_or_default();
         // The checkpoint may have epochs of records that were lost or deleted since it was written.
         epochs.truncate_from_end(end_offset);
         epochs.truncate_from_start(log_start_offset);
+
         let recovery_point = if opening.was_clean {
             end_offset
         } else {

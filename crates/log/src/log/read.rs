@@ -83,9 +83,9 @@ pub enum ReadError {
 }
 
 impl Log {
-    /// The batches from the one that holds `offset` on, up to but without the one that holds `end_offset`
-    /// (the high watermark, the last stable offset, or the log end), as many as fit into `bytes_max`. With
-    /// `min_one_batch` the first batch is returned even if it is larger.
+    /// Returns the batches from the one that holds `offset` on, as many as fit into `bytes_max`.
+    /// They end before the one that holds `end_offset`: the high watermark, the last stable offset,
+    /// or the log end. With `min_one_batch` the first batch is returned even if it is larger.
     ///
     /// At the tail it reads at most a few small pieces of index and log. Other batches are read whole and
     /// checked, the first time that they are asked for.
@@ -105,6 +105,7 @@ impl Log {
                 ..slice
             })
         };
+
         match read(hint) {
             // A truncation may have shortened the files during the read. None can run while the log
             // is locked, so an error of the second read is real.
@@ -178,11 +179,13 @@ impl Log {
         if offset < self.log_start_offset() || offset > log_end_offset {
             return Err(self.out_of_range(offset));
         }
+
         let end_offset = end_offset.min(log_end_offset);
         let segments = self.segments.load();
         if offset < segments[0].base_offset() {
             return Err(self.out_of_range(offset));
         }
+
         for segment in &segments[floor(&segments, offset)..] {
             if offset >= end_offset {
                 break;
@@ -196,6 +199,7 @@ impl Log {
                 None => continue,
             }
         }
+
         Ok(Slice::empty(
             offset,
             hint.filter(|hint| hint.offset == offset),
@@ -304,11 +308,13 @@ impl Segment {
         if offset >= next_offset || offset < self.base_offset() {
             return Ok(None);
         }
+
         let hint = hint.filter(|hint| hint.segment == self.id() && hint.offset == offset);
         let position = match hint {
             Some(hint) => hint.position,
             None => self.indexed_position(offset, size)?,
         };
+
         // The header of the batch at the end is read in a piece.
         let length = size
             .saturating_sub(position)
@@ -336,6 +342,7 @@ fn read_segment(
     if offset >= next_offset {
         return Ok(None);
     }
+
     let hint = hint.filter(|hint| {
         hint.segment == segment.id() && hint.offset == offset && hint.position < size
     });
@@ -346,6 +353,7 @@ fn read_segment(
             None => return Ok(None),
         },
     };
+
     // `limit` is where the batches end that the reader may see, and `bound` is where its room ends.
     let limit = if end_offset >= next_offset {
         size
@@ -366,6 +374,7 @@ fn read_segment(
             .map(|batch| (batch.end(), batch.next_offset())),
         fitting => fitting,
     };
+
     let Some((end, slice_end_offset)) = end else {
         let next = ReadHint {
             segment: segment.id(),
@@ -374,6 +383,7 @@ fn read_segment(
         };
         return Ok(Some(Slice::empty(offset, Some(next), true)));
     };
+
     let length = end.saturating_sub(position) as usize;
     if length == 0 {
         return Ok(Some(Slice::empty(slice_end_offset, None, false)));

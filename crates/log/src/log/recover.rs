@@ -52,6 +52,7 @@ impl<'a> Recovery<'a> {
         // The indexes come first, because loading the producer state looks offsets up in them.
         self.restore_indexes(&mut segments, listing)?;
         let mut states = self.recover_tail(&mut segments, listing)?;
+
         // This needs the true log end, so it follows the verification.
         if states.end_offset() < self.opening.log_start_offset {
             states = self.start_empty(&mut segments, states.end_offset())?;
@@ -62,6 +63,7 @@ impl<'a> Recovery<'a> {
                 self.opening.log_start_offset,
             )));
         }
+
         let log_start_offset = self.opening.log_start_offset.max(segments[0].base_offset());
         match self.epochs.earliest() {
             None => self.rebuild_epochs(&segments, i64::MAX)?,
@@ -72,6 +74,7 @@ impl<'a> Recovery<'a> {
             }
             Some(_) => {}
         }
+
         let base_offsets: Vec<i64> = segments
             .iter()
             .map(|segment| segment.base_offset())
@@ -102,7 +105,8 @@ impl<'a> Recovery<'a> {
         let unflushed = self.first_unflushed(segments);
         let is_at_roll = segments
             .get(unflushed)
-            .is_some_and(|it| it.base_offset() == self.opening.recovery_point);
+            .is_some_and(|segment| segment.base_offset() == self.opening.recovery_point);
+
         let mut producers = None;
         for number in 0..unflushed {
             // The producers that one segment has left serve the next one only.
@@ -121,10 +125,15 @@ impl<'a> Recovery<'a> {
             }
 
             let path = segment.file().path();
-            let rebuild = || segment.rebuild_indexes(self.opening.config.index_interval_bytes);
-            let is_rebuilt = match self.has_room().then(rebuild) {
-                Some(Err(error)) if error.is_full() => false,
-                rebuilt => rebuilt.transpose()?.is_some(),
+            let index_interval_bytes = self.opening.config.index_interval_bytes;
+            let is_rebuilt = if self.has_room() {
+                match segment.rebuild_indexes(index_interval_bytes) {
+                    Ok(()) => true,
+                    Err(error) if error.is_full() => false,
+                    Err(error) => return Err(error),
+                }
+            } else {
+                false
             };
             if !is_rebuilt {
                 self.report.repairs.push(format!(
@@ -151,7 +160,10 @@ impl<'a> Recovery<'a> {
     ) -> Result<ProducerStates, StorageError> {
         let mut producers = match before {
             Some(producers) => producers,
-            None => self.producers_at(segments, segment.base_offset())?.0,
+            None => {
+                let (producers, _) = self.producers_at(segments, segment.base_offset())?;
+                producers
+            }
         };
         let aborted = self.loader(segments).aborts_in(segment, &mut producers)?;
         segment.transaction_index().replace(&aborted)?;
@@ -199,7 +211,8 @@ impl<'a> Recovery<'a> {
                     self.evidence.seal(&last);
                     segments.pop();
                     segments.push(Arc::new(last));
-                    return Ok(self.producers_at(segments, next_offset)?.0);
+                    let (producers, _) = self.producers_at(segments, next_offset)?;
+                    return Ok(producers);
                 }
                 // A clean stop leaves no torn batch, so the disk has damaged this one. A
                 // partition's log is verified. The metadata log must not continue without
@@ -252,7 +265,8 @@ impl<'a> Recovery<'a> {
         }
 
         let start = segment.recovery_start(segment.base_offset());
-        Ok((start, self.producers_at(segments, start.offset)?.0))
+        let (producers, _) = self.producers_at(segments, start.offset)?;
+        Ok((start, producers))
     }
 
     /// Verifies the segments from number `first` on, and truncates the log at the first bad batch.
@@ -289,12 +303,14 @@ impl<'a> Recovery<'a> {
             } else {
                 segment.recovery_start(segment.base_offset())
             };
+
             if let Some(reason) = self.hole(&segments[first..number], &segment) {
                 let lost = segments.split_off(number);
                 self.cut(&lost, segments[number - 1].end().next_offset, 0, reason)?;
                 break;
             }
             self.note_gap(&segments[first..number], &segment);
+
             if number > first {
                 states.set_end_offset(states.end_offset().max(segment.base_offset()));
                 // A full disk is no reason to fail: without this snapshot the next recovery only
@@ -304,6 +320,7 @@ impl<'a> Recovery<'a> {
                     _ => {}
                 }
             }
+
             let next_base = segments.get(number + 1).map(|next| next.base_offset());
             let cut = self.recover_segment(&segment, start, next_base, &mut states)?;
             if let Some(Cut { bytes, reason }) = cut {
@@ -312,6 +329,7 @@ impl<'a> Recovery<'a> {
                 break;
             }
         }
+
         let end_offset = segments.last().map_or(0, |last| last.end().next_offset);
         states.set_end_offset(end_offset);
         if let Some(offset) =
@@ -390,12 +408,14 @@ impl<'a> Recovery<'a> {
             let Some(header) = &batch.header else {
                 return Ok(());
             };
+
             // The batches override the checkpoint, which may have an epoch that was truncated
             // since. Assigning drops the later epochs too, and the batches that follow bring them
             // back.
             if epochs.epoch_for_offset(header.base_offset) != Some(header.partition_leader_epoch) {
                 epochs.assign(header.partition_leader_epoch, header.base_offset);
             }
+
             if !header.has_producer_id() || header.base_offset < states.end_offset() {
                 return Ok(());
             }
@@ -509,6 +529,7 @@ impl<'a> Recovery<'a> {
     fn rebuild_epochs(&mut self, segments: &Segments, end: i64) -> Result<(), StorageError> {
         let known = std::mem::take(self.epochs);
         let epochs = &mut *self.epochs;
+
         for segment in segments
             .iter()
             .take_while(|segment| segment.base_offset() < end)
@@ -526,10 +547,10 @@ impl<'a> Recovery<'a> {
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        known
-            .entries()
-            .iter()
-            .for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
+
+        for entry in known.entries() {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
         Ok(())
     }
 }
@@ -560,15 +581,16 @@ pub(super) struct ProducerLoader<'a> {
 }
 
 impl ProducerLoader<'_> {
-    /// The state at `offset`, and the snapshots at most there. Damaged snapshots are removed, and told in
-    /// `repairs`.
+    /// Returns the producer state at `offset`, using only snapshots at or below it. Damaged
+    /// snapshots are removed, and reported in `repairs`.
     pub(super) fn load(
         &self,
         snapshots: &mut Snapshots,
         offset: i64,
         repairs: &mut Vec<String>,
     ) -> Result<ProducerStates, StorageError> {
-        Ok(self.load_with_aborts(snapshots, offset, repairs)?.0)
+        let (producers, _) = self.load_with_aborts(snapshots, offset, repairs)?;
+        Ok(producers)
     }
 
     /// Replays a whole segment onto the producers at its start. Returns the transactions that it aborts.
@@ -596,6 +618,7 @@ impl ProducerLoader<'_> {
         let start = self.log_start_offset.min(offset);
         let mut states = ProducerStates::starting_at(start);
         snapshots.set_last_offset(start);
+
         while let Some(at) = snapshots.latest_in(self.log_start_offset, offset) {
             match snapshots::read(self.home, at) {
                 Ok(producers) => {

@@ -14,7 +14,7 @@ pub struct DeletedSegments {
     pub count: usize,
     /// Bytes of their batches.
     pub bytes: u64,
-    /// The log start since.
+    /// The log start after the deletion.
     pub log_start_offset: i64,
 }
 
@@ -26,8 +26,8 @@ pub(super) struct Deletion {
 }
 
 impl Log {
-    /// Moves the log start up to `offset`, at most to the high watermark. Whether it moved. Segments below go
-    /// with the next [`delete_old_segments`](Self::delete_old_segments).
+    /// Raises the log start to `offset`, at most to the high watermark. Returns whether it moved.
+    /// The next [`delete_old_segments`](Self::delete_old_segments) deletes the segments below it.
     pub fn advance_log_start(&self, offset: i64) -> bool {
         let mut state = self.lock();
         self.advance_log_start_locked(&mut state, offset.min(self.high_watermark()))
@@ -53,7 +53,7 @@ impl Log {
         self.delete_old_segments_up_to(i64::MAX, now_ms)
     }
 
-    /// Does the same, but takes the log start for no higher than `start`.
+    /// Does what [`Self::delete_old_segments`] does, as if the log start were at most `start`.
     pub fn delete_old_segments_up_to(
         &self,
         start: i64,
@@ -78,6 +78,7 @@ impl Log {
         };
         // Tiered storage applies retention to a log with remote records.
         let expires = config.delete && !self.is_remote(start);
+
         let mut count = 0;
         for (number, segment) in segments.iter().enumerate() {
             let next_base = segments.get(number + 1).map(|next| next.base_offset());
@@ -86,6 +87,7 @@ impl Log {
             if is_needed || next_base.is_none() && size == 0 {
                 break;
             }
+
             let is_below_start = next_base.is_some_and(|base| base <= start.min(start_max));
             let is_excess = expires && config.retention_bytes >= 0 && excess >= size;
             let is_old = expires
@@ -98,6 +100,7 @@ impl Log {
                 }
                 break;
             }
+
             excess -= size;
             count += 1;
         }
@@ -133,7 +136,8 @@ impl Log {
         Ok(())
     }
 
-    /// By the largest timestamp of the batches; without one, by the last change of the file.
+    /// Returns a segment's age by its largest timestamp, or without one by the last change of its
+    /// file.
     fn age_ms(&self, segment: &Segment, now_ms: i64) -> Result<i64, StorageError> {
         let timestamp = segment.max_timestamp()?.timestamp;
         if timestamp >= 0 {
@@ -162,6 +166,7 @@ impl Log {
             self.roll(state, self.log_end_offset(), now_ms)?;
             segments = self.segments.load_full();
         }
+
         let (deleted, kept) = segments.split_at(count);
         let bytes = deleted.iter().map(|segment| segment.size()).sum();
         if count > 0 {
@@ -177,6 +182,7 @@ impl Log {
             self.unlist(state, i64::MIN..kept[0].base_offset())?;
             self.segments.store(Arc::new(kept.to_vec()));
         }
+
         let due_ms = now_ms.saturating_add(self.config.load().file_delete_delay_ms);
         // The files are only renamed here. Responses that are being sent may still read them.
         for segment in deleted {
@@ -187,6 +193,7 @@ impl Log {
                 segment: Arc::clone(segment),
             });
         }
+
         Ok(DeletedSegments {
             count,
             bytes,
@@ -208,8 +215,10 @@ impl Log {
             let due: Vec<Deletion> = due;
             due
         };
+
         due.iter()
             .try_for_each(|deletion| deletion.segment.remove_files())?;
+
         Ok(self
             .lock()
             .deletions
@@ -249,7 +258,7 @@ impl Log {
         self.lock().is_closed = true;
     }
 
-    /// Takes back that appends are refused.
+    /// Accepts appends again after [`Self::end_appends`].
     pub(crate) fn resume_appends(&self) {
         self.lock().is_closed = false;
     }

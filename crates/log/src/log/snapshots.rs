@@ -28,7 +28,7 @@ impl Snapshots {
         }
     }
 
-    /// The newest one above an offset and at most at another.
+    /// Returns the offset of the newest snapshot in `above + 1..=up_to`.
     pub(super) fn latest_in(&self, above: i64, up_to: i64) -> Option<i64> {
         self.offsets
             .range(..=up_to)
@@ -67,6 +67,7 @@ impl Snapshots {
         let offset = states.end_offset();
         let path = path(home, offset);
         let bytes = snapshot::write(states);
+
         home.on("write", &path, |disk| {
             let file = disk.open(&path, Access::Create)?;
             // ext4 writes a truncated file to the device as soon as it is closed.
@@ -77,6 +78,7 @@ impl Snapshots {
             disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], 0)
                 .inspect_err(|_| drop(disk.remove(&path)))
         })?;
+
         home.name_changed();
         self.offsets.insert(offset);
         self.last_offset = self.last_offset.max(offset);
@@ -84,7 +86,8 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Those from here on were found after an unclean stop, and may be in memory only.
+    /// Marks the snapshots from `offset` on as unsynced. After an unclean stop they may be only in
+    /// the page cache.
     pub(super) fn unsynced_from(&mut self, offset: i64) {
         self.unsynced.extend(self.offsets.range(offset..));
     }

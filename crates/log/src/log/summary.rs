@@ -41,6 +41,7 @@ impl Log {
             .snapshots
             .remove_strays(&self.home, &self.segment_base_offsets())
             .ok()?;
+
         let (folder_ms, segment_ms) = stamp(&self.home, &last)?;
         let is_plain = state.producers.len() <= SUMMARY_PRODUCERS_MAX
             && self.flaws.is_empty()
@@ -49,6 +50,7 @@ impl Log {
         if !is_plain {
             return None;
         }
+
         out.varlong(folder_ms);
         out.varlong(segment_ms);
         self.write_state(&state, out).ok()
@@ -101,22 +103,28 @@ impl Log {
 
         let home = Home::new(disk, files, opening.dir.clone());
         let expected = (summary.varlong().ok()?, summary.varlong().ok()?);
-        let mut segments = summary.array(true, |r| read_segment(&home, r)).ok()?;
+
+        let mut segments = summary
+            .array(true, |reader| read_segment(&home, reader))
+            .ok()?;
         let last = segments.last_mut()?;
         let end_offset = last.end().next_offset;
         if stamp(&home, last)? != expected || end_offset < opening.log_start_offset {
             return None;
         }
-        if expected.1 == NO_FILE {
+        let (_, segment_ms) = expected;
+        if segment_ms == NO_FILE {
             *last = Arc::new(Segment::empty(&home, last.base_offset()));
         }
-        let epochs = summary.array(true, |r| {
+
+        let epochs = summary.array(true, |reader| {
             Ok(EpochStart {
-                epoch: r.varint()?,
-                start_offset: r.varlong()?,
+                epoch: reader.varint()?,
+                start_offset: reader.varlong()?,
             })
         });
         let epochs = Some(LeaderEpochs::saved_below(end_offset, epochs.ok()?));
+
         let mut snapshots =
             Snapshots::new(summary.fixed_array::<i64>(true).ok()?.into_iter().collect());
         snapshots.set_last_offset(
@@ -124,6 +132,7 @@ impl Log {
                 .latest_in(-1, end_offset)
                 .unwrap_or(opening.log_start_offset),
         );
+
         let producers = read_snapshot(&summary.bytes(true).ok()?).ok()?;
         let expired_before_ms = opening
             .now_ms
@@ -152,15 +161,15 @@ impl Log {
     }
 }
 
-fn read_segment(home: &Arc<Home>, r: &mut Reader<'_>) -> Result<Arc<Segment>, DecodeError> {
-    let base_offset = r.varlong()?;
+fn read_segment(home: &Arc<Home>, reader: &mut Reader<'_>) -> Result<Arc<Segment>, DecodeError> {
+    let base_offset = reader.varlong()?;
     let end = SegmentEnd {
-        next_offset: r.varlong()?,
-        size: r.varlong()? as u64,
+        next_offset: reader.varlong()?,
+        size: reader.varlong()? as u64,
     };
     let largest = TimestampOffset {
-        timestamp: r.varlong()?,
-        offset: r.varlong()?,
+        timestamp: reader.varlong()?,
+        offset: reader.varlong()?,
     };
     Ok(Arc::new(Segment::existing(
         home,
@@ -190,6 +199,7 @@ fn is_tidy(home: &Home, segments: &Segments) -> bool {
     let Ok(entries) = home.disk().list(&home.path()) else {
         return false;
     };
+
     let files: BTreeSet<_> = entries
         .iter()
         .filter_map(|entry| parse_file_name(&entry.name))

@@ -100,6 +100,7 @@ impl ClosedSegment {
                 })
             }
         };
+
         let is_there = self.log.is_uncut(&self.log.lock(), self.cuts)
             && self
                 .log
@@ -154,6 +155,7 @@ impl Log {
             };
             (self.segments.load_full(), self.log_end_offset(), local)
         });
+
         let ends = segments
             .iter()
             .skip(1)
@@ -170,6 +172,7 @@ impl Log {
                     .on("look at", &path, |disk| disk.metadata(&path))?
                     .modified_ms
             };
+
             let max_timestamp = if timestamp < 0 { written_ms } else { timestamp };
             let offsets = segment.base_offset()..end;
             local.segments.push(SegmentSummary {
@@ -198,6 +201,7 @@ impl Log {
         let Some(segment) = found.filter(|_| self.is_uncut(&self.lock(), seen.cuts)) else {
             return Ok(None);
         };
+
         self.flush(offsets.end)?;
 
         // The other replicas evict their copies once this one is in the store, so it must be whole.
@@ -211,6 +215,7 @@ impl Log {
             .epochs
             .partition_point(|entry| entry.start_offset < offsets.end);
         let epochs = Bytes::from(checkpoint::text(&seen.epochs[..below]));
+
         let mut sizes = [
             segment.size() as u32,
             0,
@@ -222,6 +227,7 @@ impl Log {
         for (size, index) in sizes.iter_mut().zip(segment.files()).skip(1) {
             *size = index.size()? as u32;
         }
+
         Ok(Some(ClosedSegment {
             sizes,
             log: self.clone(),
@@ -262,10 +268,9 @@ impl Log {
         if self.is_uncut(&state, seen.cuts) {
             let mut epochs = self.epochs.write();
             let known = std::mem::take(&mut *epochs);
-            earlier
-                .iter()
-                .chain(known.entries())
-                .for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
+            for entry in earlier.iter().chain(known.entries()) {
+                epochs.assign(entry.epoch, entry.start_offset);
+            }
             epochs.truncate_from_start(self.log_start_offset());
         }
     }
@@ -305,6 +310,7 @@ impl Log {
             self.sync_range(self.recovery_point().min(offset), offset)
                 .map_err(|e| self.failed(e))?;
         }
+
         let mut evicted = DeletedSegments {
             log_start_offset: self.log_start_offset(),
             ..Default::default()
@@ -325,6 +331,7 @@ impl Log {
             if second_base_offset() != Some(next) {
                 continue;
             }
+
             evicted.bytes += self
                 .delete_first(&mut state, 1, true, now_ms)
                 .map_err(|e| self.failed(e))?
@@ -344,17 +351,20 @@ impl Log {
             Err(error) if error.is_damage() || error.is_not_found() => {}
             read => return read.map(drop),
         }
+
         let producers = self.producers_at(offset);
         let mut state = self.lock();
         // An error may be that of a truncation during the read.
         if !self.is_uncut(&state, seen.cuts) {
             return Ok(());
         }
+
         let producers = producers?;
         if producers.len() == 0 {
             return Ok(());
         }
         state.snapshots.write(&self.home, &producers)?;
+
         drop(state);
         let synced = snapshots::sync(&self.home, offset).and_then(|()| self.home.sync_names());
         synced.map_err(|error| self.failed(error))
@@ -365,6 +375,7 @@ impl Log {
         let Some((exclusion, mut state)) = self.begin_emptying(start.offset)? else {
             return Ok(());
         };
+
         let _withdrawal = self.begin_withdrawal();
         let old_start_offset = self.log_start_offset();
         match self.replace_with(&mut state, start, now_ms) {
@@ -405,23 +416,25 @@ impl Log {
         state.snapshots.retain(&self.home, |_| false)?;
         self.home.sync_names()?;
         self.home.sync_topic_id()?;
+
         state.producers =
             ProducerStates::from_snapshot(start.offset, start.producers.clone(), i64::MIN);
         state.snapshots.set_last_offset(-1);
         state.snapshots.take(&self.home, &state.producers)?;
         snapshots::sync(&self.home, start.offset)?;
+
         {
             let mut epochs = self.epochs.write();
             epochs.clear();
-            start
-                .epochs
-                .iter()
-                .for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
+            for entry in &start.epochs {
+                epochs.assign(entry.epoch, entry.start_offset);
+            }
             epochs.truncate_from_start(log_start_offset);
             epochs.truncate_from_end(start.offset);
         }
         self.save_epochs(true)?;
         self.home.sync_names()?;
+
         let segment = Segment::empty(&self.home, start.offset);
         segment.file().handle_or_create()?;
         self.segments.store(Arc::new(vec![Arc::new(segment)]));

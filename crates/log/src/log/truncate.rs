@@ -52,9 +52,9 @@ impl Log {
         PreparedTruncation(self)
     }
 
-    /// Removes all records from `offset` on; the next record gets that offset. Whether anything was removed.
-    /// Everything that follows from the records goes back with them: indexes, leader epochs, producer state. A closed
-    /// log stays as it is.
+    /// Removes all records from `offset` on, so that the next record gets that offset. Returns
+    /// whether anything was removed. Indexes, leader epochs and producer state are truncated too. A
+    /// closed log stays as it is.
     ///
     /// # Errors
     /// The log is as it was if [`StorageError::postpones_truncation`]; otherwise it must not be used any more.
@@ -62,25 +62,30 @@ impl Log {
         let Some(exclusion) = self.exclude_flushes_if_open() else {
             return Ok(false);
         };
+
         let wanted_offset = offset;
         let offset = self.before_hole(offset)?;
         if offset < self.log_end_offset() {
             self.leave_journal(&exclusion)?;
         }
+
         let mut state = self.lock();
         let is_committed = offset < self.high_watermark();
         // The copy may take seconds. The exclusion keeps compaction and other truncations out meanwhile.
-        let copy = match is_committed
-            .then(|| MutexGuard::unlocked(&mut state, || self.copy_below(offset)))
-        {
-            // The segment was deleted meanwhile, or the folder renamed.
-            Some(Err(error)) if error.is_not_found() => self.copy_below(offset)?,
-            copied => copied.transpose()?.flatten(),
+        let copy = if is_committed {
+            match MutexGuard::unlocked(&mut state, || self.copy_below(offset)) {
+                // The segment was deleted meanwhile, or the folder renamed.
+                Err(error) if error.is_not_found() => self.copy_below(offset)?,
+                copied => copied?,
+            }
+        } else {
+            None
         };
         // A deletion or a move closes the log without waiting for the exclusion.
         if state.is_closed {
             return Ok(false);
         }
+
         // The producer state at a remote offset is not known here, so the replica starts over.
         let offset = if self.is_remote(offset) {
             self.log_start_offset()
@@ -92,6 +97,7 @@ impl Log {
             self.epochs.write().truncate_from_end(self.log_end_offset());
             return Ok(false);
         }
+
         self.check_room_for_epochs(offset)?;
         let producers = self
             .read_for_cut(&mut state, offset, now_ms)
@@ -104,8 +110,13 @@ impl Log {
         exclusion.set_recovery_point(self.recovery_point().min(offset));
         self.journaled.note_cut(offset);
         state.is_changed = true;
+
         let first = self.segments.load()[0].base_offset();
-        let _withdrawal = is_committed.then(|| self.begin_withdrawal());
+        let _withdrawal = if is_committed {
+            Some(self.begin_withdrawal())
+        } else {
+            None
+        };
         let result = if offset < first {
             self.start_at(&mut state, offset, offset, now_ms)
         } else {
@@ -212,12 +223,14 @@ impl Log {
         let Some(exclusion) = self.exclude_flushes_if_open() else {
             return Ok(None);
         };
+
         self.leave_journal(&exclusion)?;
         let mut state = self.lock();
         // A deletion or a move closes the log without waiting for the exclusion.
         if state.is_closed {
             return Ok(None);
         }
+
         exclusion.set_recovery_point(offset);
         self.journaled.note_cut(i64::MIN);
         self.cuts.fetch_add(1, Ordering::AcqRel);
@@ -240,6 +253,7 @@ impl Log {
         {
             return Ok(Some(copy));
         }
+
         let copied = segment.copy_below(&self.home, offset);
         copied.map_err(|error| match error.unreadable_file() {
             // The caller tries again if the file was renamed meanwhile.
@@ -308,16 +322,19 @@ impl Log {
                 Some(largest),
             )));
         }
+
         self.segments.store(Arc::new(kept));
         self.end_offset.store(offset, Ordering::Release);
         state.appender = Appender::new(now_ms);
         self.log_start_offset.fetch_min(offset, Ordering::AcqRel);
+
         let epochs_changed = self.epochs.write().truncate_from_end(offset);
         state.snapshots.retain(&self.home, |at| at <= offset)?;
         state.producers = producers;
         // This clamps the high watermark to the new end, and publishes the reloaded producers' last
         // stable offset.
         self.set_high_watermark_locked(state, self.high_watermark());
+
         // Both are synced now. After a power loss, epochs and snapshots of the removed records must
         // not come back and describe new ones.
         if epochs_changed {
@@ -337,6 +354,7 @@ impl Log {
         if !loses_epoch || is_emptied || !self.config.load().is_tiered {
             return Ok(());
         }
+
         self.epochs.write().note_unsaved();
         self.save_epochs(true).map_err(|error| StorageError {
             operation: STORE_EPOCHS,
@@ -371,6 +389,7 @@ impl Log {
             .iter()
             .rev()
             .try_for_each(|segment| segment.remove_files())?;
+
         let segment = Segment::empty(&self.home, offset);
         match segment.file().handle_or_create() {
             // The first append creates it too. After a crash before that, the log is empty at an earlier offset.
@@ -381,12 +400,14 @@ impl Log {
         self.end_offset.store(offset, Ordering::Release);
         self.log_start_offset
             .store(log_start_offset, Ordering::Release);
+
         state.snapshots.retain(&self.home, |_| false)?;
         state.snapshots.set_last_offset(offset);
         state.producers = ProducerStates::starting_at(offset);
         state.appender = Appender::new(now_ms);
         self.set_high_watermark_locked(state, offset);
         self.truncate_flaws(state, i64::MIN);
+
         self.epochs.write().clear();
         self.replace_saved_epochs()?;
         self.home.sync_names()

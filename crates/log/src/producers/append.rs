@@ -11,14 +11,14 @@ use thiserror::Error;
 
 use super::{BatchMetadata, ProducerState, ProducerStates, VerificationGuard};
 
-/// Who wrote the batches; decides what is checked.
+/// The source of the batches, which decides what is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A producer: everything is checked.
     Client,
     /// This broker, for a coordinator or for transaction markers: epochs are checked, sequences are not.
     Coordinator,
-    /// The partition's leader, whose log is copied: it has checked.
+    /// The partition's leader, which has checked the batches already.
     Replication,
 }
 
@@ -134,29 +134,31 @@ impl Staged {
             .count()
     }
 
+    /// Returns the producer's index in `producers`, after staging a copy of its state if there is
+    /// none.
     fn producer(&mut self, states: &ProducerStates, producer_id: i64) -> usize {
-        let first = self
-            .producers
-            .first()
-            .filter(|first| first.state.producer_id == producer_id)
-            .map(|_| 0);
-        first
-            .or_else(|| self.places.get(&producer_id).copied())
-            .unwrap_or_else(|| {
-                if !self.producers.is_empty() {
-                    self.places.insert(producer_id, self.producers.len());
-                }
-                let state = states
-                    .get(producer_id)
-                    .cloned()
-                    .unwrap_or_else(|| ProducerState::unknown(producer_id));
-                self.producers.push(StagedProducer {
-                    state,
-                    is_transactional: false,
-                    is_marker: false,
-                });
-                self.producers.len() - 1
-            })
+        let first = self.producers.first();
+        if first.is_some_and(|first| first.state.producer_id == producer_id) {
+            return 0;
+        }
+        if let Some(&index) = self.places.get(&producer_id) {
+            return index;
+        }
+
+        let index = self.producers.len();
+        if index > 0 {
+            self.places.insert(producer_id, index);
+        }
+        let state = states
+            .get(producer_id)
+            .cloned()
+            .unwrap_or_else(|| ProducerState::unknown(producer_id));
+        self.producers.push(StagedProducer {
+            state,
+            is_transactional: false,
+            is_marker: false,
+        });
+        index
     }
 }
 
@@ -208,11 +210,13 @@ impl ProducerStates {
         let epoch = header.producer_epoch;
         let is_start = header.attributes.is_transactional()
             && !self.has_ongoing_transaction(producer_id, epoch);
+
         match rules.verification {
             Some(guard) if is_start && !self.verifications.is_verified(producer_id, guard) => {
                 // A marker overtook the batch. Producers recover from an old epoch, not from this error.
-                self.get(producer_id)
-                    .map_or(Ok(()), |state| check_epoch(state, header, rules, false))?;
+                if let Some(state) = self.get(producer_id) {
+                    check_epoch(state, header, rules, false)?;
+                }
                 let what = "the batch is not part of a transaction that the coordinator knows";
                 Err(ProducerError::InvalidTransactionState { producer_id, what })
             }
@@ -233,6 +237,7 @@ impl ProducerStates {
             self.verifications.check_sequence(header, &producer.state)?;
             check_sequence(&producer.state, header)?;
         }
+
         let batch = BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
@@ -240,6 +245,7 @@ impl ProducerStates {
             timestamp: header.max_timestamp,
         };
         producer.state.add_batch(header.producer_epoch, batch);
+
         let is_transactional = header.attributes.is_transactional();
         producer.is_transactional |= is_transactional;
         match producer.state.current_transaction_start {
@@ -271,6 +277,7 @@ impl ProducerStates {
         let number = staged.producer(self, header.producer_id);
         let producer = &mut staged.producers[number];
         check_epoch(&producer.state, header, rules, true)?;
+
         let current_epoch = producer.state.coordinator_epoch;
         if current_epoch > marker.coordinator_epoch && rules.origin != AppendOrigin::Replication {
             let producer_id = header.producer_id;
@@ -281,6 +288,7 @@ impl ProducerStates {
                 current_epoch,
             });
         }
+
         producer.is_transactional = true;
         producer.is_marker = true;
         if let Some(first_offset) = producer.state.current_transaction_start {
@@ -291,6 +299,7 @@ impl ProducerStates {
                 is_aborted: marker.is_abort,
             });
         }
+
         let state = &mut staged.producers[number].state;
         state.end_transaction(
             header.producer_epoch,
@@ -318,6 +327,7 @@ fn check_epoch(
     } else {
         producer_epoch >= current_epoch
     };
+
     if is_valid || rules.origin == AppendOrigin::Replication {
         return Ok(());
     }
@@ -341,6 +351,7 @@ fn check_sequence(state: &ProducerState, header: &BatchHeader) -> Result<(), Pro
                 || (sequence == 0 && last_sequence == i32::MAX)
         }
     };
+
     if follows {
         return Ok(());
     }

@@ -95,6 +95,7 @@ impl ProducerStates {
             self.producers
                 .insert(producer.state.producer_id, producer.state);
         }
+
         self.ongoing.extend(staged.started);
         self.end_offset = next_offset;
         staged
@@ -111,6 +112,7 @@ impl ProducerStates {
             last_offset,
             is_aborted,
         } = completed;
+
         self.ongoing.remove(&first_offset);
         self.unreplicated.insert(first_offset, last_offset);
         let last_stable_offset = self
@@ -166,7 +168,7 @@ impl ProducerStates {
         &mut self.verifications
     }
 
-    /// Panics if what must always hold does not.
+    /// Panics if an invariant is broken.
     pub(crate) fn check_invariants(&self) {
         let open: BTreeMap<i64, i64> = self
             .iter()

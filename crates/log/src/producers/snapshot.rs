@@ -43,6 +43,7 @@ fn to_entries(state: &ProducerState) -> impl Iterator<Item = ProducerEntry> {
         coordinator_epoch: state.coordinator_epoch,
         current_txn_first_offset: state.current_transaction_start.unwrap_or(-1),
     };
+
     let earlier: Vec<_> = earlier
         .unwrap_or_default()
         .iter()
@@ -63,6 +64,7 @@ fn with_entry(mut state: ProducerState, entry: &ProducerEntry) -> ProducerState 
     state.coordinator_epoch = entry.coordinator_epoch;
     state.current_transaction_start =
         (entry.current_txn_first_offset >= 0).then_some(entry.current_txn_first_offset);
+
     if entry.last_offset >= 0 {
         let batch = BatchMetadata {
             last_sequence: entry.last_sequence,

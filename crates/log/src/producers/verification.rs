@@ -15,7 +15,7 @@ use super::{ProducerError, ProducerState};
 pub struct VerificationGuard(u64);
 
 impl VerificationGuard {
-    /// The guard as a number, for those who only pass it on.
+    /// Returns the guard as a number, for callers that only pass it on.
     pub fn number(self) -> u64 {
         self.0
     }
@@ -63,8 +63,10 @@ impl Verifications {
                 started_ms: now_ms,
             }
         });
+
         if entry.supports_epoch_bump && epoch > entry.epoch {
-            (entry.epoch, entry.lowest_sequence) = (epoch, sequence);
+            entry.epoch = epoch;
+            entry.lowest_sequence = sequence;
         }
         entry.lowest_sequence = entry.lowest_sequence.min(sequence);
         entry.guard
@@ -83,6 +85,7 @@ impl Verifications {
         let Some(entry) = self.entries.get(&header.producer_id) else {
             return Ok(());
         };
+
         let producer_id = header.producer_id;
         let sequence = header.base_sequence;
         let begins_in_the_middle =

@@ -119,6 +119,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         let Some(first) = first.filter(|first| first.last_offset < offsets.end) else {
             return Ok(None);
         };
+
         let is_transactional = |batch: &BatchEntry| {
             batch
                 .header
@@ -133,6 +134,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             has_transactions |= is_transactional(&next);
             last = next;
         }
+
         let pieces = self
             .pieces(RemoteFile::Log, first.position..last.end())
             .await?;
@@ -159,6 +161,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             .offsets
             .start
             .saturating_add(entry.map_or(0, |entry| number(&entry[8..])));
+
         let mut next = self.locate(hint.max(start_offset)).await?;
         while let Some(batch) = next {
             if batch.max_timestamp >= timestamp {
@@ -194,13 +197,16 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 .is_some_and(|aborted| aborted.last_offset < markers.start)
         };
         let (first, _) = self.bisect(file, size, is_low).await?;
+
         for at in (first..self.objects.size(file) / size).map(|number| number * size) {
             let entry = AbortedTransaction::from_bytes(&self.read(file, at..at + size).await?);
             let entry = entry.ok_or_else(|| self.damaged(file, at, "no aborted transaction"))?;
             if entry.last_offset >= markers.end {
                 break;
             }
-            found.extend((entry.first_offset < end_offset).then_some(entry));
+            if entry.first_offset < end_offset {
+                found.push(entry);
+            }
             if entry.last_stable_offset >= end_offset {
                 return Ok(ControlFlow::Break(()));
             }
@@ -239,6 +245,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         };
         let mut offsets = entries(&offsets, OFFSET_ENTRY_BYTES);
         let mut times = entries(&times, TIME_ENTRY_BYTES);
+
         let mut position = 0;
         let mut next_offset = start;
         let mut max_timestamp = -1;
@@ -249,15 +256,20 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             if batch.base_offset < next_offset {
                 return Err(self.damaged(RemoteFile::Log, position, "offsets do not ascend"));
             }
+
             max_timestamp = max_timestamp.max(batch.max_timestamp);
+            // Each index entry is dropped at the batch that it names. One that is left at the end
+            // matches no batch.
             offsets.pop_front_if(|(offset, at)| {
                 *at == position as i64 && *offset >= batch.base_offset - start
             });
             times.pop_front_if(|(at, offset)| {
                 *at == max_timestamp && *offset <= batch.last_offset - start
             });
-            (position, next_offset) = (batch.end(), batch.next_offset());
+            position = batch.end();
+            next_offset = batch.next_offset();
         }
+
         for (file, left) in [
             (RemoteFile::OffsetIndex, offsets),
             (RemoteFile::TimeIndex, times),
@@ -270,6 +282,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 });
             }
         }
+
         let _ = self
             .collect_aborted(start..end, i64::MAX, &mut Vec::new())
             .await?;
@@ -287,11 +300,13 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 .await?;
             position = entry.map_or(0, |entry| number(&entry[4..]) as u64);
         }
+
         let mut next = self.batch_at(position).await?;
         // An index that leads past the offset would make a reader skip records.
         if position > 0 && next.is_none_or(|batch| batch.base_offset > offset) {
             next = self.batch_at(0).await?;
         }
+
         while let Some(batch) = next.filter(|batch| batch.last_offset < offset) {
             next = self.batch_at(batch.end()).await?;
         }
@@ -304,6 +319,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         if position >= size {
             return Ok(None);
         }
+
         let head = self
             .read(
                 file,
@@ -337,9 +353,10 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 .read(file, middle * entry_bytes..(middle + 1) * entry_bytes)
                 .await?;
             if !is_unused(&entry) && is_low(&entry) {
-                (low, found) = (middle + 1, Some(entry))
+                low = middle + 1;
+                found = Some(entry);
             } else {
-                high = middle
+                high = middle;
             }
         }
         Ok((low, found))
@@ -383,6 +400,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 return Ok(bytes.slice((position - start) as usize..));
             }
         }
+
         let block = blocks(self.objects, file, position).next();
         let (start, block) =
             block.ok_or_else(|| self.damaged(file, position, "the file ends before"))?;

@@ -83,12 +83,10 @@ impl Segment {
             return Err(self.log.error("append to", e));
         }
         self.log.note_change();
+
         let mut position = start;
-        let before = self.max_timestamp.load();
-        let mut largest = TimestampOffset {
-            timestamp: before.0,
-            offset: before.1,
-        };
+        let before = self.max_timestamp_in_memory();
+        let mut largest = before;
         for batch in batches {
             if batch.max_timestamp > largest.timestamp {
                 largest = TimestampOffset {
@@ -103,12 +101,14 @@ impl Segment {
             position += batch.size;
             appender.bytes_since_index_entry += batch.size;
         }
+
         if appender.first_timestamp.is_none() && start == 0 {
             appender.first_timestamp = batches.first().map(|batch| batch.max_timestamp);
         }
-        if (largest.timestamp, largest.offset) != before {
+        if largest != before {
             self.max_timestamp.store(largest.timestamp, largest.offset);
         }
+
         // The end is published last. A reader that sees it finds the bytes and the largest
         // timestamp in place.
         if let Some(last) = batches.last() {
@@ -123,7 +123,7 @@ impl Segment {
     /// Segments without timestamps reserve nothing: retention goes by their modification time, which freeing
     /// the blocks would renew.
     fn reserves_blocks(&self) -> bool {
-        self.size() >= RESERVING_SEGMENT_BYTES_MIN && self.max_timestamp.load().0 >= 0
+        self.size() >= RESERVING_SEGMENT_BYTES_MIN && self.max_timestamp_in_memory().timestamp >= 0
     }
 
     /// Adds an entry to both indexes. A failure is only logged, since a missing entry just makes a
@@ -158,6 +158,7 @@ impl Segment {
         if size == 0 {
             return Ok(false);
         }
+
         let waited_ms = match self.first_timestamp(appender)? {
             first if first >= 0 => max_timestamp.saturating_sub(first),
             _ => now_ms.saturating_sub(appender.created_ms),
@@ -202,6 +203,7 @@ impl Segment {
             let largest = self.max_timestamp()?;
             self.time_index.append(largest)?;
         }
+
         // This also frees reserved blocks.
         if appender.has_unclean_tail
             || self.reserves_blocks() && appender.may_have_blocks_behind(self.size())
@@ -209,6 +211,7 @@ impl Segment {
             self.log.set_size(self.size())?;
             appender.has_unclean_tail = false;
         }
+
         self.offset_index.finish()?;
         self.time_index.finish()?;
 
@@ -219,7 +222,7 @@ impl Segment {
 
     /// The first append to a segment that was opened looks its largest timestamp up.
     fn load_max_timestamp(&self) -> Result<(), StorageError> {
-        if self.max_timestamp.load().0 == UNKNOWN_TIMESTAMP {
+        if self.max_timestamp_in_memory().timestamp == UNKNOWN_TIMESTAMP {
             let last = self.max_timestamp()?;
             self.max_timestamp.store(last.timestamp, last.offset);
         }

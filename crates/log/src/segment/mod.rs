@@ -70,7 +70,8 @@ impl Segment {
         Self::empty_at_stage(home, base_offset, Stage::InUse)
     }
 
-    /// The same for one that is not part of the log yet, which the names of its files tell.
+    /// Returns an empty segment that is not part of the log yet. Its files have the suffix of
+    /// `stage`.
     pub(crate) fn empty_at_stage(home: &Arc<Home>, base_offset: i64, stage: Stage) -> Self {
         let file = |kind| SegmentFile::at_stage(home, base_offset, kind, stage);
         Self {
@@ -200,7 +201,7 @@ impl Segment {
         TimestampOffset { timestamp, offset }
     }
 
-    /// Makes everything durable that readers can see. Index entries that still wait in memory may wait on:
+    /// Makes everything durable that readers can see. Index entries in memory are not written:
     /// without them recovery only begins a little earlier, and most flushes sync a single file.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
         self.log.sync()?;
@@ -228,7 +229,9 @@ impl Segment {
 
     /// Closes the files until they are needed again.
     pub(crate) fn close_files(&self) {
-        self.files().into_iter().for_each(|file| file.close());
+        for file in self.files() {
+            file.close();
+        }
     }
 
     pub(crate) fn files(&self) -> [&Arc<SegmentFile>; 4] {

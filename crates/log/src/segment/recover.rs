@@ -63,6 +63,7 @@ impl Segment {
             let (batch, _) = Batches::new(&*file, entry.position, self.log.size().ok()?)
                 .next_batch()
                 .ok()??;
+
             let position = batch.position;
             let offset = batch.base_offset;
             let is_there = batch.last_offset == entry.offset
@@ -75,6 +76,7 @@ impl Segment {
                 indexed_to: entry.offset + 1,
             })
         };
+
         let beginning = RecoveryStart {
             position: 0,
             offset: self.base_offset,
@@ -104,6 +106,7 @@ impl Segment {
             largest: self.largest_timestamp_in(start.position)?,
             indexed_at: start.position,
         };
+
         let mut last = None;
         let mut reason = None;
         if file_size > start.position {
@@ -173,6 +176,7 @@ impl Segment {
         self.remove_indexes()?;
         let mut largest = self.time_index.last()?;
         let mut indexed_at = 0;
+
         self.for_each_header(0, |batch| {
             if batch.max_timestamp > largest.timestamp {
                 largest = TimestampOffset {
@@ -186,6 +190,7 @@ impl Segment {
             }
             Ok(ControlFlow::Continue(()))
         })?;
+
         self.max_timestamp.store(largest.timestamp, largest.offset);
         self.finish_indexes(largest)
     }
@@ -241,11 +246,13 @@ impl Segment {
             largest,
             ..
         } = kept;
+
         if self.log.size()? > size {
             self.cut_log(size)?;
         }
         self.end.store(next_offset, size as i64);
         self.max_timestamp.store(largest.timestamp, largest.offset);
+
         if !has_indexes {
             return self.remove_indexes();
         }

@@ -132,7 +132,8 @@ impl Segment {
                 continue;
             };
 
-            let epoch = survey.epochs[number].1.to_be_bytes();
+            let (_, right_epoch) = survey.epochs[number];
+            let epoch = right_epoch.to_be_bytes();
             let mut corrected = bytes.to_vec();
             corrected[LEADER_EPOCH_AT..][..epoch.len()].copy_from_slice(&epoch);
             writer.push(&corrected, batch.last_offset, batch.max_timestamp)?;

@@ -19,6 +19,7 @@ impl Segment {
     ) -> Result<Option<BatchEntry>, StorageError> {
         let start = self.indexed_position(offset, size)?;
         let found = self.first_from(start, size, |batch| batch.last_offset >= offset);
+
         // An entry at or below the offset cannot point to a batch above it.
         let is_too_far = |batch: &BatchEntry| {
             batch.position == start && batch.header.is_some() && batch.base_offset > offset
@@ -62,6 +63,7 @@ impl Segment {
             .last_batch_before(bound, size)?
             .filter(|batch| batch.position > start);
         let mut end = indexed.map(|batch| (batch.position, batch.base_offset));
+
         let file = self.handle()?;
         let mut headers = Headers::new(&*file, end.map_or(start, |(position, _)| position), size);
         loop {
@@ -116,6 +118,7 @@ impl Segment {
         if start >= size {
             return Ok(());
         }
+
         let file = self.handle()?;
         let mut headers = Headers::new(&*file, start, size);
         while let Some(batch) = headers.next_batch().map_err(|e| self.scan_error(e))? {
@@ -182,6 +185,7 @@ impl Segment {
                 0,
             ),
         };
+
         if start < size {
             let file = self.handle()?;
             let mut headers = Headers::new(&*file, start, size);
@@ -260,7 +264,8 @@ impl Segment {
         }
     }
 
-    /// What an index says, as long as it can be true.
+    /// Returns the position that the index has given. Returns 0 if that is beyond `size`, or the
+    /// index is damaged.
     fn index_position(
         &self,
         looked_up: Result<crate::index::OffsetPosition, StorageError>,
@@ -312,6 +317,7 @@ pub(crate) fn find_in_batch(
     let mut records = parsed
         .records(DecompressLimits::default())
         .map_err(|e| e.to_string())?;
+
     while let Some(record) = records.next_record().map_err(|e| e.to_string())? {
         if wanted(record.offset, record.timestamp) {
             let offset = record.offset;

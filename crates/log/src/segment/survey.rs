@@ -86,6 +86,7 @@ impl Segment {
                 check_disk(home)?;
             }
         }
+
         if size < self.size() {
             let name = self.log.name();
             walk.meet_damage(format!(

@@ -54,6 +54,7 @@ impl Segment {
         let Some(kept_bytes) = self.position_of_cut(offset)? else {
             return Ok(None);
         };
+
         let name = file_name(self.base_offset, FileKind::Log) + SHORTENED_SUFFIX;
         let path = home.join(&name);
         home.remove_file(&name)?;
@@ -69,12 +70,14 @@ impl Segment {
                 std::io::ErrorKind::StorageFull.into(),
             ));
         }
+
         let copy = ShortenedCopy {
             home: Arc::clone(home),
             segment_id: self.id,
             offset,
             name,
         };
+
         let from = self.handle()?;
         let to = home.on("open", &path, |disk| disk.open(&path, Access::Create))?;
         let mut buffer = vec![0; kept_bytes.min(SHORTENING_COPY_BYTES) as usize];
@@ -85,6 +88,7 @@ impl Segment {
                 disk::write_all_at(&*to, &mut [IoSlice::new(piece)], position)
             })?;
         }
+
         home.on(SYNC, &path, |_| to.sync_data())?;
         Ok(Some(copy))
     }
@@ -109,6 +113,7 @@ impl Segment {
     ) -> Result<(SegmentEnd, TimestampOffset), StorageError> {
         let SegmentEnd { next_offset, size } = self.end();
         let position = self.position_of_cut(offset)?.unwrap_or(size);
+
         if position == 0 {
             self.offset_index.clear()?;
             self.time_index.clear()?;
@@ -118,6 +123,7 @@ impl Segment {
         self.time_index.truncate_to(offset)?;
         self.transaction_index.truncate_to(offset)?;
         let largest = self.largest_timestamp_in(position)?;
+
         // This comes last: after a failure behind it, appends would go to a file without a name.
         match copy.filter(|copy| copy.segment_id == self.id) {
             Some(copy) => copy
@@ -126,6 +132,7 @@ impl Segment {
             None if position < size => self.cut_log(position)?,
             None => {}
         }
+
         Ok((
             SegmentEnd {
                 next_offset: next_offset.min(offset),

@@ -227,10 +227,12 @@ impl Machine {
         if self.down {
             return Err(down());
         }
+
         self.elapsed_us += match operation {
             Operation::Sync => self.options.sync_us,
             _ => self.options.operation_us,
         };
+
         if let Some(left) = &mut self.operations_until_crash {
             if *left == 0 {
                 self.down = true;
@@ -238,6 +240,7 @@ impl Machine {
             }
             *left -= 1;
         }
+
         self.faults.check(operation, path)?;
         Ok(Verdict::Whole)
     }
@@ -264,6 +267,7 @@ impl Disk for SimulatedDisk {
             machine.open_files += 1;
             Ok((id, machine.incarnation))
         })?;
+
         let file = SimulatedFile {
             disk: self.clone(),
             id,
@@ -400,10 +404,12 @@ impl SimulatedFile {
         if machine.incarnation != self.incarnation {
             return Err(down());
         }
+
         let changes = matches!(operation, Operation::Write | Operation::Truncate);
         if changes && self.access == Access::Read {
             return Err(io::Error::from(io::ErrorKind::PermissionDenied));
         }
+
         let verdict = machine.admit(operation, &self.path)?;
         let result = act(&mut machine, verdict);
         if verdict == Verdict::InPart {
@@ -429,6 +435,7 @@ impl File for SimulatedFile {
             machine
                 .faults
                 .check_readable(self.id, position, buffer.len() as u64)?;
+
             let content = machine.nodes.content(self.id);
             let start = content.len().min(position as usize);
             let read = buffer.len().min(content.len() - start);
@@ -440,6 +447,7 @@ impl File for SimulatedFile {
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         self.run(Operation::Write, |machine, verdict| {
             let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+
             let grows = (position + bytes.len() as u64).saturating_sub(machine.nodes.size(self.id));
             let room = machine
                 .options
@@ -451,11 +459,13 @@ impl File for SimulatedFile {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
             }
+
             if verdict == Verdict::InPart {
                 let blocks = bytes.len() / machine.options.block_bytes + 1;
                 let kept = machine.faults.random().below(blocks as u64) as usize;
                 bytes.truncate(kept * machine.options.block_bytes);
             }
+
             machine.nodes.write(self.id, position, &bytes);
             machine
                 .faults

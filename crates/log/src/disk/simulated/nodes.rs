@@ -93,6 +93,7 @@ impl Nodes {
             }
             _ => {}
         }
+
         let (parent, name) = self.locate(path)?;
         self.change(parent, Change::Remove(name))
     }
@@ -101,11 +102,13 @@ impl Nodes {
         let id = self.find(from)?;
         let (from_parent, from_name) = self.locate(from)?;
         let (to_parent, to_name) = self.locate(to)?;
+
         if let Ok(replaced) = self.find(to)
             && matches!(&self.nodes[replaced.0], Node::Dir(dir) if !dir.live.is_empty())
         {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
+
         if from_parent == to_parent {
             return self.change(from_parent, Change::Rename(from_name, to_name));
         }
@@ -155,6 +158,7 @@ impl Nodes {
         if bytes.is_empty() {
             return;
         }
+
         let start = position as usize;
         let end = start + bytes.len();
         if content.live.len() < end {
@@ -191,6 +195,7 @@ impl Nodes {
         let Some(content) = self.content_mut(id) else {
             return;
         };
+
         let size = content.live.len();
         content.durable.resize(size, 0);
         for at in std::mem::take(&mut content.unsynced_blocks) {
@@ -342,10 +347,12 @@ impl Content {
         if self.unsynced_blocks.is_empty() {
             return;
         }
+
         let short = self.durable.len().min(self.live.len());
         let long = self.durable.len().max(self.live.len());
         let blocks = (long - short).div_ceil(block) as u64;
         let size = (short + random.below(blocks + 1) as usize * block).min(long);
+
         let mut kept = std::mem::take(&mut self.durable);
         kept.resize(size, 0);
         for at in std::mem::take(&mut self.unsynced_blocks) {
@@ -354,6 +361,7 @@ impl Content {
                 kept[range.clone()].copy_from_slice(&self.live[range]);
             }
         }
+
         self.live.clone_from(&kept);
         self.durable = kept;
     }

@@ -7,12 +7,12 @@ use super::super::{Log, floor};
 use crate::error::StorageError;
 use crate::segment::Segment;
 
-/// What of a log may be compacted now.
+/// The part of a log that may be compacted now.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Cleanable {
     /// Up to here the log is compacted.
     pub first_dirty_offset: i64,
-    /// From here on it must not be: the beginning of a segment.
+    /// The base offset of the first segment that must not be compacted.
     pub first_uncleanable_offset: i64,
     /// Bytes of the segments before the first dirty offset.
     pub clean_bytes: u64,
@@ -36,7 +36,7 @@ impl Cleanable {
         }
     }
 
-    /// The share of what may be compacted in what would be compacted then.
+    /// Returns the share of the cleanable bytes in all bytes that a round would rewrite.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes + self.cleanable_bytes {
             0 => 0.0,
@@ -44,29 +44,32 @@ impl Cleanable {
         }
     }
 
-    /// Whether a round is worth it: enough is new, or something waits for too long.
+    /// Whether a round is due: the dirty ratio is high enough, or a record is overdue.
     pub fn is_due(&self, min_dirty_ratio: f64) -> bool {
         self.cleanable_bytes > 0 && (self.is_overdue || self.dirty_ratio() > min_dirty_ratio)
     }
 }
 
 impl Log {
-    /// What may be compacted now.
+    /// Returns the part of the log that may be compacted now.
     ///
     /// # Errors
     /// When an index cannot be read.
     pub fn cleanable(&self, now_ms: i64) -> Result<Cleanable, StorageError> {
         let cuts = self.cuts.load(Ordering::Acquire);
         let segments = self.segments.load_full();
+
         let log_start = self.log_start_offset();
         let log_end = self.log_end_offset();
         let compacted_to = self.compacted_to();
         let is_known = (log_start..=log_end).contains(&compacted_to);
         let first_dirty_offset = if is_known { compacted_to } else { log_start };
+
         let (active, finished) = segments
             .split_last()
             .unwrap_or_else(|| unreachable!("a log has a segment"));
         let dirty = &finished[floor(&segments, first_dirty_offset).min(finished.len())..];
+
         let lagging = self.first_lagging(dirty, now_ms)?;
         let bound = self
             .last_stable_offset()
@@ -77,6 +80,7 @@ impl Log {
             .get(floor(&segments, bound))
             .unwrap_or(active)
             .base_offset();
+
         let bytes = |segments: &[Arc<Segment>], end: i64| {
             segments
                 .iter()
@@ -113,6 +117,7 @@ impl Log {
         if lag_ms == i64::MAX {
             return Ok(false);
         }
+
         for segment in dirty {
             let first = segment
                 .first_batch()?

@@ -49,8 +49,8 @@ struct Survey {
 }
 
 impl Retention<'_> {
-    /// What is left of a batch. It is obsolete when its transaction was aborted; a marker, when nothing of
-    /// its transaction is left.
+    /// Returns what is left of a batch. A batch of data is obsolete if its transaction was aborted.
+    /// A marker is obsolete if nothing of its transaction is left.
     pub(super) fn filter(
         &self,
         batch: &AnyBatch<'_>,
@@ -66,6 +66,7 @@ impl Retention<'_> {
         let header = batch.header();
         let is_control = header.attributes.is_control();
         let horizon_ms = header.delete_horizon_ms();
+
         // A replica that misses a tombstone keeps the deleted value, and one that misses a marker ends the
         // transaction with the producer's next marker.
         let is_replicated = header.next_offset() <= self.replicated_offset;
@@ -86,6 +87,7 @@ impl Retention<'_> {
                 Filtered::Nothing
             });
         }
+
         let stays = |record: &Record<'_>| is_control || self.stays(record, is_past);
         let survey = survey(AnyBatch::V2(*batch), stays)?;
         let starts_waiting =
@@ -100,6 +102,7 @@ impl Retention<'_> {
         if !survey.has_dropped && !starts_waiting {
             return Ok(Filtered::Original);
         }
+
         let mut builder = BatchBuilder::rewriting(header);
         let starting = starts_waiting.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
         if let Some(horizon_ms) = horizon_ms.or(starting) {
@@ -109,13 +112,14 @@ impl Retention<'_> {
         Ok(rewritten(builder))
     }
 
-    /// Old message sets become batches of today.
+    /// Converts what stays of a legacy message set into a batch of the current format.
     fn filter_legacy(&self, batch: &LegacyBatch<'_>) -> Result<Filtered, RecordError> {
         let stays = |record: &Record<'_>| self.stays(record, false);
         let survey = survey(AnyBatch::Legacy(*batch), stays)?;
         let Some(first_kept) = survey.first_kept else {
             return Ok(Filtered::Nothing);
         };
+
         let mut builder =
             BatchBuilder::new(first_kept).codec(batch.attributes.compression().unwrap_or_default());
         if batch.attributes.timestamp_type() == TimestampType::LogAppendTime {
@@ -125,16 +129,18 @@ impl Retention<'_> {
             builder =
                 builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
         }
+
         retain(AnyBatch::Legacy(*batch), stays, &mut builder)?;
         Ok(rewritten(builder))
     }
 
-    /// Whether a record stays; of tombstones none when the time of their batch is over. A record without a
-    /// key has no place in a compacted log.
+    /// Whether a record stays. A tombstone goes once its batch's delete horizon has passed. A
+    /// record without a key is dropped.
     fn stays(&self, record: &Record<'_>, is_past: bool) -> bool {
         if record.offset >= self.map.end_offset() {
             return true;
         }
+
         let Some(key) = record.key else { return false };
         let is_newest = self
             .map

@@ -1,10 +1,10 @@
 //! Compaction: of the records with the same key only the newest stays.
 //!
-//! A round reads the records behind the place where the last round ended and notes the newest offset of each
-//! key; then it writes the segments before the end of what it read anew, several small ones into one, without
-//! the records that have a newer one of their key. Readers and writers go on meanwhile: the new segments take
-//! the place of the old ones when they are whole and on the device, and the old ones' files stay a while for
-//! those who still read them.
+//! A round reads the records behind the end of the last round, and notes the newest offset of each
+//! key. Then it rewrites the segments up to the end of what it has read, without the records that
+//! have a newer one of their key. Small segments are merged. Readers and writers go on meanwhile.
+//! The new segments replace the old ones when they are complete and durable, and the old files stay
+//! a while for their readers.
 //!
 //! Invariants:
 //! - The last segment, records that are not decided and records within `min.compaction.lag.ms` stay as they
@@ -126,8 +126,8 @@ impl Log {
         (!is_deleted && !is_cut).then_some(damage)
     }
 
-    /// Ends the round of compaction that is under way, if there is one, and makes those begin anew that were
-    /// to begin. What is compacted so far stays so.
+    /// Interrupts the running round of compaction, and invalidates the rounds that were planned.
+    /// The segments that are compacted already stay so.
     pub(crate) fn interrupt_compaction(&self) {
         let _state = self.lock();
         self.cuts.fetch_add(1, Ordering::AcqRel);
@@ -178,6 +178,7 @@ impl Log {
         let end_offset = map.end_offset().max(cleanable.first_dirty_offset);
         let segments = self.segments.load_full();
         let last = segments.partition_point(|segment| segment.base_offset() < end_offset);
+
         let retention = Retention {
             map: &map,
             producers: self
@@ -192,6 +193,7 @@ impl Log {
             cuts: cleanable.cuts,
             now_ms,
         };
+
         let mut compacted = Compacted {
             end_offset,
             ..Compacted::default()
@@ -208,6 +210,7 @@ impl Log {
             compacted.bytes_before += bytes_before;
             compacted.bytes_after += bytes_after;
         }
+
         let _state = self.lock();
         if self.cuts.load(Ordering::Acquire) != cleanable.cuts {
             // What comes in place of what was cut is not compacted.
@@ -238,6 +241,7 @@ impl Log {
         let mut map = OffsetMap::new(map_bytes, end.saturating_sub(start).max(0) as u64);
         let mut transactions = Transactions::default();
         transactions.add_aborted(self.aborted_transactions(start, end)?);
+
         let segments = self.segments.load_full();
         let dirty = segments[floor(&segments, start)..]
             .iter()
@@ -267,8 +271,10 @@ impl Log {
         segments: &'s [Arc<Segment>],
         end_offset: i64,
     ) -> Result<Vec<&'s [Arc<Segment>]>, StorageError> {
+        const TIME_ENTRY_BYTES: u64 = 12;
         let config = self.config();
-        let entries_max = config.index_bytes_max / 12;
+        let entries_max = config.index_bytes_max / TIME_ENTRY_BYTES;
+
         let mut groups = Vec::new();
         let mut first = 0;
         let mut size = 0;
@@ -281,9 +287,12 @@ impl Log {
             let fits = size + segment.size() <= config.segment_bytes
                 && entries + own_entries <= entries_max
                 && next_base - 1 - segments[first].base_offset() <= i64::from(i32::MAX);
+
             if number > first && !fits {
                 groups.push(&segments[first..number]);
-                (first, size, entries) = (number, 0, 0);
+                first = number;
+                size = 0;
+                entries = 0;
             }
             size += segment.size();
             entries += own_entries;
@@ -295,8 +304,8 @@ impl Log {
     }
 }
 
-/// Calls `visit` with each batch from the one that holds `offset` on, until it says true; returns whether it
-/// did.
+/// Calls `visit` with each batch from the one that holds `offset` on, until it returns true.
+/// Returns whether it did.
 fn for_each_batch(
     segment: &Segment,
     offset: i64,
@@ -313,6 +322,7 @@ fn for_each_batch(
     if begin >= size {
         return Ok(false);
     }
+
     let file = segment.handle()?;
     let mut batches = Batches::new(&*file, begin, size);
     let base_offset = segment.base_offset();
@@ -348,11 +358,13 @@ fn note_keys(
         AnyBatch::V2(batch) => !transactions.meet_batch(batch.header()),
         AnyBatch::Legacy(_) => true,
     };
+
     if holds_data {
         let mut records = batch.records(DecompressLimits::default())?;
         while let Some(record) = records.next_record()? {
-            let key = record.key.filter(|_| record.offset >= start);
-            if key.is_some_and(|key| !map.put(key, record.offset)) {
+            if let Some(key) = record.key.filter(|_| record.offset >= start)
+                && !map.put(key, record.offset)
+            {
                 return Ok(true);
             }
         }

@@ -17,8 +17,8 @@ const KEYS_MIN: u64 = 1024;
 /// Newest offsets by key.
 pub(super) struct OffsetMap {
     secrets: [RandomState; 2],
-    /// The hashes and the offset + 1, by the first hash, or behind others that had the place before; 0 for a
-    /// free one.
+    /// Each slot has the two hashes and the offset + 1, which is 0 in a free slot. A key is at the
+    /// place of its first hash, or in the next slot that was free.
     slots: Vec<[u64; 3]>,
     len: u64,
     keys_max: u64,

@@ -13,9 +13,9 @@ use crate::segment::Segment;
 impl Log {
     /// Replaces `group` by `cleaned`, whose content is on the device.
     ///
-    /// From the moment at which its files are called `.swap`, a start finishes what a stop interrupts;
-    /// folders lose changes of names only from the newest on, so the old files are never gone without the new
-    /// ones being there.
+    /// Once its files end with `.swap`, a start finishes an interrupted replacement. A folder loses
+    /// only its newest changes of names, so the old files are never gone unless the new ones are
+    /// there.
     pub(super) fn replace(
         &self,
         group: &[Arc<Segment>],
@@ -28,21 +28,25 @@ impl Log {
         let exclusion = self.flush.exclude();
         self.check_unchanged(&self.lock(), group, retention.cuts)?;
         self.leave_journal(&exclusion)?;
+
         let last_base_offset = group[group.len() - 1].base_offset();
         self.unlist(
             &mut self.lock(),
             cleaned.base_offset()..last_base_offset + 1,
         )?;
+
         cleaned
             .change_stage(Stage::Swap)
             .and_then(|()| self.home.sync_names())
             .map_err(|e| self.failed(e))?;
+
         let mut state = self.lock();
         let segments = self.check_unchanged(&state, group, retention.cuts)?;
         // The inventory may have been saved while the lock was free.
         self.unlist(&mut state, cleaned.base_offset()..last_base_offset + 1)?;
         let swapped = self.swap(&mut state, &segments, group, cleaned, retention.now_ms);
         swapped.map_err(|e| self.failed(e))?;
+
         drop(state);
         Ok(self.home.sync_names().map_err(|e| self.failed(e))?)
     }
@@ -87,6 +91,7 @@ impl Log {
                 .any(|segment| segment.base_offset() == deletion.segment.base_offset())
         };
         state.deletions.retain(|deletion| !replaced(deletion));
+
         for segment in group {
             segment.mark_deleted()?;
             state.deletions.push(Deletion {
@@ -97,6 +102,7 @@ impl Log {
         for segment in &group[1..] {
             state.snapshots.remove(&self.home, segment.base_offset())?;
         }
+
         cleaned.change_stage(Stage::InUse)?;
         let first =
             segments.partition_point(|segment| segment.base_offset() < group[0].base_offset());

@@ -24,13 +24,15 @@ impl Log {
         let Some(first) = group.first() else {
             return Ok(0);
         };
+
         let cleaned = Arc::new(Segment::empty_at_stage(
             &self.home,
             first.base_offset(),
             Stage::Cleaned,
         ));
-        // What an interrupted round left.
+        // An interrupted round may have left files with these names.
         cleaned.remove_files()?;
+
         let written = self.rewrite(group, retention, transactions, &cleaned);
         let result = written.and_then(|is_changed| {
             if is_changed || group.len() > 1 {
@@ -39,6 +41,7 @@ impl Log {
                 Ok(cleaned.remove_files()?)
             }
         });
+
         if result.is_err() {
             // Should that fail as well, the next round or start removes them.
             let _ = cleaned.remove_files();
@@ -46,7 +49,8 @@ impl Log {
         result.map(|()| cleaned.size())
     }
 
-    /// Whether anything was left out or changed.
+    /// Writes what is left of `group` into `cleaned`. Returns whether anything was left out or
+    /// changed.
     fn rewrite(
         &self,
         group: &[Arc<Segment>],
@@ -58,12 +62,14 @@ impl Log {
         // The aborted transactions that still have batches.
         let mut aborted = Vec::new();
         let mut is_changed = false;
+
         for segment in group {
             let base_offset = segment.base_offset();
             let end_offset = segment.end().next_offset;
             // The rewrite would make a wrong base offset look right, and it checks only CRCs.
             segment.check_once(0..segment.size(), || self.latest_epoch())?;
             transactions.add_aborted(self.aborted_transactions(base_offset, end_offset)?);
+
             for_each_batch(segment, base_offset, |batch| {
                 self.check_not_left()?;
                 let filtered =
@@ -78,6 +84,7 @@ impl Log {
                 Ok(false)
             })?;
         }
+
         writer.finish(&aborted)?;
         Ok(is_changed)
     }

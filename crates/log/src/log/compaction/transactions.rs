@@ -35,7 +35,7 @@ pub(super) struct Marker {
 }
 
 impl Transactions {
-    /// Tells of aborted transactions in what comes; repeated ones are no matter.
+    /// Adds aborted transactions of the batches that follow. Duplicates do no harm.
     pub(super) fn add_aborted(
         &mut self,
         transactions: impl IntoIterator<Item = AbortedTransaction>,
@@ -56,6 +56,7 @@ impl Transactions {
         if !header.attributes.is_transactional() {
             return false;
         }
+
         match self.aborted.get_mut(&header.producer_id) {
             Some(aborted) => {
                 aborted.has_batches = true;
@@ -76,10 +77,11 @@ impl Transactions {
         self.advance_to(batch.header().last_offset());
         let producer_id = batch.header().producer_id;
         let mut records = batch.records(DecompressLimits::default())?;
-        // One that earlier rounds emptied.
+        // An earlier round has emptied this batch.
         let Some(record) = records.next_record()? else {
             return Ok(Marker::unneeded());
         };
+
         Ok(match ControlType::of(&record) {
             Ok(ControlType::Commit) if self.committed.remove(&producer_id) => Marker::default(),
             Ok(ControlType::Abort) => match self.aborted.remove(&producer_id) {
@@ -97,7 +99,7 @@ impl Transactions {
         })
     }
 
-    /// Those that begin at or before `offset` are no longer ahead.
+    /// Moves the aborted transactions that begin at or before `offset` from `ahead` to `aborted`.
     fn advance_to(&mut self, offset: i64) {
         while self
             .ahead
