@@ -1,8 +1,9 @@
 //! Makes this broker's partitions follow the metadata: created, led, configured and deleted as it says.
 //!
-//! New partitions are there before the image that tells clients of them is; deleted ones are gone from it
-//! before their files are. No partition is led or followed before the image has this incarnation of the
-//! broker. Older leadership may be stale, and a stale leader could make followers truncate committed records.
+//! New partitions exist before the image that names them is published. Deleted ones leave the image
+//! before their files go. No partition is led or followed before the image has this incarnation of
+//! the broker. Older leadership may be stale, and a stale leader could make followers truncate
+//! committed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -45,7 +46,7 @@ pub(crate) struct MetadataPublisher {
 /// The partitions that could not be created for lack of room or descriptors, each with the path that failed.
 type Unopened = BTreeMap<TopicIdPartition, PathBuf>;
 
-/// A partition that is to be here.
+/// A partition that this broker should host.
 struct Wanted {
     name: Arc<str>,
     id: TopicIdPartition,
@@ -122,15 +123,18 @@ impl MetadataPublisher {
         );
         let replicas = self.replicas.clone();
         let _following = replicas.hold_metadata().await;
+
         // Settings come first: a partition that is created or led below must start with the new
         // ones.
         self.follow_configs(&image, &delta.configs);
+
         // Requests keep using the old table until the copy is stored. A partition that is removed
         // from the copy is retired at once, so they get an error from it.
         let mut hosted = HostedTopics::clone(&self.replicas.hosted());
         let mut given_up = self.delete_topics(&mut hosted, &delta.deleted_topics);
         given_up.extend(self.leave_reassigned(&image, &delta.changed_partitions, &mut hosted));
         let mut leaving = Leaving::of(&replicas, &*self.dependents, &image, given_up, is_first);
+
         // The folders of a topic that was created again must be out of the way before the new ones
         // are made. All others are removed last, so that the image does not wait for the disk.
         let renewed = leaving.split_off_renewed(&image);
@@ -141,6 +145,7 @@ impl MetadataPublisher {
             .node()
             .condition()
             .set_refused_partitions(self.unopened.values().cloned().collect());
+
         // Replicas in a failed directory are dropped before any of them can be given a leadership.
         offline_directories::leave_replicas(&self.replicas, &*self.dependents, &mut hosted);
         let coordinating = self.follow_leaders(&image, &delta.changed_partitions, &hosted);
@@ -150,6 +155,7 @@ impl MetadataPublisher {
             tell_of_brokers(&image, &hosted, told);
             self.replicas.parking.brokers_changed(&delta.brokers);
         }
+
         // The partitions are served before the image names them, so a client never finds a leader
         // that does not know its partition yet. The authorizer gets the new ACLs before the image,
         // too.
@@ -160,6 +166,7 @@ impl MetadataPublisher {
         if std::mem::take(&mut self.has_reports) {
             self.replicas.node().heartbeat_soon();
         }
+
         // A coordinator starts loading only now, because it reads the published image.
         for LeadershipChange { partition, is_led } in coordinating {
             if is_led {
@@ -168,6 +175,7 @@ impl MetadataPublisher {
                 self.dependents.lost(partition.topic(), partition.index())
             }
         }
+
         leaving.carry_out(&replicas).await;
         trash::forget_undeleted(&replicas, delta.created_topics.iter().copied()).await;
         directory_assignments::report(&self.replicas, &image, &delta.changed_partitions);
@@ -181,15 +189,16 @@ impl MetadataPublisher {
         {
             self.follow_broker_config(image);
             let hosted = self.replicas.hosted();
-            hosted
-                .topics()
-                .for_each(|topic| self.configure(image, topic));
+            for topic in hosted.topics() {
+                self.configure(image, topic);
+            }
             return self.replicas.fetchers().spread_again(
                 &self.replicas,
                 image,
                 hosted.partitions(),
             );
         }
+
         let hosted = self.replicas.hosted();
         for resource in changed
             .iter()
@@ -215,10 +224,12 @@ impl MetadataPublisher {
         let cluster = dynamic(ConfigResource::all_brokers());
         let own = dynamic(ConfigResource::broker(self.replicas.node().node_id()));
         let (layers, refused) = self.replicas.node().layers().with_dynamic(&cluster, &own);
+
         self.tell_of_settings(image);
         for error in refused {
             tracing::warn!("ignoring a broker setting from the metadata log: {error}");
         }
+
         match BrokerConfig::new(&layers) {
             Ok(config) => {
                 self.replicas.throttles().follow(&config);
@@ -252,6 +263,7 @@ impl MetadataPublisher {
             });
             names.extend(changed.map(ToString::to_string));
         }
+
         if self.is_registered && !names.is_empty() {
             let names = Vec::from_iter(names).join(", ");
             let text = format!(
@@ -291,11 +303,11 @@ impl MetadataPublisher {
     ) -> Vec<TopicPartition> {
         let mut gone = Vec::new();
         for (id, topic) in deleted {
-            hosted
-                .remove(*id)
-                .iter()
-                .for_each(|partition| give_up(&self.replicas, partition));
+            for partition in &hosted.remove(*id) {
+                give_up(&self.replicas, partition);
+            }
             self.replicas.topic_traffic().remove(*id);
+
             // The list comes from the metadata and not from `hosted`, which lacks the partitions
             // whose folders could not be loaded.
             let here = topic
@@ -306,7 +318,7 @@ impl MetadataPublisher {
         gone
     }
 
-    /// Gives up the partitions whose replicas are elsewhere now.
+    /// Gives up the partitions that were reassigned to other brokers.
     fn leave_reassigned(
         &self,
         image: &MetadataImage,
@@ -318,16 +330,21 @@ impl MetadataPublisher {
             (local.is_some() && !topic.partition(id.partition)?.replicas.contains(&node_id))
                 .then_some(id)
         });
-        let left = elsewhere.collect::<Vec<_>>().into_iter().filter_map(|id| {
-            let partition = hosted.remove_partition(id.topic_id, id.partition)?;
+        let elsewhere: Vec<_> = elsewhere.collect();
+
+        let mut left = Vec::new();
+        for id in elsewhere {
+            let Some(partition) = hosted.remove_partition(id.topic_id, id.partition) else {
+                continue;
+            };
             give_up(&self.replicas, &partition);
             self.dependents.lost(partition.topic(), id.partition);
-            Some(name_of(partition.topic(), id.partition))
-        });
-        left.collect()
+            left.push(name_of(partition.topic(), id.partition));
+        }
+        left
     }
 
-    /// Opens or creates the partitions that are to be here and are not yet.
+    /// Opens or creates the partitions that this broker should host and does not yet.
     async fn create_missing(
         &mut self,
         image: &MetadataImage,
@@ -339,6 +356,7 @@ impl MetadataPublisher {
         if wanted.is_empty() {
             return;
         }
+
         let dirs = self.replicas.log_dirs().clone();
         let clock = self.replicas.node().environment().clock.clone();
         let opened = self
@@ -347,6 +365,7 @@ impl MetadataPublisher {
             .environment()
             .blocking(move || open_all(&dirs, wanted, &told, clock.now_ms()))
             .await;
+
         let mut by_topic: BTreeMap<(Arc<str>, Uuid), Vec<Arc<Partition>>> = BTreeMap::new();
         let (opened, unopened) = opened.unwrap_or_default();
         self.unopened = unopened;
@@ -368,6 +387,7 @@ impl MetadataPublisher {
                 queues,
                 environment,
             );
+
             self.replicas
                 .topic_traffic()
                 .add(&name, topic_id, index, partition.traffic().clone());
@@ -376,6 +396,7 @@ impl MetadataPublisher {
                 .or_default()
                 .push(Arc::new(partition));
         }
+
         for ((name, id), partitions) in by_topic {
             hosted.insert(&name, id, partitions);
         }
@@ -398,6 +419,7 @@ impl MetadataPublisher {
             let Some(directory) = partition.directory(self.replicas.node().node_id()) else {
                 continue;
             };
+
             let settings = settings
                 .entry(id.topic_id)
                 .or_insert_with(|| self.settings_of(image, &topic.name));
@@ -430,11 +452,13 @@ impl MetadataPublisher {
             self.is_registered = false;
             return coordinating;
         }
+
         let mut expects_followers = false;
         let mut has_reports = false;
         let mut announced = Vec::new();
         let all = (!self.is_registered).then(|| everything(image).changed_partitions);
         self.is_registered = true;
+
         for (id, topic, local) in with_topics(image, hosted, all.as_ref().unwrap_or(changed)) {
             let (Some(local), Some(state)) = (local, topic.partition(id.partition)) else {
                 continue;
@@ -452,6 +476,7 @@ impl MetadataPublisher {
                     announced.push(local.clone());
                 }
             }
+
             let followed = local.follow(self.replicas.node().node_id(), state, &image.cluster);
             if let Some(proposal) = followed.proposal {
                 self.replicas.isr_changes().propose(local.clone(), proposal);
@@ -459,12 +484,14 @@ impl MetadataPublisher {
             if let Some(loss) = &followed.loss {
                 repair::tell_of_loss(&self.replicas, local, loss);
             }
+
             // The controller may need this log's end to choose a leader.
             let is_leaderless = !state.has_leader() && state.replicas.len() > 1;
             if is_leaderless || !local.log().flaws().is_empty() {
                 self.replicas.repairs.watch(local);
                 has_reports |= !state.isr.contains(&self.replicas.node().node_id());
             }
+
             expects_followers |= has_lead && (followed.is_new_epoch || state.is_reassigning());
             if has_lead || !state.has_leader() {
                 self.replicas.fetchers().leave(key_of(local));
@@ -473,6 +500,7 @@ impl MetadataPublisher {
                     .fetchers()
                     .follow(&self.replicas, image, local.clone(), state.leader);
             }
+
             // Images were skipped, and another broker may have led in one of them. So the
             // coordinator loads the partition again.
             let is_led_again = all.is_some() && has_lead && followed.is_new_epoch;
@@ -483,6 +511,7 @@ impl MetadataPublisher {
                 });
             }
         }
+
         catching_up::prepare_announced_hand_over(&self.replicas, announced);
         self.has_reports = has_reports;
         if expects_followers {
@@ -583,6 +612,7 @@ fn open_all(
     let mut opened = Vec::with_capacity(wanted.len());
     let mut unopened = Unopened::new();
     let mut attempts_left = dirs.directories().len();
+
     for wanted in wanted {
         let mut outcome = open(dirs, &wanted, now_ms);
         // The attempt has found a directory broken, and another one may take the partition.
@@ -592,9 +622,10 @@ fn open_all(
             attempts_left -= 1;
             outcome = open(dirs, &wanted, now_ms);
         }
+
         match outcome {
             Ok(replica) => opened.push((wanted, replica)),
-            // Told when the directory went offline.
+            // The error was logged when the directory went offline.
             Err(CreateError::NoDirectory) => {
                 tracing::debug!(
                     "{}-{} has no usable directory",

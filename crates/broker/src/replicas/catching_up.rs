@@ -41,6 +41,7 @@ pub(crate) async fn leave_only_complete_followers(
             replicas.isr_changes().propose(partition.clone(), proposal);
         }
     }
+
     keep_lagging(&mut partitions).await;
     if let Some(first) = partitions.first() {
         tracing::warn!(
@@ -85,9 +86,10 @@ pub(super) fn prepare_announced_hand_over(
     if partitions.is_empty() || !replicas.node().config().klamm_step_down_enable {
         return;
     }
-    partitions
-        .iter()
-        .for_each(|partition| partition.begin_announcement());
+    for partition in &partitions {
+        partition.begin_announcement();
+    }
+
     let replicas = replicas.clone();
     replicas
         .node()
@@ -97,9 +99,9 @@ pub(super) fn prepare_announced_hand_over(
             let held = sleep(Duration::from_millis(ANNOUNCED_HOLD_MS));
             leave_only_complete_followers(&replicas, partitions.clone()).await;
             held.await;
-            partitions
-                .iter()
-                .for_each(|partition| partition.end_announcement());
+            for partition in &partitions {
+                partition.end_announcement();
+            }
             replicas.node().condition().hand_over().wake();
         });
 }
@@ -115,6 +117,7 @@ pub(super) async fn prepare_completion(replicas: &Arc<Replicas>, proposed: Vec<A
             .partition(super::replication::key_of(partition));
         state.is_some_and(|state| state.removing_replicas.contains(&node.node_id()))
     });
+
     if leaving.is_empty() || !node.config().klamm_step_down_enable {
         return;
     }

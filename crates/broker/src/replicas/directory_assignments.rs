@@ -1,12 +1,14 @@
 //! Tells the controller in which log directories this broker keeps its replicas (KIP-858).
 //!
-//! The metadata follows the disks: if it has a replica in another directory than this broker has, the broker
-//! reports the right one to the controller. A replica's directory is looked up when the request is sent, and
-//! only one request is in flight. One that was given up, and that the controller carries out after a later
-//! one all the same, shows in the metadata and is set right like anything else.
+//! The metadata follows the disks: if it has a replica in another directory than this broker has,
+//! the broker reports the right one to the controller. A replica's directory is looked up when the
+//! request is sent, and only one request is in flight. The controller may still apply an abandoned
+//! request after a later one. That shows in the metadata, and is corrected like any other
+//! difference.
 //!
-//! The directory of a replica that is empty in place of a lost copy is withheld as long as the metadata
-//! counts on that copy: for the controller it would be that copy, and lead.
+//! An empty replica may replace a lost copy. Its directory is not reported while the metadata
+//! counts on that copy, because the controller would take the empty replica for the copy and elect
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,12 +31,12 @@ use crate::replicas::apply_metadata::is_left_to_us;
 /// Between two attempts to tell the controller of directories.
 const TELL_AGAIN_AFTER: Duration = Duration::from_millis(500);
 
-/// Replicas whose directories the controller may not know. None while nobody tells it.
+/// Replicas whose directories the controller may not know. `None` while no task reports them.
 #[derive(Default)]
 pub(crate) struct DirectoryAssignments(Mutex<Option<BTreeSet<TopicIdPartition>>>);
 
 impl DirectoryAssignments {
-    /// True when nobody is telling the controller, and the caller must begin.
+    /// Queues replicas. Returns true if no task reports them, so that the caller must start one.
     fn add(&self, ids: BTreeSet<TopicIdPartition>) -> bool {
         if ids.is_empty() {
             return false;
@@ -45,7 +47,7 @@ impl DirectoryAssignments {
         must_begin
     }
 
-    /// The next to be told. After `None` the next to be added need somebody who begins again.
+    /// Takes the next replicas to report. After `None`, the next `add` has to start a new task.
     fn take(&self, count_max: usize) -> Option<BTreeSet<TopicIdPartition>> {
         let mut waiting = self.0.lock();
         let all = waiting.take().filter(|all| !all.is_empty())?;
@@ -70,6 +72,7 @@ pub(crate) fn report<'r>(
     if !replicas.directory_assignments.add(untold) {
         return;
     }
+
     let replicas = replicas.clone();
     replicas
         .clone()
@@ -85,7 +88,8 @@ pub(crate) fn report<'r>(
         });
 }
 
-/// Until the controller has heard of all: a replica whose directory it takes for lost is never elected.
+/// Reports until the controller knows all directories. It never elects a replica whose directory it
+/// takes for lost.
 async fn tell_all(replicas: &Replicas) {
     let count_max = replicas
         .node()
@@ -114,6 +118,7 @@ async fn is_told(replicas: &Replicas, directories: Vec<DirectoryData>) -> bool {
         broker_epoch,
         directories,
     };
+
     match replicas
         .controller_client()
         .ask_controller(request, replicas.node().controller_timeout())
@@ -129,8 +134,8 @@ async fn is_told(replicas: &Replicas, directories: Vec<DirectoryData>) -> bool {
     false
 }
 
-/// The directory in which a broker has a replica, where the metadata has it in another. None while that is
-/// withheld, which the metadata has to change for.
+/// Returns the directory of a broker's replica if the metadata has it in another one. `None` while
+/// the directory is withheld, which lasts until the metadata changes.
 fn untold_directory(
     image: &MetadataImage,
     dirs: &LogDirs,
@@ -143,6 +148,7 @@ fn untold_directory(
     if matches!(dirs.directories(), [only] if only.id() == Some(known)) {
         return None;
     }
+
     let replica = dirs.get(&TopicPartition::new(&*topic.name, id.partition))?;
     let is_of_topic = replica
         .topic_id
@@ -151,6 +157,7 @@ fn untold_directory(
         .directory
         .id()
         .filter(|actual| is_of_topic && *actual != known)?;
+
     let is_empty = replica.log.log_end_offset() == 0;
     if is_empty && counts_on_lost_copy(state, broker_id, |directory| is_lost(dirs, directory)) {
         tracing::warn!(
@@ -175,7 +182,7 @@ fn counts_on_lost_copy(state: &Partition, broker_id: i32, is_lost: impl Fn(Uuid)
         && (state.isr.contains(&broker_id) || may_be_elected && !state.has_leader())
 }
 
-/// Whether a directory in which the metadata has a replica of this broker is none of its own any more.
+/// Whether the metadata's directory for a replica is no longer one of this broker's.
 fn is_lost(dirs: &LogDirs, directory: Uuid) -> bool {
     directory == directory_id::LOST
         || !directory_id::is_reserved(directory) && is_left_to_us(dirs, directory)
@@ -194,6 +201,7 @@ fn by_directory(ids: impl Iterator<Item = (TopicIdPartition, Uuid)>) -> Vec<Dire
             .or_default()
             .push(partition);
     }
+
     let directories = directories.into_iter().map(|(id, topics)| {
         let topics = topics.into_iter().map(|(topic_id, partitions)| TopicData {
             topic_id,

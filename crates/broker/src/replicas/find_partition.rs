@@ -1,4 +1,4 @@
-//! Finding the partition that a request names, and what to say where it is not here.
+//! Finds the partition that a request names, or the error code if this broker does not host it.
 
 use std::sync::Arc;
 

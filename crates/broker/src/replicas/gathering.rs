@@ -49,6 +49,7 @@ impl Gathering {
             busy_per_second,
             ..Pace::default()
         });
+
         Self {
             origin,
             produce_requests: AtomicU64::new(0),
@@ -130,6 +131,7 @@ impl Pace {
         };
         let is_over = window.ms >= WINDOW_MS;
         let was_gathering = self.beat.is_some();
+
         self.beat = match self.beat {
             Some(beat) => self.goes_on(beat, window, now.ms).then_some(beat),
             None => {
@@ -141,6 +143,7 @@ impl Pace {
                 })
             }
         };
+
         if is_over || was_gathering != self.beat.is_some() {
             self.window_start = now;
         }

@@ -42,7 +42,7 @@ struct PeriodicTask {
     work: fn(&MaintenanceContext),
 }
 
-/// What is looked after.
+/// The replicas and directories that the tasks work on.
 #[derive(Clone)]
 struct MaintenanceContext {
     replicas: Arc<Replicas>,
@@ -155,6 +155,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>
             .environment()
             .spawn(Place::Control, move || run(context, task));
     }
+
     let storing = replicas.clone();
     replicas
         .node()
@@ -241,6 +242,7 @@ fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext)
         let start = start
             .inspect_err(|error| replicas.note_storage_error(error))
             .unwrap_or(0);
+
         match log.delete_old_segments_up_to(start, now_ms) {
             Ok(deleted) if deleted.count > 0 => tracing::info!(
                 "{}-{}: {} old segments of {} bytes deleted, the log begins at {} now",
@@ -262,6 +264,7 @@ fn compact(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     if !replicas.node().config().log_cleaner_enable {
         return;
     }
+
     let now_ms = replicas.node().environment().clock.now_ms();
     let mut due: Vec<_> = replicas
         .hosted()
@@ -269,6 +272,7 @@ fn compact(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
         .filter_map(|partition| due_compaction(replicas, partition, now_ms))
         .collect();
     due.sort_by(|(_, one), (_, other)| other.dirty_ratio().total_cmp(&one.dirty_ratio()));
+
     let dirty_percent = due
         .first()
         .map_or(0.0, |(_, cleanable)| cleanable.dirty_ratio() * 100.0);
@@ -280,6 +284,7 @@ fn compact(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
         .counts()
         .cleaner_ran_ms
         .store(replicas.node().environment().clock.monotonic_ms(), Relaxed);
+
     for (partition, cleanable) in due {
         compact_partition(replicas, &partition, &cleanable);
     }
@@ -295,6 +300,7 @@ fn due_compaction(
     if !config.compact || log.has_left() || log.awaits_repair(now_ms) {
         return None;
     }
+
     match log.cleanable(now_ms) {
         Ok(cleanable) => {
             // A tombstone that is not copied yet must not go as long as what it deletes is in the copy.
@@ -319,6 +325,7 @@ fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cle
         .max(0) as u64;
     let now_ms = replicas.node().environment().clock.now_ms();
     let cleanable = cleanable.replicated_below(replicated_offset(replicas, partition));
+
     match partition.log().compact(&cleanable, map_bytes, now_ms) {
         Ok(compacted) => {
             tracing::info!(
@@ -431,10 +438,9 @@ fn close_unused_files(
 
 fn forget_producers(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     let now_ms = replicas.node().environment().clock.now_ms();
-    replicas
-        .hosted()
-        .partitions()
-        .for_each(|partition| partition.log().remove_expired_producers(now_ms));
+    for partition in replicas.hosted().partitions() {
+        partition.log().remove_expired_producers(now_ms);
+    }
 }
 
 fn delete_files(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
@@ -467,8 +473,11 @@ fn flush_by_time(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     {
         partition.flush_if_due(now_ms, period_ms);
     }
-    replicas
+
+    for partition in replicas
         .hosted()
         .partitions_of_topics(Partition::is_relayed)
-        .for_each(Partition::flush_if_grown);
+    {
+        partition.flush_if_grown();
+    }
 }

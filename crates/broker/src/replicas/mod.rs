@@ -114,6 +114,7 @@ impl Replicas {
         let relay = store
             .filter(|_| node.rack().is_some())
             .map(|store| Arc::new(Relay::new(node.clone(), store)));
+
         Self {
             node,
             controller_client,
@@ -161,8 +162,8 @@ impl Replicas {
         self.hosted.load()
     }
 
-    /// Keeps new images out while the guard lives, so that nobody compares the folders that an image brings
-    /// with the image before it.
+    /// Blocks new images while the guard lives, so that the folders of a new image are never
+    /// compared with the image before it.
     pub(crate) async fn hold_metadata(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.following.lock().await
     }
@@ -193,7 +194,7 @@ impl Replicas {
         &self.throttles
     }
 
-    /// What fetches from the leaders of partitions that are followed here.
+    /// The fetchers of the partitions that this broker follows.
     fn fetchers(&self) -> &Fetchers {
         &self.fetchers
     }
@@ -219,8 +220,8 @@ impl Replicas {
         &self.counts
     }
 
-    /// Reports what the disk refused outside of a request. A directory whose disk is broken goes offline by
-    /// it.
+    /// Reports a storage error that happened outside of a request. A directory whose disk is broken
+    /// then goes offline.
     pub(crate) fn note_storage_error(&self, error: &klamm_log::StorageError) {
         if error.awaits_repair() {
             return tracing::debug!("{error}");

@@ -32,9 +32,9 @@ pub(crate) struct OfflineDirectories {
 
 #[derive(Default)]
 struct Reports {
-    /// Directories of whose failure the controller knows.
+    /// The failed directories that the controller knows of.
     reported: BTreeSet<Uuid>,
-    /// Since when there is one of which it does not.
+    /// Since when there has been a failure that it does not know of.
     unreported_since: Option<Instant>,
 }
 
@@ -68,6 +68,7 @@ pub(crate) fn watch(replicas: &Arc<Replicas>, dependents: Arc<dyn Dependents>) {
             replicas.offline_directories.failed.notify_one();
         }
     });
+
     let replicas = replicas.clone();
     replicas
         .clone()
@@ -84,8 +85,8 @@ pub(crate) fn watch(replicas: &Arc<Replicas>, dependents: Arc<dyn Dependents>) {
         });
 }
 
-/// Gives up the replicas that are in directories which are offline. Whoever replaces the partitions that are
-/// here calls this at the last moment, on the control thread, so that a failure meanwhile is not undone.
+/// Gives up the replicas in offline directories. Call it on the control thread, just before the
+/// hosted partitions are replaced, so that a failure in the meantime is not undone.
 pub(crate) fn leave_replicas(
     replicas: &Replicas,
     dependents: &dyn Dependents,
@@ -99,6 +100,7 @@ pub(crate) fn leave_replicas(
     {
         return;
     }
+
     let lost: Vec<_> = hosted
         .partitions()
         .filter(|partition| dirs.is_offline(&partition.log().dir()))
@@ -109,6 +111,7 @@ pub(crate) fn leave_replicas(
         apply_metadata::give_up(replicas, partition);
         dependents.lost(partition.topic(), partition.index());
     }
+
     if !lost.is_empty() {
         tracing::error!(
             "{} replicas are in log directories that are offline, and out of service",
@@ -127,8 +130,8 @@ pub(crate) fn offline(replicas: &Replicas) -> Vec<Uuid> {
     offline.filter_map(|directory| directory.id()).collect()
 }
 
-/// All directories, as far as their ids are known. Those offline are among them: a heartbeat tells of their
-/// failure, and only of what is registered does the controller take note.
+/// Returns all directories whose ids are known. Offline ones are included, because the controller
+/// heeds a heartbeat's report of a failure only for a registered directory.
 pub(crate) fn known(replicas: &Replicas) -> Vec<Uuid> {
     replicas
         .log_dirs()
@@ -138,7 +141,8 @@ pub(crate) fn known(replicas: &Replicas) -> Vec<Uuid> {
         .collect()
 }
 
-/// The directories that get no new replicas, where the cluster's metadata has room for them.
+/// Returns the directories that get no new replicas. `None` if metadata.version does not support
+/// cordoning.
 pub(crate) fn cordoned(replicas: &Replicas) -> Option<Vec<Uuid>> {
     let dirs = replicas.log_dirs();
     let cordoned = dirs
@@ -168,12 +172,13 @@ pub(crate) fn cordon(replicas: &Replicas) {
     } else {
         config.cordoned_log_dirs.iter().map(PathBuf::from).collect()
     };
+
     if replicas.log_dirs().set_cordoned(paths) {
         replicas.node().heartbeat_soon();
     }
 }
 
-/// Why the broker cannot go on with the directories that are left, if that is so.
+/// Returns why the broker cannot go on with the remaining directories, or `None` if it can.
 pub(crate) fn reason_to_stop(replicas: &Replicas) -> Option<String> {
     let directories = replicas.log_dirs().directories();
     if let Some(errors) = directories
@@ -186,6 +191,7 @@ pub(crate) fn reason_to_stop(replicas: &Replicas) -> Option<String> {
             errors.first()?
         ));
     }
+
     let limit =
         Duration::from_millis(replicas.node().config().log_dir_failure_timeout_ms.max(0) as u64);
     let waiting = replicas

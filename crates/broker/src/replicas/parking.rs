@@ -53,8 +53,9 @@ struct Parked {
 /// The session's latest fetch, and what has happened since it looked.
 #[derive(Default)]
 struct Changes {
+    /// The reader of the latest fetch.
     reader: Option<Reader>,
-    /// Whether the reader is a follower that does not begin its session anew to add a partition.
+    /// Whether the reader is a follower that does not restart its session to add a partition.
     is_large: bool,
     woken: Arc<Notify>,
     spots: Vec<Spot>,
@@ -106,13 +107,15 @@ impl Parking {
         let Some(session) = known else {
             let plan = replicas.fetch_sessions().begin(request, new_id, began_ms)?;
             let session_id = plan.session_id();
-            let fetch = (session_id != 0).then(|| {
-                let session = self.add(replicas, session_id, began_ms);
-                let woken = session.changes.lock().begin(reader).0;
-                self.fetch(replicas, &plan, session, reader, woken, began_ms)
-            });
-            return Ok((plan, fetch));
+            if session_id == 0 {
+                return Ok((plan, None));
+            }
+            let session = self.add(replicas, session_id, began_ms);
+            let (woken, _, _) = session.changes.lock().begin(reader);
+            let fetch = self.fetch(replicas, &plan, session, reader, woken, began_ms);
+            return Ok((plan, Some(fetch)));
         };
+
         let mut parked = session.parked.lock();
         let (woken, mut spots, must_return_all) = session.changes.lock().begin(reader);
         let due_ms = if must_return_all || replicas.node().is_cut_off() {
@@ -120,21 +123,30 @@ impl Parking {
         } else {
             began_ms
         };
-        spots.extend(parked.by_spot.keys().take_while(|spot| spot.0 <= due_ms));
+        spots.extend(
+            parked
+                .by_spot
+                .keys()
+                .take_while(|(return_ms, _)| *return_ms <= due_ms),
+        );
         let named = request
             .partitions
             .iter()
             .map(|(key, _)| key)
             .chain(&request.forgotten);
         spots.extend(named.filter_map(|key| parked.spots.get(key)));
+
         let returning = parked.take(spots);
         let mut sessions = replicas.fetch_sessions();
         sessions.unpark(request.session_id, returning);
         let plan = sessions.begin(request, new_id, began_ms)?;
         drop((sessions, parked));
-        let fetch = (plan.session_id() != 0)
-            .then(|| self.fetch(replicas, &plan, session, reader, woken, began_ms));
-        Ok((plan, fetch))
+
+        if plan.session_id() == 0 {
+            return Ok((plan, None));
+        }
+        let fetch = self.fetch(replicas, &plan, session, reader, woken, began_ms);
+        Ok((plan, Some(fetch)))
     }
 
     /// Makes room for a new session's partitions, and lets go of the sessions that have ended.
@@ -169,6 +181,7 @@ impl Parking {
         let is_large = matches!(reader, Reader::Follower { .. }) && plan.session_len() >= large;
         session.changes.lock().is_large = is_large;
         let must_be_short = is_large && began_ms < self.short_waits_until_ms.load(Ordering::SeqCst);
+
         SessionFetch {
             session_id: plan.session_id(),
             session,
@@ -289,12 +302,14 @@ impl SessionFetch {
         if !self.is_latest(&self.session.changes.lock()) {
             return;
         }
+
         let mut watched = Vec::new();
         for (key, wanted, partition) in idle {
             // A request may name a partition twice.
             if parked.spots.contains_key(key) {
                 continue;
             }
+
             parked.count += 1;
             // Spread over the second span, so that no fetch has to read all partitions.
             let spread_ms = parked.count.wrapping_mul(SPREAD) % (span_ms as u64 + 1);
@@ -306,6 +321,7 @@ impl SessionFetch {
                 watched.push((key, wanted));
             }
         }
+
         if !watched.is_empty() {
             replicas.fetch_sessions().park(self.session_id, watched);
         }

@@ -17,7 +17,7 @@ use crate::limits::REPAIR_RETRY_MS;
 use crate::replicas::partition::Partition;
 use crate::replicas::{Replicas, directory_assignments};
 
-/// How often it is looked whether the bound on moves has changed.
+/// How often a waiting move checks whether its throttle has changed.
 const BOUND_LOOK_MS: i64 = 1000;
 /// Bytes copied in a step.
 const STEP_BYTES: usize = 16 * 1024 * 1024;
@@ -32,7 +32,7 @@ impl<T> Default for Moves<T> {
 }
 
 impl<T> Moves<T> {
-    /// True when nobody is moving replicas, and the caller must begin.
+    /// Queues a move. Returns true if no task moves replicas, so that the caller must start one.
     fn add(&self, one: T) -> bool {
         let mut waiting = self.0.lock();
         let must_begin = waiting.is_none();
@@ -40,7 +40,7 @@ impl<T> Moves<T> {
         must_begin
     }
 
-    /// The next one. After `None` the next to be added needs somebody who begins again.
+    /// Takes the next move. After `None`, the next `add` has to start a new task.
     fn next(&self) -> Option<T> {
         let mut waiting = self.0.lock();
         let next = waiting.as_mut()?.pop_front();
@@ -121,7 +121,7 @@ async fn move_one(replicas: &Arc<Replicas>, partition: Arc<Partition>) {
     }
 }
 
-/// Waits until as little was moved of late as settings allow. They may change meanwhile.
+/// Waits until the recent moves are within their throttle, which may change meanwhile.
 async fn wait_for_bound(replicas: &Replicas) {
     let clock = &replicas.node().environment().clock;
     while let Some(due_ms) = replicas.throttles().moves.due_ms(clock.monotonic_ms()) {
@@ -130,8 +130,8 @@ async fn wait_for_bound(replicas: &Replicas) {
     }
 }
 
-/// One step; the new directory when it was the last. The partition gets the copy at once: until then it takes
-/// no appends.
+/// Copies one step, and returns the new directory if it was the last. The partition then gets the
+/// copy at once, because it takes no appends until then.
 fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, MoveError> {
     let dirs = replicas.log_dirs();
     let now_ms = replicas.node().environment().clock.now_ms();
@@ -139,17 +139,20 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
     let allowed = bound.bytes_per_second().map_or(STEP_BYTES, |bytes| {
         bytes.clamp(1, STEP_BYTES as u64) as usize
     });
+
     let moving = move_of(dirs, partition)?;
     let copied = dirs.copy_step(&moving, allowed, now_ms).and_then(|copied| {
         bound.record(
             copied.bytes,
             replicas.node().environment().clock.monotonic_ms(),
         );
-        copied
-            .is_caught_up
-            .then(|| dirs.finish_move(&moving, now_ms))
-            .transpose()
+        if copied.is_caught_up {
+            dirs.finish_move(&moving, now_ms).map(Some)
+        } else {
+            Ok(None)
+        }
     });
+
     let copied = copied.map_err(|error| {
         if moving.current().has_left() {
             return MoveError::NoReplica(partition.name());
@@ -180,7 +183,7 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
     }))
 }
 
-/// The move of this partition, and not of one that has its name since it was deleted.
+/// Returns the move of this partition, and not that of a new partition with the same name.
 fn move_of(dirs: &LogDirs, partition: &Partition) -> Result<Move, MoveError> {
     let name = partition.name();
     let moving = dirs

@@ -21,7 +21,7 @@ pub(crate) struct Throttles {
     pub(crate) moves: Bound,
 }
 
-/// One of them.
+/// One throttle.
 pub(crate) struct Bound {
     is_set: AtomicBool,
     throttle: Mutex<Throttle>,
@@ -37,6 +37,7 @@ impl Throttles {
             window_ms(config.alter_log_dirs_replication_quota_window_size_seconds),
             windows(config.alter_log_dirs_replication_quota_window_num),
         );
+
         let throttles = Self {
             leader: Bound::new(replication.clone()),
             follower: Bound::new(replication),
@@ -100,7 +101,7 @@ impl Bound {
         }
     }
 
-    /// When the bound is kept again; none while it is.
+    /// Returns when the rate is within the bound again, or `None` if it is now.
     pub(crate) fn due_ms(&self, now_ms: i64) -> Option<i64> {
         if !self.is_set() {
             return None;

@@ -230,6 +230,7 @@ impl TopicTraffic {
             .collect();
         let deleted = topics.deleted;
         drop(topics);
+
         samples.retain(|(_, sample)| *sample != TrafficSample::default());
         samples.sort_by(|one, other| one.0.cmp(&other.0));
         (samples, deleted)

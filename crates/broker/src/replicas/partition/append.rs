@@ -215,18 +215,21 @@ impl Partition {
             });
         }
         self.check_writable(batch.header().attributes.is_control())?;
+
         // Checked before the append, so that a producer which tries again leaves no duplicates. The
         // ISR may still shrink before the commit, so `settled` checks it once more.
         if acks == Acks::All && !leadership.is_alone {
             self.check_isr(&leadership)
                 .map_err(|_| AppendError::NotEnoughReplicas)?;
         }
+
         let (log, appended) = self.append_to_log(&batch, how(leadership.leader_epoch))?;
         let end_offset = appended.last_offset + 1;
         if appended.flush_due != FlushDue::No {
             due_flushes.add(self);
         }
         let high_watermark = self.announce_append(&leadership, &log, end_offset);
+
         // A duplicate is acknowledged like its original, whose flush may still be running.
         let may_be_unflushed =
             appended.is_duplicate || matches!(appended.flush_due, FlushDue::BeforeAnswer(_));
@@ -274,6 +277,7 @@ impl Partition {
             log = self.log.load();
             appended = log.append_as_leader(slice::from_ref(batch), how);
         }
+
         self.check_log();
         self.note_outcome(&appended);
         match appended {
@@ -293,6 +297,7 @@ impl Partition {
         if let Some(error) = refusal {
             self.log_dirs.note_append_error(error);
         }
+
         if self.appends_fail.load(Ordering::Relaxed) == refusal.is_some() {
             return;
         }
@@ -373,6 +378,7 @@ impl Partition {
             if !leadership.lasts_since(leader_epoch) {
                 return Err(self.why_lead_was_lost());
             }
+
             if high_watermark >= end_offset {
                 return Ok(high_watermark);
             }
@@ -392,6 +398,7 @@ impl Partition {
             if !self.leadership().lasts_since(appended.leader_epoch) {
                 return Err(self.why_lead_was_lost());
             }
+
             if is_reached {
                 return Ok(());
             }

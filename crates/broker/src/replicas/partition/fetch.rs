@@ -203,7 +203,8 @@ impl Partition {
         self.fetch_below(None, wanted, bytes_max, min_one_batch, reader)
     }
 
-    /// The same for a follower that gets the records from `offered_end` on through the store.
+    /// Like [`Partition::fetch`], for a follower that gets the records from `offered_end` on
+    /// through the store.
     pub(crate) fn fetch_below(
         &self,
         offered_end: Option<i64>,
@@ -223,6 +224,7 @@ impl Partition {
                 ..FetchedPartition::failed(error_code)
             };
         }
+
         let log = self.log.load();
         let mut fetched = FetchedPartition {
             high_watermark: log.high_watermark(),
@@ -238,6 +240,7 @@ impl Partition {
             fetched.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
             return fetched;
         }
+
         // Checked before the read. A reader with a diverged log may ask beyond the log end, and
         // must learn where to truncate instead of getting OFFSET_OUT_OF_RANGE.
         match self.diverging_epoch(wanted) {
@@ -252,6 +255,7 @@ impl Partition {
         if fetched.diverging_epoch.is_some() {
             return fetched;
         }
+
         // Consumers read only up to the offsets that this response reports. Followers read
         // everything, since records are committed only after they have fetched them.
         let end_offset = match reader {
@@ -265,6 +269,7 @@ impl Partition {
             } => fetched.last_stable_offset,
             Reader::Follower { .. } => offered_end.unwrap_or(i64::MAX),
         };
+
         // Most partitions of most fetches have nothing new.
         if wanted.fetch_offset == log.log_end_offset() {
             let is_committed = matches!(
@@ -279,6 +284,7 @@ impl Partition {
                 ..fetched
             };
         }
+
         let hint = self.hints.get(wanted.fetch_offset);
         match log.read(
             wanted.fetch_offset,
@@ -290,6 +296,7 @@ impl Partition {
             Ok(slice) => self.take_slice(slice, wanted.fetch_offset, reader, &mut fetched),
             Err(error) => fetched.error_code = self.read_error(wanted.fetch_offset, &error),
         }
+
         // Asked last, because a segment that is evicted during the read takes its aborted transactions along.
         if log.is_remote(wanted.fetch_offset) {
             let is_remote = matches!(reader, Reader::Consumer { .. });
@@ -368,6 +375,7 @@ impl Partition {
                 }
             }
         }
+
         self.hints.put(&slice);
         fetched.has_more = slice.has_more;
         fetched.slice = slice.data.map(file_slice);
@@ -402,6 +410,7 @@ impl Partition {
         if epoch < 0 {
             return Ok(None);
         }
+
         let end = self
             .log
             .load()
@@ -430,6 +439,7 @@ impl Partition {
         if fetched.is_urgent() {
             return None;
         }
+
         let fetch = FollowerFetch {
             replica_id,
             broker_epoch,
@@ -481,6 +491,7 @@ impl Partition {
         if let Reader::Follower { replica_id, .. } = reader {
             return self.watch_for_follower(replica_id, wanted, waker);
         }
+
         // A change is visible before it wakes the waiters, so it is either seen below or wakes this one.
         let waiting = self
             .high_watermark_waiters

@@ -83,8 +83,8 @@ impl Drop for DueFlushes {
 }
 
 impl Partition {
-    /// Has everything that is in the log flushed, on a helper thread. Those who wait for the high watermark
-    /// are woken after it.
+    /// Flushes the whole log on a helper thread. The waiters for the high watermark are woken
+    /// afterwards.
     pub(crate) fn start_flush(self: &Arc<Self>) {
         if self.flushes.request() {
             Self::flush_on_helpers(slice::from_ref(self));
@@ -104,6 +104,7 @@ impl Partition {
         if flush_ms == i64::MAX || log.unflushed_records() == 0 {
             return self.unflushed_since_ms.store(NEVER, Ordering::Relaxed);
         }
+
         // The first of the records may have come right after the last call.
         let since_ms = match self.unflushed_since_ms.load(Ordering::Relaxed) {
             NEVER => now_ms - period_ms,
@@ -151,6 +152,7 @@ impl Partition {
                 .executors
                 .run_blocking(Box::new(move || Self::flush_as_asked(asked)));
         }
+
         // All partitions of a node have the same queues.
         if let Some((_, first)) = journaled.first() {
             let mut asked = journaled
@@ -160,14 +162,16 @@ impl Partition {
         }
     }
 
-    /// Flushes these partitions together, and tells those who have asked for it. Waits for the disk.
+    /// Flushes these partitions together, and gives each asker its outcome. Waits for the disk.
     pub(super) fn flush_as_asked(asked: Vec<(Arc<Self>, Asker)>) {
         // This comes before the flush reads the log end. An append after it is then either flushed
         // now, or requests another flush.
-        let requested = asked
-            .iter()
-            .filter(|(_, asker)| matches!(asker, Asker::Partition));
-        requested.for_each(|(partition, _)| partition.flushes.begin());
+        for (partition, asker) in &asked {
+            if matches!(asker, Asker::Partition) {
+                partition.flushes.begin();
+            }
+        }
+
         let (partitions, askers): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
         let outcomes = Self::flush_together(&partitions);
         for ((partition, asker), outcome) in partitions.into_iter().zip(askers).zip(outcomes) {

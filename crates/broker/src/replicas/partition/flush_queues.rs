@@ -80,6 +80,7 @@ impl FlushQueues {
             }
         }
         drop(queues);
+
         for (journal, partition) in begun {
             self.clone().flush_at(
                 self.time_for(partition),
@@ -120,6 +121,7 @@ impl FlushQueues {
     fn flush_all(self: Arc<Self>, journal: Arc<Journal>, environment: Environment) {
         loop {
             Partition::flush_as_asked(self.take(&journal));
+
             let mut queues = self.queues.lock();
             let Some(at) = queues
                 .iter()
@@ -132,6 +134,7 @@ impl FlushQueues {
             };
             let next = next.upgrade();
             drop(queues);
+
             if let Some(time) = next.and_then(|next| self.time_for(&next)) {
                 return self.flush_at(Some(time), journal, environment);
             }

@@ -70,6 +70,7 @@ impl Partition {
         let _leader = self.leader.lock();
         let leadership = self.check_following(asked)?;
         let log = self.log.load();
+
         let mut must_flush = false;
         let mut refusal = None;
         if !fetched.records.is_empty() {
@@ -89,6 +90,7 @@ impl Partition {
             }
             self.log_end_waiters.advance(log.log_end_offset());
         }
+
         // The order matters: the high watermark stops at the log end, and the log start at the high
         // watermark.
         log.advance_high_watermark(fetched.high_watermark);
@@ -96,7 +98,10 @@ impl Partition {
         self.check_log();
         self.high_watermark_waiters.advance(log.high_watermark());
 
-        refusal.map_or(Ok(must_flush), |error| Err(error.into()))
+        match refusal {
+            Some(error) => Err(error.into()),
+            None => Ok(must_flush),
+        }
     }
 
     /// Appends the leader's batches.
@@ -133,6 +138,7 @@ impl Partition {
                 .map_err(Into::into)
                 .and_then(|()| append());
         }
+
         self.note_outcome(&appended);
         appended
     }
@@ -151,6 +157,7 @@ impl Partition {
             });
             truncation(leader, own, log.log_end_offset()).offset
         };
+
         // The slow copy is made before the lock is taken, because applying metadata to all
         // partitions would wait for that lock.
         let log = self.log.load_full();
@@ -217,6 +224,7 @@ impl Partition {
         let _prepared = prepared_log.prepare_truncation(leader_end);
         let _leader = self.leader.lock();
         self.check_following(asked)?;
+
         let log = self.log.load();
         // If the leader no longer has the records of the gap, this log can only start over.
         let beyond_gap = self
@@ -227,6 +235,7 @@ impl Partition {
             Some(offset) => OutOfRange::StartOver { offset },
             None => out_of_range(log.log_end_offset(), leader_start, leader_end),
         };
+
         match out_of_range {
             OutOfRange::GoOn => Ok(()),
             OutOfRange::Truncate { offset } => self.truncate_to(offset),
@@ -250,6 +259,7 @@ impl Partition {
     pub(crate) fn copy_again(&self, asked: Position, leader_start: i64) -> Result<(), FollowError> {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
+
         let topic = &self.topic;
         let index = self.index;
         let log = self.log();
@@ -281,6 +291,7 @@ impl Partition {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         let log = self.log();
+
         self.hints.clear();
         let started = log.start_from_tier(start, self.environment.clock.now_ms());
         // The log may have been emptied even if the start is postponed.
@@ -299,6 +310,7 @@ impl Partition {
         let high_watermark = log.high_watermark();
         let topic = &self.topic;
         let index = self.index;
+
         if offset < end {
             self.log_dirs
                 .checkpoint_before_cut(&log)
@@ -306,6 +318,7 @@ impl Partition {
                     tracing::error!("{topic}-{index}: the truncation is tried again: {error}");
                 })?;
         }
+
         if offset < high_watermark {
             self.keep_committed_from(
                 &log,
@@ -320,6 +333,7 @@ impl Partition {
                 "{topic}-{index}: truncated to {offset}, where it diverged from the leader's log"
             );
         }
+
         self.hints.clear();
         self.finish_truncation(
             &log,

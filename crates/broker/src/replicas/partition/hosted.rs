@@ -108,6 +108,7 @@ impl HostedTopics {
             }
             topic.partitions[at] = Some(partition);
         }
+
         let topic = Arc::new(topic);
         self.by_name.insert(name.clone(), topic.clone());
         self.by_id.insert(id, topic);
@@ -124,6 +125,7 @@ impl HostedTopics {
         if is_named {
             self.by_name.remove(&topic.name);
         }
+
         Arc::make_mut(&mut topic).partitions[index as usize] = None;
         if topic.partitions.iter().rev().all(Option::is_none) {
             return Some(partition);

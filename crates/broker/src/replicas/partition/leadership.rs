@@ -126,6 +126,7 @@ impl Partition {
         if state.leader_epoch < old.leader_epoch {
             return Followed::default();
         }
+
         let is_here = state.leader == broker_id;
         let is_alone = is_here && state.replicas.len() == 1;
         let is_new_epoch = old.leader_epoch != state.leader_epoch;
@@ -143,6 +144,7 @@ impl Partition {
             log.assign_epoch(state.leader_epoch);
             self.begin_mirrored_epoch(&mut leader, old.leader_epoch);
         }
+
         let led_since_epoch = if old.is_here {
             old.led_since_epoch
         } else {
@@ -156,6 +158,7 @@ impl Partition {
             led_since_epoch,
             ..Leadership::NONE
         };
+
         let step = match &mut *leader {
             known if !is_here => {
                 *known = None;
@@ -175,6 +178,7 @@ impl Partition {
                     .appended(moment)
             }
         };
+
         self.check_log();
         if let Some(leader) = &*leader {
             self.check_leader_machine(leader);
@@ -186,8 +190,10 @@ impl Partition {
                 self.start_flush();
             }
         }
+
         let proposal = self.carry_out(step);
         drop(leader);
+
         // Waiting requests check the leadership again, and fail if it is gone.
         if is_new_epoch || old.is_here != is_here {
             self.wake_all();
@@ -269,6 +275,7 @@ impl Partition {
         let step = known
             .fetched(fetch, moment)
             .map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+
         self.check_leader_machine(known);
         if step.proposal.is_some() {
             self.note_isr(known);
@@ -329,6 +336,7 @@ impl Partition {
         if !(0..=high_watermark).contains(&offset) {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
+
         log.advance_log_start(offset);
         self.check_log();
         self.log_end_waiters.wake_all();

@@ -93,6 +93,7 @@ impl Partition {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         }
         self.check_isr(&leadership)?;
+
         let log = self.log();
         let appended = log.append_as_mirror(batches, end_offset, leader_epoch, now_ms);
         self.check_log();
@@ -102,6 +103,7 @@ impl Partition {
         }) {
             self.start_flush();
         }
+
         // An error may have come after some of the batches.
         self.announce_append(&leadership, &log, log.log_end_offset());
         match appended {
@@ -141,6 +143,7 @@ impl Partition {
         let leader_epoch = truncating
             .await
             .map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??;
+
         let is_followed = |leader: &Leader| {
             leader
                 .followers()
@@ -155,6 +158,7 @@ impl Partition {
             }
             tokio::time::sleep(FOLLOWERS_POLL).await;
         }
+
         self.check_isr(&self.leadership())?;
         Ok(MirrorEnd {
             end_offset: offset,
@@ -170,12 +174,14 @@ impl Partition {
         end_offset: i64,
     ) -> Result<i32, ErrorCode> {
         self.check_mirror(mirror_epoch, |role| role == MirrorRole::Truncating)?;
+
         // Followers' fetches and the metadata wait for the lock.
         let prepared_log = self.log.load_full();
         let _prepared = prepared_log.prepare_truncation(offset);
         let _leader = self.leader.lock();
         let Leadership { leader_epoch, .. } =
             self.check_mirror(mirror_epoch, |role| role == MirrorRole::Truncating)?;
+
         let log = self.log();
         if log.log_end_offset() != end_offset || !(0..=end_offset).contains(&offset) {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
@@ -186,6 +192,7 @@ impl Partition {
         if self.config().remote_storage_enable {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
+
         self.truncated_in_epoch
             .store(leader_epoch, Ordering::Release);
         self.truncate_to(offset)
@@ -194,6 +201,7 @@ impl Partition {
         if log.log_end_offset() > offset {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
+
         log.assign_epoch(leader_epoch);
         self.wake_all();
         Ok(leader_epoch)

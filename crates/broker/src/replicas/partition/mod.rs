@@ -122,7 +122,7 @@ pub(crate) struct Partition {
     checkers: invariants::Checkers,
 }
 
-/// What a log could not give.
+/// Why a log could not be read.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub(crate) struct LogReadError(#[from] ReadFailure);
@@ -323,6 +323,7 @@ impl Partition {
                 // The copy learns epochs from its batches, and the current epoch may have none yet.
                 log.assign_epoch(leadership.leader_epoch);
             }
+
             // Followers fetched and records were deleted since the offsets were copied.
             let old = self.log.load();
             log.advance_high_watermark(old.high_watermark());
@@ -330,6 +331,7 @@ impl Partition {
             self.log.store(log.clone());
             self.check_log();
         }
+
         // The hints are positions in the old log's files.
         self.hints.clear();
         self.note_flushed(&log);
@@ -379,7 +381,9 @@ impl Partition {
             &self.low_watermark_waiters,
             &self.flush_waiters,
         ];
-        waiters.into_iter().for_each(|waiters| waiters.wake_all());
+        for waiters in waiters {
+            waiters.wake_all();
+        }
     }
 
     /// The log's bytes from the batch that holds `offset` on, up to the log end: at least one batch, if there
@@ -395,6 +399,7 @@ impl Partition {
             if let Some(part) = log.bytes_to_read(offset, bytes_max, None)? {
                 log.forget_checks(offset, &part);
             }
+
             let slice = log.read(offset, i64::MAX, bytes_max, true, None)?;
             let Some(data) = slice.data else {
                 return Ok(Vec::new());
@@ -403,6 +408,7 @@ impl Partition {
             klamm_log::disk::read_exact_at(&*data.file, &mut bytes, data.position)?;
             Ok(bytes)
         };
+
         read().map_err(|failure: ReadFailure| {
             if let ReadFailure::Log(ReadError::Storage(error)) = &failure {
                 self.log_dirs.note_error(error);

@@ -12,7 +12,7 @@ use std::task::Waker;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Those who wait, by the offset they wait for.
+/// The waiters, by the offset that each waits for.
 pub(crate) struct OffsetWaiters {
     /// The least offset waited for, so that advancing past nobody takes no lock. `i64::MAX` when nobody
     /// waits.
@@ -65,7 +65,7 @@ impl OffsetWaiters {
         }
     }
 
-    /// The offset is now `offset`: wakes those who waited for it. Call after the new offset can be seen.
+    /// Wakes the waiters for offsets up to `offset`. Call it after the new offset can be seen.
     pub(crate) fn advance(&self, offset: i64) {
         if self.least.load(Ordering::SeqCst) <= offset {
             self.wake_up_to(offset);
@@ -88,6 +88,7 @@ impl OffsetWaiters {
         }
         self.note_least(&by_offset);
         drop(by_offset);
+
         for waiter in due {
             match waiter {
                 Waiter::Request(notify) => notify.notify_one(),

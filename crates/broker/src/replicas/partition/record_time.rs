@@ -17,6 +17,7 @@ impl Partition {
         let mut offset = offset
             .max(log.local_log_start_offset())
             .max(log.log_start_offset());
+
         for _ in 0..MARKERS_MAX {
             if offset >= end_offset {
                 break;

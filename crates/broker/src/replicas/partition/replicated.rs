@@ -67,6 +67,7 @@ impl Partition {
         if self.told_replicated_offset.load(Relaxed) != UNTOLD || !log.config().compact {
             return false;
         }
+
         let mut next_offset = log.log_end_offset();
         if next_offset >= fetched.high_watermark {
             self.is_first_copy.store(false, Relaxed);
@@ -75,6 +76,7 @@ impl Partition {
         if next_offset <= log.log_start_offset() {
             self.is_first_copy.store(true, Relaxed);
         }
+
         // Above the high watermark nothing is compacted here. An exact mirror copies holes to there.
         let has_hole = batches(fetched.records).flatten().any(|batch| {
             let header = batch.header();

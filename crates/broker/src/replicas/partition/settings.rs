@@ -34,8 +34,8 @@ pub(crate) struct PartitionSettings {
 }
 
 impl PartitionSettings {
-    /// The settings of a topic as the metadata has them, over the broker's own; and those that are not valid
-    /// and left out.
+    /// Returns a topic's settings from the metadata, with the broker's as defaults. Also returns
+    /// the errors of the invalid settings, which are left out.
     pub(crate) fn stored(
         image: &MetadataImage,
         topic: &str,
@@ -47,17 +47,17 @@ impl PartitionSettings {
             .map(|settings| values(settings.iter()))
             .unwrap_or_default();
         let (mut config, refused) = TopicConfig::defaults(layers).with_valid_overrides(&overrides);
+
         // Brokers replay their own topics from the local disk.
         config.remote_storage_enable &= !is_internal(topic) && topic != METADATA_TOPIC;
         if topic == METADATA_TOPIC {
             // Segments are evicted on the strength of its records, whoever created the topic.
             config.retention_ms = klamm_config::RemoteConfig::new(layers).metadata_retention_ms;
-            (
-                config.retention_bytes,
-                config.flush_messages,
-                config.cleanup_policy.compact,
-            ) = (-1, 1, false);
+            config.retention_bytes = -1;
+            config.flush_messages = 1;
+            config.cleanup_policy.compact = false;
         }
+
         (
             Self {
                 mirror: MirrorState::of(image, topic),

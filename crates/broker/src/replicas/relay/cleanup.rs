@@ -55,6 +55,7 @@ impl Relay {
                 objects: 0,
             });
         }
+
         let slot = slots.folders.back_mut()?;
         slot.objects += 1;
         Some(format!("{}/{}", slot.folder, slot.objects))
@@ -128,6 +129,7 @@ pub(super) async fn remove_old_slots(relay: Arc<Relay>) {
             sleep(Duration::from_millis(relay.slot_ms() as u64 / 2)).await;
             continue;
         };
+
         let removed = relay.remove(&slot.folder, slot.objects).await;
         // After a failure the sweeps take the folder, so that a store that never deletes cannot fill the memory.
         relay.slots.lock().folders.pop_front();
@@ -141,9 +143,11 @@ pub(super) async fn remove_old_slots(relay: Arc<Relay>) {
 /// Sweeps at the start, each `klamm.remote.sweep.interval.ms`, and whenever a broker is fenced or a log directory has
 /// left the metadata. A sweep that fails is repeated.
 pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
-    let (Some(relay), replicas) = (replicas.relay().cloned(), replicas.clone()) else {
+    let Some(relay) = replicas.relay().cloned() else {
         return;
     };
+    let replicas = replicas.clone();
+
     relay
         .node
         .clone()
@@ -152,6 +156,7 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
             let mut known = BTreeSet::new();
             let mut swept = BTreeSet::new();
             let mut due_ms = i64::MIN;
+
             loop {
                 let image = relay.node.image().clone();
                 let directories = |is_fenced| {
@@ -169,13 +174,15 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
                     .chain(own_directories(&replicas))
                     .collect();
                 drop(image);
+
                 swept.retain(|owner| owners.contains(owner));
                 if owners != swept || relay.now_ms() >= due_ms {
                     match relay.sweep(&owners).await {
                         Ok(()) => {
                             let interval_ms =
                                 RemoteConfig::new(&relay.node.layers()).sweep_interval_ms;
-                            (swept, due_ms) = (owners, relay.now_ms().saturating_add(interval_ms));
+                            due_ms = relay.now_ms().saturating_add(interval_ms);
+                            swept = owners;
                         }
                         // The tier's own sweep reports a store that cannot be reached.
                         Err(error) => {

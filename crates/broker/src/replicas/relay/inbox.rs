@@ -23,10 +23,10 @@ use crate::peers::{PeerConnection, PeerError};
 pub(crate) struct Inbox {
     relay: Arc<Relay>,
     leader_id: i32,
-    state: RefCell<State>,
+    state: RefCell<Downloads>,
 }
 
-struct State {
+struct Downloads {
     /// The newest beat that the leader has told of. [`NO_BEAT`] while it does not relay, or cannot be reached.
     last_beat: i64,
     /// The sections that records wait for, with their beats.
@@ -43,7 +43,7 @@ impl Inbox {
     pub(crate) fn new(relay: Arc<Relay>, leader_id: i32) -> Self {
         let awaited = VecDeque::new();
         let breaker = Breaker::default();
-        let state = RefCell::new(State {
+        let state = RefCell::new(Downloads {
             last_beat: NO_BEAT,
             awaited,
             probe: None,
@@ -73,6 +73,7 @@ impl Inbox {
                 state.probe = None;
                 self.note(state, Permit::Probe, &read);
             }
+
             // The records of an earlier beat without a section come first, since the next section continues them.
             if state.finished_beat() != told_beat {
                 return Poll::Ready(None);
@@ -80,6 +81,7 @@ impl Inbox {
             let Some((_, download)) = state.awaited.front_mut() else {
                 return Poll::Pending;
             };
+
             let read = ready!(download.as_mut().poll(cx));
             state.awaited.pop_front();
             self.note(state, Permit::Relied, &read);
@@ -104,7 +106,7 @@ impl Inbox {
                 tracing::debug!("broker {} gives no pointers: {error}", self.leader_id);
             }
             // The numbers of beats hold only within one process of the leader, and so for one connection.
-            self.change(|state| (state.last_beat, state.awaited) = (NO_BEAT, VecDeque::new()));
+            self.change(Downloads::forget_beats);
             tokio::time::sleep(Duration::from_millis(RELAY_RETRY_MS)).await;
         }
     }
@@ -126,6 +128,7 @@ impl Inbox {
                 self.change(|state| self.take(state, &response, store));
                 continue;
             }
+
             let reason = format!(
                 "broker {} answers {}; it needs broker.rack, and the settings of tiered storage",
                 self.leader_id, response.error_code
@@ -133,14 +136,14 @@ impl Inbox {
             self.relay
                 .requests
                 .fail(StoreRequest::Get, self.leader_id, &reason);
-            self.change(|state| (state.last_beat, state.awaited) = (NO_BEAT, VecDeque::new()));
+            self.change(Downloads::forget_beats);
             tokio::time::sleep(Duration::from_millis(RELAY_RETRY_MS)).await;
         }
     }
 
     fn take(
         &self,
-        state: &mut State,
+        state: &mut Downloads,
         response: &RelayPointersResponse<'_>,
         store: &dyn RemoteStore,
     ) {
@@ -170,6 +173,7 @@ impl Inbox {
         let Some((start, length)) = start.zip(u64::try_from(pointer.length).ok()) else {
             return Box::pin(async move { Err(format!("the pointer to {key} is not valid")) });
         };
+
         self.relay.requests.count(StoreRequest::Get, 1);
         let reading = in_time(store.get(&key, start..start + length), key.clone());
         Box::pin(async move {
@@ -185,7 +189,7 @@ impl Inbox {
         })
     }
 
-    fn note(&self, state: &mut State, permit: Permit, read: &Result<Bytes, String>) {
+    fn note(&self, state: &mut Downloads, permit: Permit, read: &Result<Bytes, String>) {
         state
             .breaker
             .ended(permit, read.is_ok(), self.relay.now_ms());
@@ -196,14 +200,21 @@ impl Inbox {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    fn change(&self, change: impl FnOnce(&mut Downloads)) {
         let state = &mut *self.state.borrow_mut();
         change(state);
-        state.waker.take().into_iter().for_each(Waker::wake);
+        if let Some(waker) = state.waker.take() {
+            waker.wake();
+        }
     }
 }
 
-impl State {
+impl Downloads {
+    fn forget_beats(&mut self) {
+        self.last_beat = NO_BEAT;
+        self.awaited = VecDeque::new();
+    }
+
     fn finished_beat(&self) -> i64 {
         self.awaited
             .front()

@@ -89,6 +89,7 @@ impl Relay {
                 .environment()
                 .spawn(Place::Control, move || cleanup::remove_old_slots(cleaning));
         }
+
         loop {
             // It is created before the look, so that it sees a beat in between.
             let woken = self.news.notified();

@@ -79,6 +79,7 @@ pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
         offsets,
         ..
     } = tail.span.clone();
+
     let mut pieces = Vec::new();
     let mut start_offset = offsets.start;
     while start_offset < offsets.end {
@@ -126,16 +127,17 @@ pub(super) fn read(pieces: &[Piece], bytes_max: usize) -> io::Result<Vec<Object>
 fn read_one(pieces: &[Piece]) -> io::Result<Object> {
     let mut by_follower: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (number, piece) in pieces.iter().enumerate() {
-        piece
-            .followers
-            .iter()
-            .for_each(|id| by_follower.entry(*id).or_default().push(number));
+        for id in piece.followers.iter() {
+            by_follower.entry(*id).or_default().push(number);
+        }
     }
+
     let mut object = Object {
         spans: pieces.iter().map(Piece::span).collect(),
         bytes: Vec::with_capacity(batch_bytes(pieces) + pieces.len() * section::HEAD_BYTES),
         sections: BTreeMap::new(),
     };
+
     // Followers of the same partitions share a section. With three brokers that halves the upload.
     let mut written: BTreeMap<Vec<usize>, (Range<u64>, u32)> = BTreeMap::new();
     for (follower_id, numbers) in by_follower {
@@ -143,9 +145,9 @@ fn read_one(pieces: &[Piece]) -> io::Result<Object> {
             Some(section) => section.clone(),
             None => {
                 let start = object.bytes.len();
-                numbers
-                    .iter()
-                    .try_for_each(|number| pieces[*number].read_into(&mut object.bytes))?;
+                for number in &numbers {
+                    pieces[*number].read_into(&mut object.bytes)?;
+                }
                 (
                     start as u64..object.bytes.len() as u64,
                     section::checksum(&object.bytes[start..]),

@@ -90,13 +90,12 @@ fn brief(reason: &str) -> String {
 
 impl Requests {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        let (troubles, removal_trouble) = Default::default();
         Self {
             node,
             made: Default::default(),
             failed: Default::default(),
-            troubles,
-            removal_trouble,
+            troubles: Mutex::default(),
+            removal_trouble: Mutex::default(),
         }
     }
 
@@ -150,6 +149,7 @@ impl Requests {
             latest_ms: now_ms,
             text: None,
         });
+
         if trouble.text.is_none() && now_ms - trouble.latest_ms > RELAY_TROUBLE_MS {
             trouble.since_ms = now_ms;
         }
@@ -157,6 +157,7 @@ impl Requests {
         if now_ms - trouble.since_ms < RELAY_TROUBLE_MS {
             return tracing::debug!("records of broker {leader_id} go directly: {reason}");
         }
+
         let own_id = self.node.node_id();
         let reason = brief(reason);
         let what = match request {
@@ -169,6 +170,7 @@ impl Requests {
             "{what}, so relayed topics are replicated directly, at the full price (new settings or credentials \
              for the store need a restart): {reason}"
         );
+
         let is_new = trouble.text.replace(text.clone()).is_none();
         drop(troubles);
         if is_new {

@@ -70,6 +70,7 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         breaker,
         storing_bytes: Arc::default(),
     });
+
     let mut ticks = interval(Duration::from_millis(RELAY_BEAT_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut beat_ms = RELAY_BEAT_MS;
@@ -77,6 +78,7 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         let began = ticks.tick().await;
         let listeners = sender.relay.beats.lock().tick(sender.relay.now_ms());
         let bytes = sender.send(sender.tails(&listeners)).await;
+
         let is_busy = bytes as u64 * 1000 >= RELAY_BUSY_BYTES_PER_SECOND * beat_ms;
         beat_ms = if is_busy {
             RELAY_BUSY_BEAT_MS
@@ -100,6 +102,7 @@ impl Sender {
         let image = node.image();
         let is_far = |id: &&i32| node.distance_to_broker(&image, **id) == Distance::OtherRack;
         let far_listeners: BTreeSet<i32> = listeners.iter().filter(is_far).copied().collect();
+
         let mut tails = Vec::new();
         let mut relayed = BTreeSet::new();
         for partition in hosted.partitions_of_topics(|partition| partition.is_relayed()) {
@@ -114,6 +117,7 @@ impl Sender {
             if !partition.still_relays_in(leader_epoch) || followers().next().is_none() {
                 continue;
             }
+
             relayed.insert(key);
             let end_offset = partition.log().log_end_offset();
             let next_offset = self.relay.beats.lock().next_offset(key, leader_epoch);
@@ -130,6 +134,7 @@ impl Sender {
                 });
             }
         }
+
         self.relay.beats.lock().retain(|key| relayed.contains(key));
         tails
     }
@@ -139,6 +144,7 @@ impl Sender {
         if tails.is_empty() {
             return 0;
         }
+
         let mut rest: BTreeMap<_, _> = tails
             .iter()
             .map(|tail| (tail.span.key, tail.span.clone()))
@@ -153,9 +159,10 @@ impl Sender {
         else {
             return 0;
         };
+
         let bytes = objects.iter().map(|object| object.bytes.len()).sum();
         for mut object in objects {
-            let beat = (permit == Permit::Relied).then(|| {
+            let beat = if permit == Permit::Relied {
                 for span in &object.spans {
                     if let Some(tail) = rest
                         .remove(&span.key)
@@ -170,17 +177,19 @@ impl Sender {
                         );
                     }
                 }
-                self.relay
-                    .beats
-                    .lock()
-                    .begin(std::mem::take(&mut object.spans), self.relay.now_ms())
-            });
+                let spans = std::mem::take(&mut object.spans);
+                Some(self.relay.beats.lock().begin(spans, self.relay.now_ms()))
+            } else {
+                None
+            };
+
             let storing = self.clone();
             self.relay
                 .node
                 .environment()
                 .spawn(Place::Control, move || storing.store(object, permit, beat));
         }
+
         if !rest.is_empty() {
             let now_ms = self.relay.now_ms();
             self.relay.change_beats(|beats| {
@@ -201,11 +210,13 @@ impl Sender {
         let pieces: Vec<_> = staying
             .flat_map(|tail| objects::pieces(tail, bounds.relay_object_bytes_max))
             .collect();
+
         let bytes = objects::batch_bytes(&pieces);
         let has_room = self.storing_bytes.load(Relaxed) + bytes <= RELAY_STORING_BYTES_MAX;
         if bytes < bounds.relay_object_bytes_min || !has_room {
             return (Permit::Denied, Vec::new());
         }
+
         let permit = self.breaker.lock().permit(self.relay.now_ms());
         let pieces = match permit {
             Permit::Relied => &pieces[..],
@@ -245,6 +256,7 @@ impl Sender {
             }
             None => Err("no log directory has an id".to_owned()),
         };
+
         self.breaker
             .lock()
             .ended(permit, stored.is_ok(), relay.now_ms());
@@ -253,6 +265,7 @@ impl Sender {
                 .requests
                 .fail(StoreRequest::Put, relay.node.node_id(), reason);
         }
+
         let Some(beat) = beat else { return };
         relay.change_beats(|beats| match stored {
             Ok(key) => {

@@ -90,6 +90,7 @@ pub(super) fn take(
         tracing::debug!("starting a new fetch session: {}", response.error_code);
         return duties;
     }
+
     for (key, data) in partitions(response) {
         let (Some(asked), Some(known)) = (fetcher.position(key), followed.get_mut(&key)) else {
             continue;
@@ -99,11 +100,13 @@ pub(super) fn take(
         {
             start_from_tier(replicas, known.partition.clone(), asked);
         }
+
         let log_start_offset = known.partition.log_start_offset();
         let taken = take_one(replicas, &known.partition, asked, data);
         if known.partition.log_start_offset() > log_start_offset {
             replicas.moved_log_starts.note(&known.partition);
         }
+
         match taken {
             Ok(None) => {
                 known.failures = 0;
@@ -142,6 +145,7 @@ pub(super) async fn take_section(
         if !head.continues(asked) || partition.has_gap() || partition.is_resting() {
             continue;
         }
+
         // Only a Fetch response moves the high watermark and the log start.
         let taken = partition.take_fetched(
             asked,
@@ -160,10 +164,12 @@ pub(super) async fn take_section(
                 .replicated_in
                 .fetch_add(records.len() as u64, Relaxed);
         }
+
         go_on(fetcher, head.key, partition);
         if partition.owes_flush() {
             duties.insert(head.key, PartitionDuty::flush(head.key, asked));
         }
+
         step_bytes += records.len();
         if step_bytes >= RELAY_APPEND_STEP_BYTES {
             step_bytes = 0;
@@ -208,6 +214,7 @@ fn take_one(
         ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(Some(Duty::ComeIntoRange)),
         error_code => return Err(error_code),
     }
+
     let diverging = &data.diverging_epoch;
     if diverging.end_offset >= 0 {
         let end = EpochEnd {
@@ -216,6 +223,7 @@ fn take_one(
         };
         return Ok(Some(Duty::Cut(end)));
     }
+
     // The gap is cut only now that the leader has accepted the position. Until then the records
     // behind it may be the only copy.
     if partition.has_gap() {
@@ -236,6 +244,7 @@ fn take_one(
             leader_start: data.log_start_offset,
         }));
     }
+
     match partition.take_fetched(asked, fetched) {
         Ok(must_flush) => {
             // A log that was short has all that there is now.
@@ -331,6 +340,7 @@ fn note_progress(replicas: &Replicas, followed: &mut Followed, data: &PartitionD
         .saturating_sub(followed.partition.log().log_end_offset());
     followed.is_caught_up = lag <= 0;
     followed.partition.set_follower_lag(lag);
+
     let bytes = records_of(data).len();
     replicas
         .counts()
@@ -373,6 +383,7 @@ fn back_off(
         );
     }
     tracing::debug!("{topic}-{index} is not fetched for now: {error_code}");
+
     go_on(fetcher, key, &followed.partition);
     let wait_ms = back_off_ms(replicas, followed.failures) as i64;
     followed.failures = followed.failures.saturating_add(1);
@@ -394,6 +405,7 @@ pub(super) async fn carry_out(
     if duties.is_empty() {
         return Ok(());
     }
+
     let mut rows = BTreeMap::<usize, Vec<_>>::new();
     let mut journaled_keys = Vec::new();
     let mut journaled = Vec::new();
@@ -401,6 +413,7 @@ pub(super) async fn carry_out(
     // acknowledges their records.
     let mut connected = Ok(());
     let flushes_max = replicas.node().environment().bounds().follower_flushes_max;
+
     for (number, PartitionDuty { key, asked, duty }) in duties.into_iter().enumerate() {
         let Some(known) = followed.get_mut(&key) else {
             continue;
@@ -425,15 +438,16 @@ pub(super) async fn carry_out(
             }
             _ => None,
         };
+
         let partition = known.partition.clone();
-        if let Some(journal) = (duty == Duty::Flush)
-            .then(|| partition.suitable_journal())
-            .flatten()
+        if duty == Duty::Flush
+            && let Some(journal) = partition.suitable_journal()
         {
             journaled_keys.push(key);
             journaled.push((journal, partition));
             continue;
         }
+
         // A file system commits the syncs that wait together in one go. Truncations stay in one row, since each
         // rewrites the same checkpoint.
         let row = if duty == Duty::Flush {
@@ -445,6 +459,7 @@ pub(super) async fn carry_out(
             .or_default()
             .push(move || (key, fulfil(&partition, asked, duty, range)));
     }
+
     let environment = replicas.node().environment();
     let rows = rows
         .into_values()
@@ -452,12 +467,11 @@ pub(super) async fn carry_out(
     let in_journal = replicas.flush_queues.flush_followers(&journaled);
     let mut results = Vec::from_iter(join_all(rows).await.into_iter().flatten().flatten());
     for (key, outcome) in journaled_keys.into_iter().zip(in_journal) {
-        results.extend(
-            outcome
-                .await
-                .map(|outcome| (key, outcome.map_err(FollowError::from))),
-        );
+        if let Ok(outcome) = outcome.await {
+            results.push((key, outcome.map_err(FollowError::from)));
+        }
     }
+
     for (key, result) in results {
         let Some(known) = followed.get_mut(&key) else {
             continue;
@@ -525,6 +539,7 @@ async fn leader_range(
             timeout_ms: timeout.as_millis() as i32,
             ..ListOffsetsRequest::default()
         };
+
         let response = connection.call(&request, timeout).await?;
         let found = response
             .topics
@@ -536,6 +551,7 @@ async fn leader_range(
             None => return Ok(Err(ErrorCode::UNKNOWN_SERVER_ERROR)),
         }
     }
+
     let [start_offset, end_offset] = offsets;
     Ok(Ok(LeaderRange {
         start_offset,

@@ -78,15 +78,14 @@ impl FetcherError {
 /// Starts to fetch the partitions of the slot, for ever.
 pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
     let place = slot.place(&replicas);
-    let (fetcher, followed) = Default::default();
     move_to(
         place,
         Task {
             replicas,
             slot,
-            fetcher,
+            fetcher: Fetcher::default(),
             checker: Checker::default(),
-            followed,
+            followed: BTreeMap::new(),
             connection: None,
             failures: 0,
             has_moved: false,
@@ -107,6 +106,7 @@ fn move_to(place: Place, task: Task) {
         has_moved,
     } = task;
     let link = connection.and_then(PeerConnection::rest);
+
     replicas.clone().node().environment().spawn(place, move || {
         let connection = link.and_then(|mut link| {
             link.move_to_this_thread()
@@ -135,12 +135,14 @@ async fn run(mut task: Task, place: Place) {
     let replicas = task.replicas.clone();
     let leader_id = task.slot.leader_id;
     let relay = replicas.relay().filter(|_| task.slot.is_relayed);
+
     loop {
         task.round(NO_BEAT).await;
         let better_place = task.slot.place(&replicas);
         if better_place != place {
             return move_to(better_place, task);
         }
+
         if let Some(relay) = relay.filter(|_| !task.fetcher.is_empty()) {
             let inbox = Inbox::new(relay.clone(), leader_id);
             tokio::select! {
@@ -161,6 +163,7 @@ impl Task {
             if self.fetcher.is_empty() {
                 return self.hang_up();
             }
+
             let finished_beat = inbox.finished_beat();
             self.round(finished_beat).await;
             let section = match finished_beat {
@@ -224,11 +227,13 @@ impl Task {
         self.has_moved = true;
         let duties = self.take_changes();
         self.carry_out_alone(duties).await;
+
         let now_ms = self.replicas.node().environment().clock.monotonic_ms();
         self.hold_up_throttled(now_ms);
         let Some(request) = self.fetcher.next_request(now_ms) else {
             return self.rest(now_ms).await;
         };
+
         let exchanged = self.exchange(&request, finished_beat, now_ms).await;
         self.check_invariants();
         match exchanged {
@@ -253,6 +258,7 @@ impl Task {
                     0 => tracing::info!("cannot fetch from leader {leader_id}: {error}"),
                     _ => tracing::debug!("cannot fetch from leader {leader_id}: {error}"),
                 }
+
                 self.hang_up();
                 self.pause(back_off_ms(&self.replicas, self.failures)).await;
                 self.failures = self.failures.saturating_add(1);
@@ -269,11 +275,9 @@ impl Task {
                     let key = key_of(&partition);
                     if let Some(position) = partition.position() {
                         self.fetcher.follow(key, position);
-                        duties.extend(
-                            partition
-                                .owes_flush()
-                                .then(|| PartitionDuty::flush(key, position)),
-                        );
+                        if partition.owes_flush() {
+                            duties.push(PartitionDuty::flush(key, position));
+                        }
                         self.followed.insert(
                             key,
                             Followed {
@@ -350,14 +354,17 @@ impl Task {
                 () = self.slot.something_to_follow() => return Ok(Exchanged::Interrupted),
             },
         };
+
         let mut request = fetch_request(&self.replicas, request);
         // A partition that is backing off must not wait until the long poll for the others ends.
         if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
             request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
         }
         if finished_beat != NO_BEAT {
-            (request.klamm_relayed_beat, request.max_wait_ms) = (finished_beat, 0);
+            request.klamm_relayed_beat = finished_beat;
+            request.max_wait_ms = 0;
         }
+
         let session_len = self.fetcher.session_len();
         let is_small = session_len
             < self
@@ -372,6 +379,7 @@ impl Task {
             answer = connection.call_frame(&request, timeout) => answer?,
             () = self.slot.something_to_follow_after(left_min) => return Ok(Exchanged::Interrupted),
         };
+
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();
         let duties = answers::take(
@@ -390,6 +398,7 @@ impl Task {
             duties,
         )
         .await?;
+
         self.connection = if is_new || is_idle {
             connection.rest().map(with_own_buffer)
         } else {
@@ -405,6 +414,7 @@ async fn dial(replicas: &Replicas, leader_id: i32) -> Result<PeerConnection, Fet
     let endpoint =
         leader.and_then(|leader| leader.endpoint(replicas.node().inter_broker_listener()));
     let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
+
     let client_id = format!("broker-{}-fetcher", replicas.node().node_id());
     let environment = replicas.node().environment();
     let dialer = replicas.peers().dialer();
@@ -459,6 +469,7 @@ fn fetch_request(replicas: &Replicas, request: &FetcherRequest) -> FetchRequest<
             }),
         }
     }
+
     let forgotten = request.forgotten.iter().map(|key| ForgottenTopic {
         topic_id: key.topic_id,
         partitions: vec![key.partition],

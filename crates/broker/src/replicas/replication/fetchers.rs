@@ -27,12 +27,12 @@ const RELAYED: usize = usize::MAX;
 /// All fetchers.
 #[derive(Default)]
 pub(crate) struct Fetchers {
-    state: Mutex<State>,
+    state: Mutex<Assignments>,
     lost_leaders: LostLeaders,
 }
 
 #[derive(Default)]
-struct State {
+struct Assignments {
     slots: BTreeMap<SlotId, Arc<Slot>>,
     assigned: BTreeMap<FetchKey, SlotId>,
 }
@@ -126,6 +126,7 @@ impl Fetchers {
         if let Some(old) = state.assigned.insert(key, id).filter(|old| *old != id) {
             state.tell(old, Change::Leave(key));
         }
+
         let is_new = !state.slots.contains_key(&id);
         let slot = state.slots.entry(id).or_insert_with(|| Slot::new(id));
         if is_new {
@@ -160,7 +161,7 @@ impl Fetchers {
     }
 }
 
-impl State {
+impl Assignments {
     fn tell(&self, id: SlotId, change: Change) {
         if let Some(slot) = self.slots.get(&id) {
             slot.tell(change);

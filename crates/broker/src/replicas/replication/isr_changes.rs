@@ -64,11 +64,13 @@ async fn send(replicas: &Arc<Replicas>, proposals: Proposals) {
             .collect(),
     )
     .await;
+
     let request = request(replicas, &proposals);
     let answered = replicas
         .controller_client()
         .ask_controller(request, Duration::from_millis(ISR_CHANGE_MS_MAX))
         .await;
+
     match answered {
         Ok(response) if !response.error_code.is_error() => {
             take_answers(replicas, &proposals, &response)
@@ -119,6 +121,7 @@ fn request(replicas: &Replicas, proposals: &Proposals) -> AlterPartitionRequest 
             }),
         }
     }
+
     AlterPartitionRequest {
         broker_id: replicas.node().node_id(),
         broker_epoch: replicas.node().epoch(),
@@ -139,6 +142,7 @@ fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPart
             let Some((partition, proposal)) = left.remove(&id) else {
                 continue;
             };
+
             let outcome = outcome(answer);
             tracing::debug!(
                 "{}-{}: {proposal:?} → {outcome:?}",
@@ -154,6 +158,7 @@ fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPart
             }
         }
     }
+
     for (partition, _) in left.into_values() {
         if let Some(proposal) = partition.pending_proposal() {
             replicas.isr_changes().propose(partition.clone(), proposal);

@@ -46,7 +46,7 @@ impl LostLeaders {
         }
     }
 
-    /// Those for which there may be a successor soon.
+    /// Returns the leaders that were lost so recently that a successor may be elected soon.
     fn recent(&self, now_ms: i64) -> BTreeSet<i32> {
         if !self.is_any.load(Ordering::Acquire) {
             return BTreeSet::new();
@@ -101,7 +101,7 @@ impl Replicas {
         !lost.is_empty() && names(&self.node().image(), &lost)
     }
 
-    /// Waits until that is so no longer, as long as an election takes at most.
+    /// Waits until an answer would name no lost leader, for at most as long as an election takes.
     pub(crate) async fn wait_for_successors(
         &self,
         names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool,

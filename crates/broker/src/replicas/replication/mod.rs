@@ -38,8 +38,8 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
         .spawn(Place::Control, move || check_lag(checking));
 }
 
-/// Looks for followers that lag, often enough that none does so for much more than half as long again as it
-/// may.
+/// Looks for lagging followers at half the allowed lag time, so that none lags for much more than
+/// 1.5 times that.
 async fn check_lag(replicas: Arc<Replicas>) {
     let clock = &replicas.node().environment().clock;
     let condition = replicas.node().condition();
@@ -50,6 +50,7 @@ async fn check_lag(replicas: Arc<Replicas>) {
         if clock.monotonic_ms() - began_ms >= interval_ms + STALL_MS {
             condition.note_stall(clock.monotonic_ms());
         }
+
         let hosted = replicas.hosted().clone();
         let lag_time_max_ms = lag_time_max_ms(&replicas);
         // No follower can fetch from a leader that hangs, so each gets a moment afterwards. The check itself may hang
@@ -61,6 +62,7 @@ async fn check_lag(replicas: Arc<Replicas>) {
                 lag_time_max_ms
             }
         };
+
         for partition in hosted.partitions() {
             if let Some(proposal) = partition.check_lag(allowed_ms) {
                 replicas.isr_changes().propose(partition.clone(), proposal);

@@ -1,4 +1,5 @@
-//! Which replica a consumer had better read from (KIP-392): `replica.selector.class` names who chooses.
+//! Chooses the replica that a consumer should read from (KIP-392), according to
+//! `replica.selector.class`.
 
 use std::sync::Arc;
 
@@ -30,8 +31,8 @@ impl Nearby {
             })
     }
 
-    /// The follower to read from; none where the leader is as good. Only replicas in sync that have the
-    /// offset are asked for: who lags would keep the consumer behind.
+    /// Returns the follower to read from, or `None` if the leader is as good. Only in-sync replicas
+    /// that have the offset are chosen, since a lagging one would keep the consumer behind.
     pub(crate) fn replica(
         &self,
         replicas: &Replicas,
@@ -42,6 +43,7 @@ impl Nearby {
         if self.is_here(replicas.node().node_id()) {
             return None;
         }
+
         let fittest = partition.as_leader(|leader| {
             let fits = leader.followers().filter(|(id, state)| {
                 leader.isr().contains(id)
