@@ -54,6 +54,7 @@ impl Driver {
         let Some(controller) = &mut self.controller else {
             return Ok(());
         };
+
         let random = self.parts.environment.random.clone();
         let mut step = Step {
             now_ms,
@@ -70,16 +71,19 @@ impl Driver {
         let Some(controller) = &self.controller else {
             return Ok(());
         };
+
         if let Some(overdue) = controller.overdue_broker(now_ms) {
             let records = controller.fence_overdue(overdue).records;
             return self.append_because(Cause::Overdue { broker_id: overdue }, records, None);
         }
+
         if let Some(event) = self
             .awaited_brokers
             .look(now_ms, controller, &self.parts.status)
         {
             self.parts.events.tell(self.timestamp_ms(), event);
         }
+
         if let Some(records) = self.parts.elections.hold(now_ms, controller) {
             self.append_because(Cause::Periodic, records, None)?;
         }
@@ -102,6 +106,7 @@ impl Driver {
                 .cluster
                 .brokers()
                 .all(|broker| broker.id == own_id);
+
         self.parts.noop_records.begin(now_ms);
         if is_alone {
             return Ok(());
@@ -127,6 +132,7 @@ impl Driver {
                 .any(|broker| broker.id != own_id);
             !is_voter_alone || has_others || matches!(cause, Cause::Overdue { .. })
         };
+
         if let Some(controller) = self.controller.as_ref().filter(is_worth_telling) {
             let end_offset = self.parts.quorum.log().end_offset + records.len() as i64;
             self.explanations.appended(
@@ -145,16 +151,15 @@ impl Driver {
         let events = self
             .explanations
             .due(high_watermark, now_ms, self.parts.status.elections());
-        events
-            .into_iter()
-            .for_each(|event| self.parts.events.tell(self.timestamp_ms(), event));
+        for event in events {
+            self.parts.events.tell(self.timestamp_ms(), event);
+        }
     }
 
     pub(super) fn end_explanations(&mut self) {
-        let events = self.explanations.end();
-        events
-            .into_iter()
-            .for_each(|event| self.parts.events.tell(self.timestamp_ms(), event));
+        for event in self.explanations.end() {
+            self.parts.events.tell(self.timestamp_ms(), event);
+        }
     }
 
     fn tell_of_takeover(&mut self, epoch: i32) {
@@ -211,6 +216,7 @@ impl Driver {
         let Ok(slot) = self.parts.quorum.append(records.len()) else {
             return Ok(false);
         };
+
         let bytes = encode_metadata_batch(
             slot.base_offset,
             slot.epoch,
@@ -220,6 +226,7 @@ impl Driver {
         )?;
         self.parts.log.append(&bytes, slot.epoch, timestamp_ms)?;
         self.parts.noop_records.begin(now_ms);
+
         // The controller applies its records before they are committed, so that the next decision
         // builds on them.
         controller.apply_all(
@@ -230,6 +237,7 @@ impl Driver {
             },
             &records,
         )?;
+
         self.uncommitted.push_back(LogBatch {
             base_offset: slot.base_offset,
             last_offset: slot.base_offset + records.len() as i64 - 1,
@@ -254,12 +262,14 @@ impl Driver {
                     end: LeadEnd::Silent,
                 });
             }
+
             self.end_explanations();
             // The next leader may still commit these decisions, so their callers learn only
             // NOT_CONTROLLER.
             self.answers.clear();
             return Ok(());
         };
+
         self.tell_of_takeover(epoch);
         let image = self.loader.image().clone();
         let first = bootstrap_records(
@@ -268,6 +278,7 @@ impl Driver {
             &self.parts.bootstrap,
             self.parts.min_insync_replicas,
         );
+
         let quorum_node_ids = self.parts.quorum.current_voters().ids().collect();
         let config = ControllerConfig {
             quorum_node_ids,
@@ -279,6 +290,7 @@ impl Driver {
             image,
             now_ms,
         ));
+
         self.parts.elections.begin(now_ms);
         self.parts.noop_records.begin(now_ms);
         self.append(first, None)

@@ -1,4 +1,5 @@
-//! Says whom the controller waits for, while it cannot tell which replica of a partition has the best log.
+//! Reports which brokers the controller waits for, while it cannot tell which replica of a
+//! partition has the best log.
 
 use std::collections::BTreeSet;
 

@@ -44,7 +44,7 @@ pub(crate) trait ControllerRequest: Request + Clone + Send + 'static {
     fn error_code(response: &Self::Response<'_>) -> ErrorCode;
 }
 
-/// One that only nodes send, and that reports an error for the request as a whole.
+/// A request that only nodes send, and whose response has an error code for the request as a whole.
 pub(crate) trait NodeRequest: ControllerRequest {
     /// A response that reports nothing but an error.
     fn refused(error_code: ErrorCode) -> Self::Response<'static>;
@@ -60,7 +60,7 @@ pub(crate) struct ControllerUnavailable {
     last: Option<String>,
 }
 
-/// A node's way to the active controller.
+/// A node's client for the active controller.
 pub(crate) struct ControllerClient {
     node: Arc<Node>,
     handle: ControllerHandle,
@@ -90,9 +90,9 @@ impl ControllerClient {
         &self.controllers
     }
 
-    /// Asks the active controller: in process when it is here, else over the wire. Keeps asking up to
-    /// `timeout` while there is none, or while the one that was asked says that it is not. What was asked may
-    /// have been carried out although no answer came.
+    /// Asks the active controller: in process if it is on this node, and otherwise over the
+    /// network. Keeps asking up to `timeout` while there is none, or while the answer is
+    /// NOT_CONTROLLER. The request may have been applied although no answer came.
     ///
     /// # Errors
     /// When there is still no answer after `timeout`.
@@ -111,6 +111,7 @@ impl ControllerClient {
                 asked.map_err(|error| *last.lock() = Some(error)).ok()?
             }
         };
+
         let answer = self.until_controller_answers(deadline, attempt).await;
         let after_ms = timeout.as_millis() as u64;
         answer.ok_or_else(|| {
@@ -151,7 +152,7 @@ impl ControllerClient {
         tokio::time::timeout_at(deadline, asking).await.ok()
     }
 
-    /// Asks one node; none where its controller is not active.
+    /// Asks one node. Returns `None` if its controller is not active.
     async fn ask<R: ControllerRequest>(
         &self,
         controller: &ActiveController,
@@ -165,6 +166,7 @@ impl ControllerClient {
             };
             return Ok(self.handle.decide_because(cause, decide).await.ok());
         }
+
         let left = deadline.saturating_duration_since(Instant::now());
         let response = self
             .controllers

@@ -32,8 +32,8 @@ fn scope(kind: ConfigResourceType) -> Option<Scope> {
 }
 
 impl ConfigRules for NodeConfigRules {
-    /// Against what all brokers have in common. What one broker has in its file is known to that broker
-    /// alone.
+    /// Validates against the settings that all brokers share. Only a broker itself knows the
+    /// settings in its file.
     fn validate(
         &self,
         stored: &ConfigsImage,
@@ -47,6 +47,7 @@ impl ConfigRules for NodeConfigRules {
             .layers
             .with_dynamic(&stored(&ConfigResource::all_brokers()), &Values::new());
         let defaults = TopicConfig::defaults(&layers);
+
         let altered = match resource.kind {
             ConfigResourceType::Topic => Resource::Topic(&defaults),
             ConfigResourceType::Broker if !resource.name.is_empty() => Resource::OtherBroker,
@@ -61,6 +62,7 @@ impl ConfigRules for NodeConfigRules {
                 ));
             }
         };
+
         let changes: Vec<_> = changes.iter().map(change).collect();
         alter::incremental(altered, &current, &changes)
             .map(|_| ())

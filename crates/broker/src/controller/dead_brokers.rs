@@ -30,7 +30,7 @@ pub(crate) struct Incarnation {
     pub(crate) broker_epoch: i64,
 }
 
-/// A connection has ended over which a broker's heartbeats came.
+/// Handles the end of a connection that carried a broker's heartbeats.
 pub(crate) fn connection_ended(client: &Arc<ControllerClient>, incarnation: Incarnation) {
     let losing = client.clone();
     client
@@ -64,7 +64,7 @@ async fn lose_contact(
     noted.await
 }
 
-/// Looks after all brokers whenever this node's controller takes over. Ends with the node.
+/// Checks all brokers whenever this node's controller takes over. Ends with the node.
 pub(crate) async fn look_on_takeover(client: Arc<ControllerClient>) {
     let mut active = client.handle().active_controller();
     while active.changed().await.is_ok() {
@@ -97,9 +97,11 @@ fn await_first_heartbeat(client: &Arc<ControllerClient>, incarnation: Incarnatio
             if lose_contact(&waiting, incarnation).await.is_err() {
                 return;
             }
+
             let session_ms =
                 u64::try_from(waiting.node().config().broker_session_timeout_ms).unwrap_or(0);
             tokio::time::sleep(Duration::from_millis(session_ms / 2)).await;
+
             let has_contact =
                 waiting
                     .handle()
@@ -157,6 +159,7 @@ async fn reaches_another(client: &ControllerClient, suspect_id: i32) -> bool {
         .filter(|broker| broker.id != suspect_id && !broker.fenced);
     let (own, others): (Vec<_>, Vec<_>) = alive.partition(|broker| broker.id == node.node_id());
     let compared = if others.is_empty() { own } else { others };
+
     let endpoints = compared
         .into_iter()
         .take(COMPARED_MAX)
@@ -172,7 +175,7 @@ async fn reaches_another(client: &ControllerClient, suspect_id: i32) -> bool {
     false
 }
 
-/// Where a broker listens that is not fenced yet.
+/// Returns the addresses of this incarnation of a broker; none if it is fenced.
 fn addresses_of(image: &MetadataImage, incarnation: Incarnation) -> Vec<PeerAddress> {
     let registered = image.cluster.broker(incarnation.broker_id);
     let registered =

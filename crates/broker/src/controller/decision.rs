@@ -26,12 +26,12 @@ pub(crate) enum Request {
         UpdateFeaturesRequest<'static>,
         oneshot::Sender<UpdateFeaturesResponse<'static>>,
     ),
-    /// The state of the quorum; none where this node does not lead it.
+    /// A request for the state of the quorum. The answer is `None` if this node does not lead it.
     DescribeQuorum(oneshot::Sender<Option<QuorumDescription>>),
-    /// What other replicas of the metadata log ask.
+    /// A request of another replica of the metadata log.
     Replica(Box<ReplicaRequest>),
-    /// To give the lead of the quorum up; answered when the others know, or at once where there is nothing to
-    /// give up.
+    /// A request to resign as the quorum's leader. It is answered when the other nodes know, or at
+    /// once if this node does not lead.
     Resign(oneshot::Sender<()>),
     /// To check the files of the metadata log.
     CheckLog,
@@ -40,17 +40,17 @@ pub(crate) enum Request {
 /// A request whose kind is no longer known: it makes records, and knows what to do when they are committed.
 pub(crate) type Decide = Box<dyn FnOnce(&mut Controller, &mut Step<'_>) -> Decided + Send>;
 
-/// Where requests for the controller come out.
+/// The receiving end of the requests for the controller.
 pub(crate) type Requests = mpsc::UnboundedReceiver<Request>;
 
-/// What became of a request.
+/// The records of a decision, and its answer.
 pub(crate) struct Decided {
     pub(super) records: Vec<MetadataRecord<'static>>,
     /// To be called once the records are committed and the image that has them is published.
     pub(super) answer: Box<dyn FnOnce() + Send>,
 }
 
-/// Where requests for the controller go.
+/// The sending end of the requests for the controller.
 #[derive(Clone)]
 pub(crate) struct ControllerHandle {
     requests: mpsc::UnboundedSender<Request>,
@@ -83,8 +83,8 @@ impl ControllerHandle {
             .map_or(-1, |active| active.node_id)
     }
 
-    /// The active controller; none while nobody is known to lead the quorum, or where the leader listens. One
-    /// that is here is ready to decide.
+    /// Returns the active controller. It is `None` while the quorum's leader or its address is
+    /// unknown. A controller on this node is ready to decide.
     pub(crate) fn active_controller(&self) -> watch::Receiver<Option<ActiveController>> {
         self.status.active()
     }
@@ -117,7 +117,7 @@ impl ControllerHandle {
         let (respond, response) = oneshot::channel();
         let request: Decide = Box::new(move |controller, step| {
             let Decision { records, response } = decide(controller, step);
-            // Whoever asked may be gone.
+            // The caller may be gone.
             let answer = Box::new(move || drop(respond.send(response)));
             Decided { records, answer }
         });
@@ -174,8 +174,8 @@ impl ControllerHandle {
         let _ = self.requests.send(Request::CheckLog);
     }
 
-    /// Gives the lead of the quorum up, if this node has it and there is somebody to take it. Returns when
-    /// the others know.
+    /// Resigns as the quorum's leader, if this node leads and there is another voter. Returns when
+    /// the other nodes know.
     pub(crate) async fn resign(&self) {
         let (done, is_done) = oneshot::channel();
         if self.requests.send(Request::Resign(done)).is_ok() {

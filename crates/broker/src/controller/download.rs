@@ -20,7 +20,7 @@ use crate::environment::ExecutorStopped;
 use crate::limits::SNAPSHOT_BYTES_MAX;
 use crate::peers::PeerError;
 
-/// A snapshot on its way.
+/// A snapshot that is being downloaded.
 pub(super) struct Download {
     pub(super) id: SnapshotId,
     /// The leader.
@@ -105,6 +105,7 @@ impl Loader {
             .blocking(move || log.begin_snapshot(id))
             .await??;
         let file: Arc<dyn File> = Arc::from(file);
+
         let mut position = 0;
         loop {
             let (piece, bytes) = self.piece(position).await?;
@@ -116,6 +117,7 @@ impl Loader {
                 .blocking(write)
                 .await?
                 .map_err(DownloadError::Write)?;
+
             // The loop, which holds the other end, may be gone.
             let _ = self
                 .answers
@@ -124,6 +126,7 @@ impl Loader {
                 break;
             }
         }
+
         let log = self.log.clone();
         Ok(self
             .environment
@@ -144,6 +147,7 @@ impl Loader {
             .address
             .as_ref()
             .ok_or(DownloadError::NoAddress)?;
+
         let request = SnapshotRequest {
             replica,
             epoch,
@@ -154,6 +158,7 @@ impl Loader {
         let request = request.to_wire(&self.cluster_id);
         let response: FetchSnapshotResponse<'static> =
             self.peers.call(host, *port, &request, self.timeout).await?;
+
         let (piece, bytes) = SnapshotPiece::from_wire(response).map_err(DownloadError::Refused)?;
         piece.info.error.check().map_err(DownloadError::Refused)?;
         if piece.id != id || piece.position != position || bytes.is_empty() {

@@ -51,7 +51,7 @@ use crate::limits::STALL_MS;
 /// How often snapshots, deletions and sessions are looked after.
 const TICK_MS: i64 = 500;
 
-/// Who is told of new images.
+/// Receives each new image.
 pub(crate) trait Publisher {
     /// Makes `image` the one that this node works with. `delta` says what changed since the one before; none
     /// for the first.
@@ -190,6 +190,7 @@ impl Driver {
         parts.environment.spawn(Place::Control, move || {
             publish_all(publisher, received, waiting_max)
         });
+
         let local = parts.quorum.local();
         let (outbound, peer_answers) = Outbound::new(
             parts.environment.clone(),
@@ -261,6 +262,7 @@ impl Driver {
             timestamp_ms,
         );
         let Some(job) = job else { return Ok(()) };
+
         // A follower may have applied records that are not on its device yet.
         self.parts
             .environment
@@ -276,6 +278,7 @@ impl Driver {
     async fn run_until_stopped(&mut self) -> Result<(), DriverError> {
         let outputs = std::mem::take(&mut self.parts.outputs);
         self.carry_out(outputs).await?;
+
         let mut stopping = self.parts.stopping.clone();
         loop {
             self.check_quorum();
@@ -283,12 +286,14 @@ impl Driver {
             self.start_check();
             self.tell_status();
             self.explain();
+
             let wait = self.time_to_deadline();
             if wait.is_zero() {
                 self.tick().await?;
                 tokio::task::yield_now().await;
                 continue;
             }
+
             // Finished work and other nodes' responses come before new requests, so that a flood of
             // requests cannot delay commits or elections.
             tokio::select! {
@@ -340,6 +345,7 @@ impl Driver {
         let due_ms = std::mem::replace(&mut self.next_tick_ms, now_ms + TICK_MS);
         let outputs = self.parts.quorum.tick(now_ms);
         self.carry_out(outputs).await?;
+
         let carried_out_ms = self.now_ms();
         if let Some(controller) = self
             .controller
@@ -349,6 +355,7 @@ impl Driver {
             controller.resume_sessions(carried_out_ms);
             self.check_controller();
         }
+
         self.decide_what_is_due()?;
         self.joining
             .tick(now_ms, &self.parts.quorum, &self.outbound);
@@ -372,7 +379,7 @@ impl Driver {
         match request {
             Request::Decide(cause, request) => self.decide(cause, request)?,
             Request::DescribeQuorum(respond) => {
-                // Whoever asked may be gone.
+                // The caller may be gone.
                 let _ = respond.send(self.describe_quorum());
             }
             Request::UpdateFeatures(request, respond) => {
@@ -406,7 +413,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Shows others where the quorum is.
+    /// Publishes the quorum's status, and answers the callers that wait for a resignation.
     fn tell_status(&mut self) {
         if self.parts.quorum.is_leader() {
             self.history.confirm();
@@ -415,6 +422,7 @@ impl Driver {
         self.parts
             .status
             .update(&self.parts.quorum, leadership, &self.outbound);
+
         let is_telling = match self.parts.quorum.role() {
             Role::Resigned { unconfirmed, .. } => !unconfirmed.is_empty(),
             Role::Leader(_) if !self.resigned.is_empty() => self
@@ -423,8 +431,10 @@ impl Driver {
             _ => false,
         };
         if !is_telling {
-            // Whoever asked may be gone.
-            self.resigned.drain(..).for_each(|done| _ = done.send(()));
+            // The caller may be gone.
+            for done in self.resigned.drain(..) {
+                let _ = done.send(());
+            }
         }
     }
 
@@ -477,6 +487,7 @@ impl Driver {
         if self.snapshot.is_some() || self.check.is_some() {
             return;
         }
+
         let log = self.parts.log.clone();
         let times = (self.now_ms(), self.timestamp_ms());
         let image = self.loader.image();
@@ -487,6 +498,7 @@ impl Driver {
         else {
             return;
         };
+
         let environment = self.parts.environment.clone();
         self.snapshot = Some(Box::pin(async move {
             environment.blocking(move || job.run()).await
@@ -509,6 +521,7 @@ impl Driver {
         if !self.outbound.is_current(&answer) {
             return Ok(());
         }
+
         let from = answer.from;
         let now_ms = self.now_ms();
         let quorum = &mut self.parts.quorum;
@@ -577,6 +590,7 @@ impl Driver {
                 self.parts.quorum.on_request_failed(now_ms, from)
             }
         };
+
         self.carry_out(outputs).await?;
         self.fetched = FetchedBatches::default();
         self.publish_first();
@@ -593,6 +607,7 @@ impl Driver {
         else {
             return Ok(());
         };
+
         // The download may have outlasted the leader or its epoch. The snapshot is then dropped.
         let leader_id = match self.parts.quorum.role() {
             Role::Follower(follower) => Some(follower.leader_id),
@@ -602,6 +617,7 @@ impl Driver {
         if leader_id != Some(from) || self.parts.quorum.epoch() != epoch {
             return Ok(());
         }
+
         match loaded {
             Ok(snapshot) => self.install(id, snapshot).await,
             Err(error) => {

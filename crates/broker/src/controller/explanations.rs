@@ -81,7 +81,10 @@ pub(super) struct Changes {
 
 /// A number of partitions, and the first of them.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Partitions(u64, Option<(Arc<str>, i32)>);
+struct Partitions {
+    count: u64,
+    first: Option<(Arc<str>, i32)>,
+}
 
 const FENCED: &str = "is fenced";
 
@@ -106,8 +109,8 @@ impl Explanations {
         {
             counts
                 .all
-                .fetch_add(changes.elected.0 + changes.unclean.0, Relaxed);
-            counts.unclean.fetch_add(changes.unclean.0, Relaxed);
+                .fetch_add(changes.elected.count + changes.unclean.count, Relaxed);
+            counts.unclean.fetch_add(changes.unclean.count, Relaxed);
             if changes.broker.is_some() {
                 events.extend(self.take_sums());
                 events.push(changes.event(cause));
@@ -119,6 +122,7 @@ impl Explanations {
                 self.sums.push((now_ms, cause, changes));
             }
         }
+
         let ripe = self
             .sums
             .extract_if(.., |(since_ms, ..)| now_ms - *since_ms >= EVENT_SUM_MS);
@@ -147,17 +151,17 @@ impl Changes {
         for record in records {
             match record {
                 MetadataRecord::PartitionChange(change) => changes.note(image, change),
-                MetadataRecord::UnregisterBroker(it) => {
-                    changes.broker = Some((it.broker_id, "is unregistered"))
+                MetadataRecord::UnregisterBroker(record) => {
+                    changes.broker = Some((record.broker_id, "is unregistered"))
                 }
-                MetadataRecord::BrokerRegistrationChange(it) => {
-                    let state = match (it.fenced, it.in_controlled_shutdown) {
+                MetadataRecord::BrokerRegistrationChange(change) => {
+                    let state = match (change.fenced, change.in_controlled_shutdown) {
                         (1, _) => FENCED,
                         (-1, _) => "is unfenced",
                         (_, 1) => "hands over its leaders",
                         _ => continue,
                     };
-                    changes.broker = Some((it.broker_id, state));
+                    changes.broker = Some((change.broker_id, state));
                 }
                 _ => {}
             }
@@ -177,7 +181,11 @@ impl Changes {
         else {
             return;
         };
-        let one = || Partitions(1, Some((topic.name.clone(), id.partition)));
+
+        let one = || Partitions {
+            count: 1,
+            first: Some((topic.name.clone(), id.partition)),
+        };
         match change.leader {
             leader if leader == NO_LEADER_CHANGE || leader == before.leader => {}
             NO_LEADER => self.leaderless.add(one()),
@@ -186,6 +194,7 @@ impl Changes {
             }
             _ => self.elected.add(one()),
         }
+
         let Some(isr) = &change.isr else { return };
         let is_replica = |id: &&i32| {
             change
@@ -210,14 +219,13 @@ impl Changes {
         self.elected.add(other.elected);
         self.unclean.add(other.unclean);
         self.leaderless.add(other.leaderless);
-        other
-            .left
-            .into_iter()
-            .for_each(|(id, more)| self.left.entry(id).or_default().add(more));
-        other
-            .joined
-            .into_iter()
-            .for_each(|(id, more)| self.joined.entry(id).or_default().add(more));
+
+        for (id, more) in other.left {
+            self.left.entry(id).or_default().add(more);
+        }
+        for (id, more) in other.joined {
+            self.joined.entry(id).or_default().add(more);
+        }
     }
 
     fn event(&self, cause: Cause) -> Event {
@@ -228,6 +236,7 @@ impl Changes {
             }
             cause => cause,
         };
+
         let mut parts = Vec::from_iter(
             self.broker
                 .map(|(id, state)| format!("broker {id} {state}")),
@@ -243,9 +252,10 @@ impl Changes {
         parts.extend(
             elections
                 .iter()
-                .filter(|(partitions, _)| partitions.0 > 0)
+                .filter(|(partitions, _)| partitions.count > 0)
                 .map(|(partitions, what)| format!("{what} {partitions}")),
         );
+
         let kind = match self.broker {
             Some(_) => EventKind::Broker,
             None if parts.is_empty() => EventKind::Isr,
@@ -261,11 +271,13 @@ impl Changes {
                 .iter()
                 .map(|(id, partitions)| format!("broker {id} joined the ISR of {partitions}")),
         );
+
         parts[0] = format!("{}, because {}", parts[0], self.reason(cause));
         let has_lost =
             self.broker.is_some_and(|(_, state)| state == FENCED) || !self.left.is_empty();
-        let is_warning = self.unclean.0 + self.leaderless.0 > 0
+        let is_warning = self.unclean.count + self.leaderless.count > 0
             || has_lost && !matches!(cause, Cause::Stop { .. });
+
         let first_of_isr = self.left.keys().chain(self.joined.keys()).next().copied();
         let subject = self
             .broker
@@ -285,7 +297,7 @@ impl Changes {
                 return "followers did not catch up within replica.lag.time.max.ms, or before a hand-over"
                     .to_owned();
             }
-            Cause::Periodic if self.unclean.0 > 0 => {
+            Cause::Periodic if self.unclean.count > 0 => {
                 return "unclean.leader.election.enable allows it".to_owned();
             }
             Cause::Periodic => {
@@ -317,19 +329,19 @@ impl Changes {
 
 impl Partitions {
     fn add(&mut self, other: Self) {
-        self.0 += other.0;
-        self.1 = self.1.take().or(other.1);
+        self.count += other.count;
+        self.first = self.first.take().or(other.first);
     }
 }
 
 impl fmt::Display for Partitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self(1, Some((topic, index))) => write!(f, "{topic}-{index}"),
-            Self(count, Some((topic, index))) => {
+        match (self.count, &self.first) {
+            (1, Some((topic, index))) => write!(f, "{topic}-{index}"),
+            (count, Some((topic, index))) => {
                 write!(f, "{topic}-{index} and {} more", count - 1)
             }
-            Self(_, None) => f.write_str("no partition"),
+            (_, None) => f.write_str("no partition"),
         }
     }
 }

@@ -8,16 +8,18 @@ use tokio::sync::oneshot;
 use super::driver::{Driver, DriverError};
 
 impl Driver {
-    /// Answers once everything is committed. Without an active controller the request is dropped, which tells
-    /// whoever waits for it.
+    /// Answers once everything is committed. Without an active controller the request is dropped,
+    /// which its caller sees as NOT_CONTROLLER.
     pub(super) async fn update_features(
         &mut self,
         request: &UpdateFeaturesRequest<'_>,
         respond: oneshot::Sender<UpdateFeaturesResponse<'static>>,
     ) -> Result<(), DriverError> {
-        let (Some(controller), quorum) = (&self.controller, &self.parts.quorum) else {
+        let Some(controller) = &self.controller else {
             return Ok(());
         };
+
+        let quorum = &self.parts.quorum;
         let check = |level| {
             quorum
                 .check_kraft_version(level)
@@ -32,6 +34,7 @@ impl Driver {
             response,
             kraft_version,
         } = response;
+
         if let Some(level) = kraft_version {
             let Ok(outputs) = self.parts.quorum.raise_kraft_version(level) else {
                 return Ok(());
@@ -39,7 +42,8 @@ impl Driver {
             tracing::info!("kraft.version is raised to {level}");
             self.carry_out(outputs).await?;
         }
-        // Whoever asked may be gone.
+
+        // The caller may be gone.
         let answer = Box::new(move || drop(respond.send(response)));
         self.append(records, Some(answer))
     }

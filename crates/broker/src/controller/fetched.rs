@@ -58,8 +58,8 @@ impl FetchedBatches {
     }
 }
 
-/// Reads an answer. Of a batch that is cut short at the end, and comes whole with the next Fetch, nothing is
-/// kept.
+/// Reads a Fetch response. A partial batch at the end is dropped, and comes whole with the next
+/// Fetch.
 pub(super) fn read(
     response: FetchResponse<'static>,
 ) -> Result<(Fetched, FetchedBatches), FetchedError> {
@@ -73,12 +73,14 @@ pub(super) fn read(
     if topic.topic_id != TOPIC_ID || partition.partition_index != PARTITION {
         return Err(FetchedError::OtherLog);
     }
+
     let leader = partition.current_leader;
     let info = EpochInfo {
         error: partition.error_code,
         epoch: leader.leader_epoch,
         leader_id: (leader.leader_id >= 0).then_some(leader.leader_id),
     };
+
     let diverging = partition.diverging_epoch;
     let snapshot = partition.snapshot_id;
     let mut fetched = FetchedBatches::default();
@@ -107,6 +109,7 @@ pub(super) fn read(
                 .collect(),
         )
     };
+
     Ok((
         Fetched {
             info,

@@ -16,7 +16,7 @@ use super::outbound::Outbound;
 use crate::environment::Place;
 use crate::peers::{PeerError, Peers};
 
-/// Asks now and then.
+/// Sends these requests periodically.
 pub(super) struct Joining {
     /// Whether this node asks to be made a voter.
     is_automatic: bool,
@@ -53,6 +53,7 @@ impl Joining {
             return;
         }
         self.next_ms = now_ms + self.period_ms;
+
         let Role::Follower(follower) = quorum.role() else {
             return;
         };
@@ -62,6 +63,7 @@ impl Joining {
         let Some(address) = outbound.address(follower.leader_id, quorum.current_voters()) else {
             return;
         };
+
         let asking = Asking {
             peers: outbound.peers().clone(),
             cluster_id: outbound.config().cluster_id.clone(),
@@ -82,6 +84,7 @@ impl Joining {
             let is_unknown = quorum.is_voter() && self.described_in.load(Ordering::Relaxed) < epoch;
             return is_unknown.then_some(Wish::Update { epoch });
         }
+
         match quorum.current_voters().get(local.key.id) {
             Some(voter) if voter.key == local.key => (voter != local).then_some(Wish::Update {
                 epoch: quorum.epoch(),
@@ -110,6 +113,7 @@ impl Asking {
             // A leader of older software knows no more than the settings, whatever it is told.
             self.described_in.fetch_max(*epoch, Ordering::Relaxed);
         }
+
         match answer {
             Ok(ErrorCode::NONE) => {
                 tracing::info!("the leader of the metadata quorum granted {wish:?}")

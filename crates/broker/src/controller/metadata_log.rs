@@ -212,6 +212,7 @@ impl MetadataLog {
             ledger: Mutex::new(ledger),
             doubt: Mutex::new(None),
         };
+
         log.remove_unfinished_snapshots()?;
         let Some(latest) = log.snapshots()?.last().copied() else {
             return Ok(log);
@@ -352,6 +353,7 @@ impl MetadataLog {
         if survey.damage.is_some() {
             return Ok(survey.damage);
         }
+
         if let Some(gone) = expected
             .snapshot
             .filter(|id| survey.snapshot_id() < Some(*id))
@@ -464,6 +466,7 @@ impl MetadataLog {
                     dir: self.dir.clone(),
                     source,
                 })?;
+
                 if batch.base_offset > next {
                     let dir = self.dir.clone();
                     let found = batch.base_offset;
@@ -478,6 +481,7 @@ impl MetadataLog {
                     decoded.push(batch);
                 }
             }
+
             if next == offset {
                 let end = self.log.log_end_offset();
                 return if offset < end {
@@ -641,6 +645,7 @@ impl MetadataLog {
         renamed
             .and_then(|()| self.disk.sync_dir(&self.dir))
             .map_err(|source| self.file_error(&name, source))?;
+
         // The snapshot is durable before the log goes. After a crash in between, `new` finds the
         // log behind it and finishes the job.
         self.log
@@ -695,6 +700,7 @@ impl MetadataLog {
         let Some(SnapshotFile { file, .. }) = self.open_snapshot(oldest)? else {
             return Ok(None);
         };
+
         let mut bytes = vec![0; SNAPSHOT_HEADER_BYTES];
         let Ok(read) = disk::read_up_to_at(&*file, &mut bytes, 0) else {
             self.doubt(Doubt::Snapshot);

@@ -2,7 +2,7 @@
 
 /// Time since the last record.
 pub(crate) struct NoopRecords {
-    /// None where noop_records is no matter.
+    /// `None` if no-op records are turned off.
     interval_ms: Option<i64>,
     since_ms: i64,
 }
@@ -27,7 +27,7 @@ impl NoopRecords {
             .map(|interval_ms| self.since_ms.saturating_add(interval_ms))
     }
 
-    /// Whether it is that late.
+    /// Whether a no-op record is due.
     pub(super) fn is_over(&self, now_ms: i64) -> bool {
         self.due_ms().is_some_and(|due_ms| now_ms >= due_ms)
     }

@@ -173,7 +173,7 @@ impl Outbound {
         }
     }
 
-    /// The voters are described anew: what was heard of them before counts no more.
+    /// Forgets the learned addresses of voters, because the new voter set is more recent.
     pub(super) fn voters_changed(&mut self, voters: &VoterSet) {
         self.learned.retain(|&id, _| voters.get(id).is_none());
     }
@@ -185,6 +185,7 @@ impl Outbound {
             let index = usize::try_from(FIRST_BOOTSTRAP_ID - id).ok()?;
             return self.config.bootstrap_servers.get(index).cloned();
         }
+
         let endpoint = || {
             let endpoints = &voters.get(id)?.endpoints;
             endpoints
@@ -214,6 +215,7 @@ impl Outbound {
             });
             return;
         };
+
         let peers = self.peers.clone();
         let config = self.config.clone();
         let endpoints = self.endpoints.clone();

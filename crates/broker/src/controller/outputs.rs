@@ -105,6 +105,7 @@ impl Driver {
         let timestamp_ms = self.timestamp_ms();
         let bytes = encode_control_batch(base_offset, epoch, timestamp_ms, &records)?;
         self.parts.log.append(&bytes, epoch, timestamp_ms)?;
+
         let batch = LogBatch {
             base_offset,
             last_offset: base_offset + records.len() as i64 - 1,
@@ -123,6 +124,7 @@ impl Driver {
         self.parts
             .log
             .append(bytes, self.parts.quorum.epoch(), timestamp_ms)?;
+
         for batch in batches {
             for (offset, record) in control_records(&batch) {
                 self.parts.quorum.on_control_record(offset, record);
@@ -153,6 +155,7 @@ impl Driver {
         if self.download.as_ref().is_some_and(is_same) {
             return;
         }
+
         tracing::info!("loading snapshot {id} of the metadata log from node {from}");
         let source = Source {
             id,
@@ -196,6 +199,7 @@ impl Driver {
             .environment
             .blocking(move || log.install_snapshot(id, timestamp_ms))
             .await??;
+
         let old = std::mem::replace(&mut self.loader, MetadataLoader::new(image.clone()));
         self.check_image();
         let voters = snapshot.quorum.voters.as_ref().map(VoterSet::from_record);
@@ -206,6 +210,7 @@ impl Driver {
                 .on_snapshot_loaded(self.now_ms(), id, kraft_version, voters);
         self.outbound
             .voters_changed(self.parts.quorum.current_voters());
+
         if self.has_published {
             let delta = MetadataDelta::between(old.image(), &image);
             self.publish(image, Some(delta));
@@ -244,6 +249,7 @@ impl Driver {
                 self.publish(image, Some(delta));
             }
         }
+
         self.publish_first();
         // The answers follow the images in one queue. So a client that gets its answer finds the
         // change on this node.

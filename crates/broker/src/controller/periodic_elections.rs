@@ -10,7 +10,7 @@ use crate::limits::ANNOUNCEMENT_MS;
 /// Between two looks for leaders on brokers in maintenance, and for leaders with damaged logs.
 const MAINTENANCE_INTERVAL_MS: i64 = 1000;
 
-/// When they are due.
+/// The times at which the elections are due.
 pub(crate) struct PeriodicElections {
     /// None without `auto.leader.rebalance.enable`.
     balance_interval_ms: Option<i64>,
@@ -102,6 +102,7 @@ impl PeriodicElections {
                 interval_ms,
             ));
         }
+
         if now_ms >= self.next_unclean_ms {
             let elected = controller.elect_unclean_leaders();
             let wait_ms = if elected.response {
@@ -112,6 +113,7 @@ impl PeriodicElections {
             self.next_unclean_ms = now_ms.saturating_add(wait_ms);
             return Some(elected.records);
         }
+
         if now_ms >= self.maintenance.next_ms {
             let moved = controller.move_leaders_out_of_maintenance();
             let records = self
@@ -121,6 +123,7 @@ impl PeriodicElections {
                 return Some(records);
             }
         }
+
         if now_ms >= self.damage.next_ms {
             let moved = controller.move_leaders_off_damage();
             let records = self

@@ -22,8 +22,8 @@ pub(super) struct Publication {
     pub(super) answers: Vec<Answer>,
 }
 
-/// Publishes one after the other until the driver ends. Where too many wait, those in between are left out:
-/// the last one has it all.
+/// Publishes the images in order until the driver ends. If too many wait, only the last is
+/// published, since it includes the others.
 pub(super) async fn publish_all(
     mut publisher: impl Publisher,
     mut publications: mpsc::UnboundedReceiver<Publication>,
@@ -34,6 +34,7 @@ pub(super) async fn publish_all(
     // Answers without an image try nothing again, so they must not put the next attempt off.
     let next_attempt = || Instant::now() + Duration::from_millis(UNOPENED_RETRY_MS);
     let mut retry_at = next_attempt();
+
     loop {
         let receiving = publications.recv_many(&mut waiting, usize::MAX);
         let count = match published.clone().filter(|_| publisher.is_unfinished()) {
@@ -52,6 +53,7 @@ pub(super) async fn publish_all(
         if count == 0 {
             return;
         }
+
         if waiting.len() > waiting_max {
             waiting = vec![merged(published.as_ref(), waiting)];
         }
@@ -61,12 +63,14 @@ pub(super) async fn publish_all(
                 publisher.publish(image, delta).await;
                 retry_at = next_attempt();
             }
-            answers.into_iter().for_each(|answer| answer());
+            for answer in answers {
+                answer();
+            }
         }
     }
 }
 
-/// All of them as one step from the image that was published before.
+/// Merges publications into one step from the image that was published before.
 fn merged(published: Option<&Arc<MetadataImage>>, all: Vec<Publication>) -> Publication {
     let mut merged = Publication {
         image: None,

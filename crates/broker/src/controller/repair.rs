@@ -65,11 +65,14 @@ impl Driver {
         if self.check.is_some() || self.snapshot.is_some() {
             return;
         }
+
         let now_ms = self.now_ms();
         let checks = &mut self.parts.checks;
-        let doubt = (now_ms >= checks.not_before_ms)
-            .then(|| self.parts.log.take_doubt())
-            .flatten();
+        let doubt = if now_ms >= checks.not_before_ms {
+            self.parts.log.take_doubt()
+        } else {
+            None
+        };
         if doubt.is_none() && checks.due_ms.is_none_or(|due_ms| now_ms < due_ms) {
             return;
         }

@@ -69,7 +69,7 @@ impl LeaderEndpoints {
 }
 
 impl Driver {
-    /// Answers a request. Whoever asked may be gone by then.
+    /// Answers a request. The caller may be gone by then.
     pub(super) async fn serve(&mut self, request: ReplicaRequest) -> Result<(), DriverError> {
         let now_ms = self.now_ms();
         let quorum = &mut self.parts.quorum;
@@ -150,6 +150,7 @@ impl Driver {
                 endpoints: local.endpoints.clone(),
             });
         }
+
         let HostPort { host, port } = self.outbound.address(id, quorum.current_voters())?;
         let in_use = VoterEndpoint {
             name: self.outbound.config().listener.clone(),

@@ -96,8 +96,8 @@ impl SnapshotPolicy {
         self.has_new = false;
     }
 
-    /// What is to be done on disk now: a snapshot of what is committed, files to be removed, or nothing. The
-    /// two times are the one for intervals and the one that is written down.
+    /// Returns the disk work that is due: a snapshot of the committed records, the removal of
+    /// files, or nothing. `now_ms` is for intervals, and `timestamp_ms` is written into the files.
     pub(super) fn next_job(
         &mut self,
         log: Arc<MetadataLog>,
@@ -105,10 +105,15 @@ impl SnapshotPolicy {
         image: &MetadataImage,
         (now_ms, timestamp_ms): (i64, i64),
     ) -> Option<SnapshotJob> {
-        let snapshot = self.is_due(&log, now_ms).then(|| {
-            (self.size_at_last, self.last_ms, self.has_new) = (log.log().size(), now_ms, false);
-            self.take(quorum, image)
-        });
+        let snapshot = if self.is_due(&log, now_ms) {
+            self.size_at_last = log.log().size();
+            self.last_ms = now_ms;
+            self.has_new = false;
+            Some(self.take(quorum, image))
+        } else {
+            None
+        };
+
         let removes = now_ms >= self.next_removal_ms;
         if removes {
             self.next_removal_ms = now_ms + REMOVAL_INTERVAL_MS;
@@ -186,6 +191,7 @@ impl SnapshotJob {
             }
             written => written.transpose()?,
         };
+
         log.remove_deleted_files(timestamp_ms)?;
         Ok(written)
     }
@@ -212,6 +218,7 @@ impl DueSnapshot {
             id,
             &snapshot.encode(id, timestamp_ms, image.metadata_version())?,
         )?;
+
         if retention.is_exceeded(log, timestamp_ms)? {
             log.delete_before(id, timestamp_ms)?;
         }

@@ -58,7 +58,7 @@ impl ReplicaStatus {
     }
 }
 
-/// Both.
+/// The status of the active controller and of this node's replica of the metadata log.
 #[derive(Default)]
 pub(crate) struct Status {
     active: watch::Sender<Option<ActiveController>>,
@@ -71,8 +71,8 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// The active controller; none while nobody is known to lead the quorum, or where the leader listens. One
-    /// that is here is ready to decide.
+    /// Returns the active controller. It is `None` while the quorum's leader or its address is
+    /// unknown. A controller on this node is ready to decide.
     pub(crate) fn active(&self) -> watch::Receiver<Option<ActiveController>> {
         self.active.subscribe()
     }
@@ -113,7 +113,7 @@ impl Status {
         self.kraft_version.load(Ordering::Relaxed)
     }
 
-    /// Takes over how the quorum is now; who waits for a change is woken where there is one.
+    /// Publishes the quorum's present state, and wakes the watchers if it has changed.
     pub(super) fn update(
         &self,
         quorum: &Quorum,
@@ -147,6 +147,7 @@ fn active(
         Leadership::Following { epoch, leader_id } => (leader_id, epoch),
         Leadership::Nobody { .. } => return None,
     };
+
     let is_here = node_id == local.key.id;
     let (host, port) = match local.endpoints.first().filter(|_| is_here) {
         Some(own) => (own.host.clone(), own.port),

@@ -28,6 +28,7 @@ impl ControllerClient {
                 .map(|name| (name, "this broker has lost its cluster".to_owned()))
                 .collect();
         }
+
         let asked = self
             .ask_controller(request, self.node().controller_timeout())
             .await;
@@ -35,15 +36,16 @@ impl ControllerClient {
             Ok(response) => response,
             Err(error) => {
                 let reason = error.to_string();
-                names.iter().for_each(|name| {
-                    tracing::warn!("topic {name} was not created automatically: {reason}")
-                });
+                for name in &names {
+                    tracing::warn!("topic {name} was not created automatically: {reason}");
+                }
                 return names
                     .into_iter()
                     .map(|name| (name, reason.clone()))
                     .collect();
             }
         };
+
         let failed = response
             .topics
             .iter()
@@ -62,6 +64,7 @@ impl ControllerClient {
         for (name, reason) in &failures {
             tracing::warn!("topic {name} was not created automatically: {reason}");
         }
+
         let created = response
             .topics
             .iter()

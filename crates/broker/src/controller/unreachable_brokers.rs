@@ -30,6 +30,7 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
     let mut active = client.handle().active_controller();
     let mut images = client.node().image_changes();
     let mut reached: BTreeMap<i32, Instant> = BTreeMap::new();
+
     while let Some(predecessor) = become_active(&mut active).await {
         let timeout = Duration::from_millis(node.config().klamm_cut_off_timeout_ms as u64);
         let others =
@@ -45,6 +46,7 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
             let _ = images.changed().await;
             continue;
         }
+
         // Each dial takes a place in the backlog of a paused process, and a full backlog looks like a cut.
         reached.retain(|_, at| at.elapsed() < timeout);
         let heard = heard(&client, timeout * 2 / 3).await;
@@ -55,6 +57,7 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
         let (suspects, compared): (Vec<_>, Vec<_>) = brokers
             .into_iter()
             .partition(|broker| is_suspect(broker.id));
+
         if !suspects.is_empty() {
             let compared = &compared[..compared.len().min(COMPARED_MAX)];
             let answering = examine(
@@ -78,11 +81,10 @@ pub(crate) async fn look_up_brokers(client: Arc<ControllerClient>) {
     let mut images = node.image_changes();
     loop {
         let image = node.image().clone();
-        for broker in image
-            .cluster
-            .brokers()
-            .filter(|broker| known.insert(broker.id, broker.epoch) != Some(broker.epoch))
-        {
+        for broker in image.cluster.brokers() {
+            if known.insert(broker.id, broker.epoch) == Some(broker.epoch) {
+                continue;
+            }
             for endpoint in &broker.endpoints {
                 // The look-up goes on without its caller.
                 let _ = node
@@ -92,6 +94,7 @@ pub(crate) async fn look_up_brokers(client: Arc<ControllerClient>) {
                     .now_or_never();
             }
         }
+
         drop(image);
         if images.changed().await.is_err() {
             return;
@@ -126,11 +129,15 @@ async fn become_active(active: &mut Receiver<Option<ActiveController>>) -> Optio
             .map(|controller| (controller.is_here, controller.node_id));
         match known {
             Some((true, _)) => break,
-            Some((false, node_id)) => (former_id, lost_at) = (Some(node_id), None),
+            Some((false, node_id)) => {
+                former_id = Some(node_id);
+                lost_at = None;
+            }
             None => lost_at = lost_at.or(Some(Instant::now())),
         }
         active.changed().await.ok()?;
     }
+
     Some(match former_id.zip(lost_at) {
         Some((node_id, lost_at)) => Predecessor::Lost {
             node_id,
@@ -170,6 +177,7 @@ async fn examine(
     // A dial that fails at once must not shorten the time that a broker has.
     let (answers, ()) = join(dials, sleep(limit)).await;
     let heard = heard(client, timeout).await;
+
     let mut answering = Vec::new();
     for (broker, is_reached) in suspects.iter().zip(&answers) {
         let broker_id = broker.id;
@@ -178,6 +186,7 @@ async fn examine(
             answering.push(broker_id);
             continue;
         }
+
         let cause = Cause::Unreachable { broker_id };
         let _ = client
             .handle()

@@ -310,6 +310,7 @@ impl Walk {
                 "the batch at offset {base_offset} has the leader epoch {epoch} out of order"
             ));
         }
+
         self.epoch = Some(epoch);
         self.survey.intact_bytes += batch.bytes().len() as u64;
         let epochs = &mut self.survey.epochs;
