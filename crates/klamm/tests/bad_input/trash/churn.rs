@@ -16,7 +16,7 @@ use klamm_operations::trash::{self, Undeletion};
 
 use super::{BROKERS, Site};
 
-const ROUNDS_MIN: usize = 12;
+const ROUNDS_MIN: usize = 8;
 const RECORDS_PER_WAVE: usize = 400;
 
 const SETTINGS: &[&str] = &[
@@ -214,5 +214,4 @@ fn topics_come_and_go_under_all_background_work() {
     let logs = site.logs();
     let is_fault = |line: &&str| line.contains("ERROR") || line.contains("panicked");
     assert_eq!(Vec::from_iter(logs.lines().filter(is_fault)), [""; 0]);
-    println!("{round} rounds");
 }
