@@ -339,8 +339,9 @@ impl Walk {
             survey.start_offset = header.base_offset;
         }
 
-        let begins_epoch = epoch > survey.end.epoch;
-        self.before_epoch = begins_epoch.then_some((survey.end, survey.batches.len()));
+        // A wrong bit may give an epoch's first batch the epoch before, so every control batch is in doubt.
+        let may_begin_epoch = header.attributes.is_control();
+        self.before_epoch = may_begin_epoch.then_some((survey.end, survey.batches.len()));
 
         survey.batches.extend_from_slice(batch.bytes());
         survey.has_metadata |= !header.attributes.is_control();
@@ -350,7 +351,7 @@ impl Walk {
         };
     }
 
-    /// Of two batches whose epochs do not fit, the first may be the wrong one if it has begun its epoch.
+    /// Of two batches whose epochs do not fit, the first may be the wrong one if it is a control batch.
     fn drop_unconfirmed_epoch(&mut self) {
         if let Some((end, length)) = self.before_epoch.take() {
             self.survey.end = end;
