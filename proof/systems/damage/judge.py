@@ -19,6 +19,8 @@ from harness.waiting import PATIENCE_SECONDS, until
 
 VALUE_BYTES = 1000
 TOPICS_IN_REQUEST = 10
+# On a busy machine, one step of a wait can take all of its time.
+IDLE_STEPS_MIN = 10
 DAY_MS = 86_400_000
 # The records of each segment are a day later than those of the one before, which makes every replica roll there.
 TOPIC_SETTINGS = {
@@ -133,9 +135,12 @@ class Judge:
         """Repeats a step that returns the topics that are done. Returns those that were never done."""
         left = set(names)
         deadline = time.monotonic() + STALL_SECONDS
-        while left and time.monotonic() < deadline and not self.cluster.ended():
+        idle_steps = 0
+        while left and (time.monotonic() < deadline or idle_steps < IDLE_STEPS_MIN) and not self.cluster.ended():
+            idle_steps += 1
             if done := left.intersection(step(left)):
                 left -= done
+                idle_steps = 0
                 deadline = time.monotonic() + STALL_SECONDS
         # An ended node explains the rest, and the trial judges that.
         return set() if self.cluster.ended() else left
