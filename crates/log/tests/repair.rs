@@ -451,6 +451,16 @@ fn a_folder_that_is_removed_under_an_open_log_is_made_and_filled_again() {
 }
 
 #[test]
+fn an_old_checkpoint_of_leader_epochs_is_rebuilt_after_a_clean_stop() {
+    let expected = Node::filled().log().epochs();
+    let disk = Node::filled().stop(true);
+    let checkpoint = Path::new(FOLDER).join("leader-epoch-checkpoint");
+    disk::replace_file(&disk, &checkpoint, b"0\n1\n0 0\n", true).unwrap();
+
+    assert_eq!(Node::start(disk).log().epochs(), expected);
+}
+
+#[test]
 fn a_wrong_digit_in_the_checkpoint_of_log_starts_deletes_nothing() {
     let node = Node::filled();
     node.log().advance_log_start(10);

@@ -70,6 +70,12 @@ impl<'a> Recovery<'a> {
             Some(first) if !self.opening.was_clean && first.start_offset > log_start_offset => {
                 self.rebuild_epochs(&segments, first.start_offset)?
             }
+            Some(_) if self.are_epochs_outdated(&segments) => {
+                let repair = "leader-epoch-checkpoint lacks the latest epoch: leader epochs are taken from the batches";
+                self.report.repairs.push(repair.to_owned());
+                self.epochs.clear();
+                self.rebuild_epochs(&segments, i64::MAX)?;
+            }
             Some(_) => {}
         }
         let base_offsets: Vec<i64> = segments
@@ -502,6 +508,51 @@ impl<'a> Recovery<'a> {
         segments
             .iter()
             .try_for_each(|segment| segment.remove_files())
+    }
+
+    /// Whether the checkpoint is an old copy. A leader with one would tell its followers to truncate for ever.
+    ///
+    /// No checksum covers a batch's epoch, so the log's last two batches must both contradict the checkpoint.
+    fn are_epochs_outdated(&self, segments: &Segments) -> bool {
+        let mut latest = Vec::new();
+        for segment in segments
+            .iter()
+            .rev()
+            .filter(|segment| segment.size() > 0)
+            .take(2)
+        {
+            let mut batches = Vec::new();
+            let position = segment.indexed_position(segment.end().next_offset - 1, segment.size());
+            let read = position.and_then(|position| {
+                // The last entry of the index may lead to the last batch alone.
+                let first = segment.batch_at(position, segment.size())?;
+                let before = first
+                    .map_or(0, |batch| batch.base_offset - 1)
+                    .max(segment.base_offset());
+                segment.for_each_header(
+                    segment.indexed_position(before, segment.size())?,
+                    |batch| {
+                        batches.push((batch.base_offset, batch.leader_epoch()));
+                        Ok(ControlFlow::Continue(()))
+                    },
+                )
+            });
+            // The first read of a damaged segment has it repaired.
+            if read.is_err() {
+                return false;
+            }
+
+            latest.extend(batches.into_iter().rev().take(2 - latest.len()));
+            if latest.len() == 2 {
+                break;
+            }
+        }
+
+        let is_unknown = |(offset, epoch): &(i64, Option<i32>)| {
+            let known = self.epochs.epoch_for_offset(*offset);
+            known.is_some() && *epoch > known
+        };
+        latest.len() == 2 && latest.iter().all(is_unknown)
     }
 
     /// Rebuilds the leader epochs below `end` from the batches, and keeps the known ones from there
