@@ -209,6 +209,10 @@ impl Disk for SparingDisk {
         self.run(|disk| disk.create_dir(dir))
     }
 
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
+        self.run(|disk| disk.make_private(dir))
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.run(|disk| disk.remove(path))
     }
