@@ -9,7 +9,7 @@ use klamm_records::{AcceptedBatch, BatchHeader, TimestampType};
 use thiserror::Error;
 
 use super::batches::{Batches, OneBatch};
-use super::{Log, State};
+use super::{LockedState, Log};
 use crate::error::StorageError;
 use crate::files::FileHandle;
 use crate::index::TransactionIndex;
@@ -227,7 +227,7 @@ impl Log {
 
     fn append_copied(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         copied: Batches<'_>,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
@@ -246,7 +246,7 @@ impl Log {
     fn lock_for_append(
         &self,
         leader_epoch: i32,
-    ) -> Result<parking_lot::MutexGuard<'_, State>, AppendError> {
+    ) -> Result<parking_lot::MutexGuard<'_, LockedState>, AppendError> {
         let state = self.lock();
         if state.is_closed || self.is_failed() {
             return Err(AppendError::Closed);
@@ -262,7 +262,7 @@ impl Log {
 
     fn find_duplicate(
         &self,
-        state: &State,
+        state: &LockedState,
         batches: &[AcceptedBatch<'_>],
         origin: AppendOrigin,
     ) -> Option<Appended> {
@@ -289,7 +289,7 @@ impl Log {
     /// readers see them only after their state is complete.
     fn append(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         batches: &Batches<'_>,
         rules: Rules,
         now_ms: i64,
@@ -375,7 +375,7 @@ impl Log {
 
     fn commit(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         index: Option<(&TransactionIndex, &FileHandle)>,
         staged: Staged,
         next_offset: i64,
@@ -412,7 +412,7 @@ impl Log {
 
     fn roll_if_due(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         batches: &Batches<'_>,
         now_ms: i64,
     ) -> Result<Option<i64>, StorageError> {
@@ -454,7 +454,7 @@ impl Log {
     /// Finishes the last segment and begins a new one at `base_offset`.
     pub(super) fn roll(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         base_offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
@@ -484,7 +484,7 @@ impl Log {
     /// Creates the files of the next segment. After an error the producer state is as it was.
     fn prepare_segment(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         base_offset: i64,
     ) -> Result<Arc<Segment>, StorageError> {
         let end_offset = state.producers.end_offset();

@@ -4,7 +4,7 @@ use std::io::IoSlice;
 
 use klamm_records::{AcceptedBatch, AnyBatch, BatchHeader, any_batches};
 
-use super::{AppendError, State};
+use super::{AppendError, LockedState};
 use crate::config::LogConfig;
 use crate::error::StorageError;
 use crate::producers::{EndMarker, ProducerError, Rules, Staged};
@@ -190,7 +190,7 @@ impl<'a> Batches<'a> {
         (&self.batches[0], &self.batches[self.batches.len() - 1])
     }
 
-    pub(super) fn stage(&self, state: &State, rules: Rules) -> Result<Staged, ProducerError> {
+    pub(super) fn stage(&self, state: &LockedState, rules: Rules) -> Result<Staged, ProducerError> {
         let mut staged = Staged::default();
         for batch in &self.batches {
             let Some(header) = batch

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use super::{Log, State, floor};
+use super::{LockedState, Log, floor};
 use crate::checkpoint::summed;
 use crate::error::StorageError;
 use crate::files::Home;
@@ -412,7 +412,7 @@ impl Log {
     }
 
     /// Drops the flaws of the offsets from `offset` on, which a truncation has removed.
-    pub(super) fn truncate_flaws(&self, state: &State, offset: i64) {
+    pub(super) fn truncate_flaws(&self, state: &LockedState, offset: i64) {
         if self.flaws.is_empty() {
             return;
         }
@@ -434,7 +434,7 @@ impl Log {
     /// Changes the flaws and stores them. After an error the change holds in memory.
     pub(super) fn change_flaws(
         &self,
-        state: &State,
+        state: &LockedState,
         change: impl FnOnce(&mut FlawList),
     ) -> Result<(), StorageError> {
         let is_changed = self.flaws.change(change);

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::flaws::{Flaw, FlawKind};
 use super::retention::Deletion;
-use super::{Log, State, floor};
+use super::{LockedState, Log, floor};
 use crate::error::StorageError;
 use crate::segment::{Replacements, Segment, Surroundings, Survey};
 
@@ -196,7 +196,7 @@ impl Log {
 
     fn retire_segment(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         old: Option<&Arc<Segment>>,
         now_ms: i64,
     ) -> Result<(), StorageError> {

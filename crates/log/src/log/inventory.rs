@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::flaws::{Flaw, FlawKind};
-use super::{Log, State};
+use super::{LockedState, Log};
 use crate::checkpoint::summed;
 use crate::error::StorageError;
 use crate::files::Home;
@@ -170,7 +170,7 @@ impl Log {
     }
 
     /// Also lists the last segment of a log that stops, if it has aborted transactions.
-    pub(super) fn list_active(&self, state: &mut State) -> Result<(), StorageError> {
+    pub(super) fn list_active(&self, state: &mut LockedState) -> Result<(), StorageError> {
         let active = self.active();
         if !state.is_changed && state.producers.len() == 0 {
             return Ok(());
@@ -200,7 +200,7 @@ impl Log {
     /// Returns whether there were any.
     pub(super) fn unlist(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         offsets: Range<i64>,
     ) -> Result<bool, StorageError> {
         let stays = |entry: &Listed| {
@@ -220,7 +220,7 @@ impl Log {
     /// Removes the old file first, which a full disk allows too. The new one is then left out.
     fn replace_inventory(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         listed: Vec<Listed>,
     ) -> Result<(), StorageError> {
         remove(&self.home)?;

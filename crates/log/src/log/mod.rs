@@ -100,7 +100,7 @@ pub struct Log {
     /// that offset.
     first_unstable_offset: AtomicI64,
     epochs: RwLock<LeaderEpochs>,
-    state: Mutex<State>,
+    state: Mutex<LockedState>,
     flush: FlushState,
     journaled: Journaled,
     /// Up to where the log is compacted.
@@ -132,7 +132,7 @@ pub struct Log {
 /// The part of a log that only changes need. The lock is taken after the flush exclusion, and
 /// before `epochs`.
 #[derive(Debug)]
-struct State {
+struct LockedState {
     appender: Appender,
     /// Always the state at the log end.
     producers: ProducerStates,
@@ -246,7 +246,7 @@ impl Log {
         self.advance_locked(&mut state, offset.min(self.log_end_offset()))
     }
 
-    fn advance_locked(&self, state: &mut State, offset: i64) -> Option<(i64, i64)> {
+    fn advance_locked(&self, state: &mut LockedState, offset: i64) -> Option<(i64, i64)> {
         let old = self.high_watermark.fetch_max(offset, Ordering::AcqRel);
         if offset <= old {
             return None;
@@ -265,7 +265,7 @@ impl Log {
         self.set_high_watermark_locked(&mut state, offset)
     }
 
-    fn set_high_watermark_locked(&self, state: &mut State, offset: i64) -> i64 {
+    fn set_high_watermark_locked(&self, state: &mut LockedState, offset: i64) -> i64 {
         let offset = offset
             .min(self.log_end_offset())
             .max(self.local_log_start_offset());
@@ -275,7 +275,7 @@ impl Log {
         offset
     }
 
-    fn publish_first_unstable(&self, state: &State) {
+    fn publish_first_unstable(&self, state: &LockedState) {
         let first = state.producers.first_unstable_offset();
         let first = first.map_or(NONE_UNSTABLE, |offset| offset.max(self.log_start_offset()));
         self.first_unstable_offset.store(first, Ordering::Release);
@@ -500,7 +500,7 @@ impl Log {
     }
 
     /// Takes the lock that serializes all changes.
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, LockedState> {
         self.state.lock()
     }
 
@@ -519,7 +519,7 @@ impl Log {
     }
 
     /// Whether the log is open, and has not been truncated since it had so many `cuts`.
-    fn is_uncut(&self, state: &State, cuts: u64) -> bool {
+    fn is_uncut(&self, state: &LockedState, cuts: u64) -> bool {
         !state.is_closed && !self.is_failed() && self.cuts.load(Ordering::Acquire) == cuts
     }
 

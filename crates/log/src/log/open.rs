@@ -17,7 +17,7 @@ use super::listing::Listing;
 use super::recover::Recovery;
 use super::rescue::Evidence;
 use super::snapshots::Snapshots;
-use super::{Log, NONE_UNSTABLE, Segments, State};
+use super::{LockedState, Log, NONE_UNSTABLE, Segments};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
@@ -229,7 +229,7 @@ impl Log {
             high_watermark: AtomicI64::new(log_start_offset),
             first_unstable_offset: AtomicI64::new(NONE_UNSTABLE),
             epochs: RwLock::new(epochs),
-            state: Mutex::new(State {
+            state: Mutex::new(LockedState {
                 appender: Appender::new(opening.now_ms),
                 producers,
                 snapshots,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::flaws::FlawKind;
 use super::recover::ProducerLoader;
 use super::snapshots;
-use super::{Log, Segments, State, floor};
+use super::{LockedState, Log, Segments, floor};
 use crate::error::StorageError;
 use crate::index::AbortedTransaction;
 use crate::producers::ProducerStates;
@@ -17,7 +17,7 @@ impl Log {
     /// entries that are there stay, since the log has written them while it had all its records.
     pub(super) fn index_transactions(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         offsets: Range<i64>,
         now_ms: i64,
     ) -> Result<(), StorageError> {
@@ -42,7 +42,7 @@ impl Log {
     }
 
     /// Notes that a replay passes over the holes that begin within `offsets`, and has to be repeated after their repair.
-    fn mark_gaps(&self, state: &State, offsets: Range<i64>) -> Result<(), StorageError> {
+    fn mark_gaps(&self, state: &LockedState, offsets: Range<i64>) -> Result<(), StorageError> {
         self.change_flaws(state, |flaws| {
             for flaw in &mut flaws.0 {
                 if flaw.kind == FlawKind::Missing && offsets.contains(&flaw.offsets.start) {
@@ -55,7 +55,7 @@ impl Log {
     /// Takes the aborts from `offset` on out of the segment before it, if a segment begins there and has them.
     pub(super) fn drop_later_aborts(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         offset: i64,
     ) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
@@ -80,7 +80,7 @@ impl Log {
     /// Rebuilds all that follows from the producers' batches, from the segment with `offset` to the log end.
     pub(super) fn rebuild_producers(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
@@ -112,7 +112,7 @@ impl Log {
 
     fn index_segment(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         loader: &ProducerLoader<'_>,
         segment: &Arc<Segment>,
         producers: &mut ProducerStates,
@@ -137,7 +137,7 @@ impl Log {
 
     fn store_aborts(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         segment: &Segment,
         aborted: &[AbortedTransaction],
     ) -> Result<(), StorageError> {
@@ -163,7 +163,7 @@ impl Log {
 /// Returns the producers at a segment's base offset.
 fn load_at(
     loader: &ProducerLoader<'_>,
-    state: &mut State,
+    state: &mut LockedState,
     segment: &Segment,
 ) -> Result<ProducerStates, StorageError> {
     // Loading lowers the offset of the latest snapshot, which only makes the next one be written for certain.

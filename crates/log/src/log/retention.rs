@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Flaw, FlawKind, Log, State};
+use super::{Flaw, FlawKind, LockedState, Log};
 use crate::error::StorageError;
 use crate::segment::Segment;
 
@@ -33,7 +33,7 @@ impl Log {
         self.advance_log_start_locked(&mut state, offset.min(self.high_watermark()))
     }
 
-    pub(super) fn advance_log_start_locked(&self, state: &mut State, offset: i64) -> bool {
+    pub(super) fn advance_log_start_locked(&self, state: &mut LockedState, offset: i64) -> bool {
         if offset <= self.log_start_offset() {
             return false;
         }
@@ -153,7 +153,7 @@ impl Log {
 
     pub(super) fn delete_first(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         count: usize,
         stay_remote: bool,
         now_ms: i64,

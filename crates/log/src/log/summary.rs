@@ -12,7 +12,7 @@ use super::flaws::FlawList;
 use super::inventory;
 use super::open::Opened;
 use super::snapshots::Snapshots;
-use super::{Log, LogOpening, Segments, State};
+use super::{LockedState, Log, LogOpening, Segments};
 use crate::bounds::SUMMARY_PRODUCERS_MAX;
 use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
@@ -56,7 +56,7 @@ impl Log {
         self.write_state(&state, out).ok()
     }
 
-    fn write_state(&self, state: &State, out: &mut Writer) -> Result<(), EncodeError> {
+    fn write_state(&self, state: &LockedState, out: &mut Writer) -> Result<(), EncodeError> {
         out.array(true, &self.segments.load(), |out, segment| {
             let SegmentEnd { next_offset, size } = segment.end();
             let largest = segment.max_timestamp_in_memory();

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::recover::ProducerLoader;
 use super::snapshots::{self, Snapshots};
-use super::{DeletedSegments, Log, State};
+use super::{DeletedSegments, LockedState, Log};
 use crate::disk;
 use crate::error::{START_FROM_TIER, StorageError};
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
@@ -136,7 +136,7 @@ impl Log {
 
     /// Gives up the remote records of a log that is not tiered any more. Before the replica's first epoch its
     /// settings may come from old metadata, and do not count.
-    pub(super) fn leave_tier_if_disabled(&self, state: &mut State) {
+    pub(super) fn leave_tier_if_disabled(&self, state: &mut LockedState) {
         if state.leader_epoch >= 0 && !self.config.load().is_tiered {
             self.advance_log_start_locked(state, self.local_log_start_offset());
         }
@@ -402,7 +402,7 @@ impl Log {
     /// start, and never at the new offset without its producers.
     fn replace_with(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         start: &TierStart,
         now_ms: i64,
     ) -> Result<(), StorageError> {

@@ -13,7 +13,7 @@ use parking_lot::MutexGuard;
 
 use super::flaws::{Flaw, FlawKind};
 use super::flush::Exclusion;
-use super::{Log, State, floor};
+use super::{LockedState, Log, floor};
 use crate::error::{COPY_FOR_TRUNCATION, STORE_EPOCHS, StorageError};
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment, ShortenedCopy};
@@ -160,7 +160,7 @@ impl Log {
     /// producers there.
     fn read_for_cut(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         offset: i64,
         now_ms: i64,
     ) -> Result<ProducerStates, StorageError> {
@@ -219,7 +219,7 @@ impl Log {
     pub(super) fn begin_emptying(
         &self,
         offset: i64,
-    ) -> Result<Option<(Exclusion<'_>, MutexGuard<'_, State>)>, StorageError> {
+    ) -> Result<Option<(Exclusion<'_>, MutexGuard<'_, LockedState>)>, StorageError> {
         let Some(exclusion) = self.exclude_flushes_if_open() else {
             return Ok(None);
         };
@@ -292,7 +292,7 @@ impl Log {
 
     fn cut(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         offset: i64,
         copy: Option<ShortenedCopy>,
         producers: ProducerStates,
@@ -378,7 +378,7 @@ impl Log {
 
     pub(super) fn start_at(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         offset: i64,
         log_start_offset: i64,
         now_ms: i64,

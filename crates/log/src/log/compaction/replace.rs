@@ -7,7 +7,7 @@ use super::CompactionError;
 use super::filter::Retention;
 use crate::files::Stage;
 use crate::log::retention::Deletion;
-use crate::log::{Log, Segments, State};
+use crate::log::{LockedState, Log, Segments};
 use crate::segment::Segment;
 
 impl Log {
@@ -54,7 +54,7 @@ impl Log {
     /// The segments, if `group` is still among them as it was, and the round has not been ended.
     fn check_unchanged(
         &self,
-        state: &State,
+        state: &LockedState,
         group: &[Arc<Segment>],
         cuts: u64,
     ) -> Result<Arc<Segments>, CompactionError> {
@@ -77,7 +77,7 @@ impl Log {
 
     fn swap(
         &self,
-        state: &mut State,
+        state: &mut LockedState,
         segments: &Segments,
         group: &[Arc<Segment>],
         cleaned: &Arc<Segment>,
