@@ -14,7 +14,7 @@ use klamm_records::{BatchBuilder, Header, NewRecord};
 use klamm_replica::share::{DeadLetter, DeadLetterCause};
 
 use super::SharedPartitions;
-use super::originals::Originals;
+use super::originals::{Originals, OriginalsError};
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition};
 use crate::environment::Place;
@@ -31,7 +31,7 @@ enum BuryError {
     #[error("the group has no errors.deadletterqueue.topic.name")]
     NoName,
     #[error("the records cannot be read: {0}")]
-    Unreadable(String),
+    Unreadable(#[source] OriginalsError),
     #[error("the topic does not exist")]
     NoTopic,
     #[error("the group's settings are not valid")]

@@ -1,10 +1,11 @@
 //! Reads the records that a share group has given up, so that their dead letters can carry them.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_protocol::ErrorCode;
-use klamm_records::{BatchHeader, DecompressLimits, Record, any_batches};
+use klamm_records::{BatchHeader, DecompressLimits, Record, RecordError, any_batches};
 use tokio::sync::Notify;
 
 use super::SharedPartitions;
@@ -40,17 +41,27 @@ pub(super) struct Originals {
     pub(super) are_deleted: bool,
 }
 
+/// Why records that are in the log cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OriginalsError {
+    #[error(transparent)]
+    Refused(ErrorCode),
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error("the log has no whole batch there")]
+    NoBatch,
+}
+
 impl SharedPartition {
     /// Reads records from `first_offset` on, at most up to `last_offset`, also from tiered storage.
-    ///
-    /// # Errors
-    /// With the reason, if records that are in the log cannot be read.
     pub(super) async fn originals(
         &self,
         shares: &SharedPartitions,
         first_offset: i64,
         last_offset: i64,
-    ) -> Result<Originals, String> {
+    ) -> Result<Originals, OriginalsError> {
         let log_start_offset = self.partition.log_start_offset();
         if first_offset < log_start_offset {
             let last_offset = last_offset.min(log_start_offset - 1);
@@ -67,10 +78,8 @@ impl SharedPartition {
         for batch in any_batches(&bytes).map_while(Result::ok) {
             let is_marker = BatchHeader::parse(batch.bytes())
                 .is_ok_and(|header| header.attributes.is_control());
-            let mut of_batch = batch
-                .records(DecompressLimits::default())
-                .map_err(|error| error.to_string())?;
-            while let Some(record) = of_batch.next_record().map_err(|error| error.to_string())? {
+            let mut of_batch = batch.records(DecompressLimits::default())?;
+            while let Some(record) = of_batch.next_record()? {
                 if !is_marker && (first_offset..=last_offset).contains(&record.offset) {
                     records.push(Original::of(&record));
                 }
@@ -81,7 +90,7 @@ impl SharedPartition {
             }
         }
 
-        let last_offset = read_up_to.ok_or("the log has no whole batch there")?;
+        let last_offset = read_up_to.ok_or(OriginalsError::NoBatch)?;
         Ok(Originals {
             records,
             last_offset,
@@ -93,7 +102,7 @@ impl SharedPartition {
         &self,
         shares: &SharedPartitions,
         offset: i64,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, OriginalsError> {
         let reader = Reader::Consumer {
             isolation: Isolation::ReadUncommitted,
             from_follower: false,
@@ -126,8 +135,10 @@ impl SharedPartition {
         };
 
         match fetched.slice {
-            _ if fetched.error_code != ErrorCode::NONE => Err(fetched.error_code.to_string()),
-            Some(slice) => read_part(&slice, 0, slice.length).map_err(|error| error.to_string()),
+            _ if fetched.error_code != ErrorCode::NONE => {
+                Err(OriginalsError::Refused(fetched.error_code))
+            }
+            Some(slice) => Ok(read_part(&slice, 0, slice.length)?),
             None => Ok(Vec::new()),
         }
     }
