@@ -28,6 +28,14 @@ pub(crate) struct Decoding {
     has_values: bool,
 }
 
+/// A key or a value that cannot be decoded with its schema.
+#[derive(Debug, thiserror::Error)]
+#[error("the {part}: {source}")]
+pub(super) struct DecodeError {
+    part: &'static str,
+    source: klamm_registry::Error,
+}
+
 impl SchemaArgs {
     pub(super) fn decoding(&self) -> Result<Option<Decoding>, Failure> {
         if !self.key_schema && !self.schema {
@@ -47,7 +55,7 @@ impl Decoding {
     pub(super) async fn decode(
         &mut self,
         record: &Record<'_>,
-    ) -> Result<[Option<Vec<u8>>; 2], String> {
+    ) -> Result<[Option<Vec<u8>>; 2], DecodeError> {
         let key = self
             .json("key", Payload::key_of(record).filter(|_| self.has_keys))
             .await?;
@@ -63,9 +71,9 @@ impl Decoding {
 
     async fn json(
         &mut self,
-        part: &str,
+        part: &'static str,
         payload: Option<Payload<'_>>,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, DecodeError> {
         let Some(payload) = payload else {
             return Ok(None);
         };
@@ -73,7 +81,7 @@ impl Decoding {
             .deserializer
             .to_json_text(payload)
             .await
-            .map_err(|error| format!("the {part}: {error}"))?;
+            .map_err(|source| DecodeError { part, source })?;
         Ok(Some(json.into_bytes()))
     }
 }
