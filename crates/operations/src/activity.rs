@@ -375,11 +375,20 @@ async fn groups(admin: &Admin) -> Result<Vec<GroupLag>, Error> {
     Ok(groups)
 }
 
-async fn in_time<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
+/// Why a part of a sample is missing.
+#[derive(Debug, thiserror::Error)]
+enum Gap {
+    #[error("no answer came in time")]
+    Late,
+    #[error(transparent)]
+    Failed(Error),
+}
+
+async fn in_time<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, Gap> {
     timeout(ANSWER_TIME_MAX, asked)
         .await
-        .map_err(|_| "no answer came in time".to_owned())?
-        .map_err(|error| error.to_string())
+        .map_err(|_| Gap::Late)?
+        .map_err(Gap::Failed)
 }
 
 /// Returns a node's rates by key. A counter that is new or has fallen began at 0 in between.
