@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_http::requester::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use klamm_http::requester::{self, Options, Requester};
+use klamm_http::requester::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, InvalidHeaderValue};
+use klamm_http::requester::{self, NoAnswer, Options, Requester};
 use klamm_net::tls::TlsConnector;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -35,6 +35,23 @@ pub(super) enum Leader {
     Other {
         url: String,
     },
+}
+
+/// Why the leader's answer to a request cannot be passed on.
+#[derive(Debug, thiserror::Error)]
+enum ForwardError {
+    #[error("the method is unknown")]
+    Method,
+    #[error(transparent)]
+    Url(#[from] url::ParseError),
+    #[error("the path has a part that a URL cannot carry; send it to the leader")]
+    Path,
+    #[error(transparent)]
+    ContentType(#[from] InvalidHeaderValue),
+    #[error("{leader}: {source}")]
+    NoAnswer { leader: String, source: NoAnswer },
+    #[error("the answer is not UTF-8")]
+    NotText,
 }
 
 pub(super) struct Node {
@@ -251,25 +268,19 @@ impl Node {
         leader: &str,
         request: &Request,
         authorization: Option<&HeaderValue>,
-    ) -> Result<Response, String> {
-        let method = request
-            .method
-            .parse()
-            .map_err(|_| "the method is unknown")?;
+    ) -> Result<Response, ForwardError> {
+        let method = request.method.parse().map_err(|_| ForwardError::Method)?;
 
         // A URL would lose the dot, the name of the default context, as a step of a relative path.
         let target = request.target.replacen("/contexts/./", "/contexts/:.:/", 1);
-        let url =
-            url::Url::parse(&format!("{leader}{target}")).map_err(|error| error.to_string())?;
+        let url = url::Url::parse(&format!("{leader}{target}"))?;
         let steps = |path: &str| {
             path.split('?')
                 .next()
                 .map(|path| path.split_terminator('/').count())
         };
         if steps(url.path()) != steps(&target) {
-            return Err(
-                "the path has a part that a URL cannot carry; send it to the leader".to_owned(),
-            );
+            return Err(ForwardError::Path);
         }
 
         let content_type =
@@ -279,24 +290,24 @@ impl Node {
         forwarded
             .headers
             .insert("x-forward", HeaderValue::from_static("true"));
-        forwarded.headers.insert(
-            CONTENT_TYPE,
-            content_type.map_err(|error| error.to_string())?,
-        );
+        forwarded.headers.insert(CONTENT_TYPE, content_type?);
         if let Some(authorization) = authorization {
             forwarded
                 .headers
                 .insert(AUTHORIZATION, authorization.clone());
         }
 
-        let answer = self
-            .forwarding
-            .send(forwarded)
-            .await
-            .map_err(|error| format!("{leader}: {error}"))?;
+        let answer =
+            self.forwarding
+                .send(forwarded)
+                .await
+                .map_err(|source| ForwardError::NoAnswer {
+                    leader: leader.to_owned(),
+                    source,
+                })?;
 
         let status = answer.status.as_u16();
-        let body = String::from_utf8(answer.body).map_err(|_| "the answer is not UTF-8")?;
+        let body = String::from_utf8(answer.body).map_err(|_| ForwardError::NotText)?;
         let json: Value = serde_json::from_str(&body).unwrap_or_default();
         if let (Some(code), Some(message)) = (json["error_code"].as_u64(), json["message"].as_str())
         {
