@@ -9,6 +9,15 @@ use tokio::time::{Instant, sleep};
 use crate::board::{Board, Cause, Target};
 use crate::limits::{SEARCH_TIME_MAX, TARGET_INTERVAL};
 
+/// Why nothing can be delivered. Each variant names the topic.
+#[derive(Debug, thiserror::Error)]
+enum Obstacle {
+    #[error("the scheduler's user lacks the right Write on the topic {0}")]
+    NoRight(String),
+    #[error("the topic {0} does not exist")]
+    NoTopic(String),
+}
+
 pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
     loop {
         // A cluster that does not answer says nothing about the target, and the deliveries notice that themselves.
@@ -48,9 +57,8 @@ pub(crate) async fn look_up_changelog(board: &Board, admin: &Admin) -> Result<()
     Ok(())
 }
 
-/// Looks the target and the dead-letter topic up. The inner error says why nothing can be
-/// delivered.
-async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>, AdminError> {
+/// Looks the target and the dead-letter topic up.
+async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle>, AdminError> {
     let config = &board.config;
     let names = [config.target.clone(), config.inbox.dead_letters()];
     let rights = admin.authorized_operations_on_names(&names).await?;
@@ -59,9 +67,7 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
         .zip(rights)
         .find(|(_, rights)| !rights.contains(&AclOperation::Write))
     {
-        return Ok(Err(format!(
-            "the scheduler's user lacks the right Write on the topic {name}"
-        )));
+        return Ok(Err(Obstacle::NoRight(name.clone())));
     }
 
     for (name, described) in admin
@@ -73,7 +79,7 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
                 board.notes().inbox_partitions = topic.partitions.len() as i32
             }
             Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-                return Ok(Err(format!("the topic {name} does not exist")));
+                return Ok(Err(Obstacle::NoTopic(name.to_string())));
             }
             _ => {}
         }
