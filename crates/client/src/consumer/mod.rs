@@ -2,13 +2,14 @@
 //!
 //! The logic (positions and buffer, fetch sessions, aborted transactions, group membership, assignors) is
 //! sans-IO. One task, the [`driver`], does the talking and fetches ahead; [`Consumer::next`] takes from the
-//! buffer.
+//! buffer. Both meet in [`state`].
 
 pub(crate) mod aborted;
 mod close;
 mod commit;
 mod driver;
 mod ends;
+mod event;
 mod fetch;
 mod fetch_session;
 mod group;
@@ -22,280 +23,35 @@ mod read_replicas;
 pub(crate) mod readers;
 mod records;
 pub(crate) mod share;
+mod state;
 mod stream;
 pub(crate) mod streams;
 mod unknown_topics;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use klamm_net::{Network, TcpNetwork};
 use klamm_protocol::ErrorCode;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use self::commit::CommitCounts;
 pub use self::commit::CommitError;
+pub use self::event::{ConsumeError, Event};
 pub use self::monitor::ConsumerMonitor;
-use self::pattern::Pattern;
+use self::positions::Delivery;
 pub use self::positions::StartAt;
-use self::positions::{Delivery, Limits, Positions};
 pub(crate) use self::records::Unread;
 pub use self::records::{ConsumerRecord, CorruptBatch, Iter, Records};
+use self::state::{ConsumerShared, ConsumerState, Revocation};
 pub use self::stream::RecordStream;
 use crate::admin::{ListedOffset, OffsetSpec, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ConsumerConfig};
 use crate::group::offsets::{Committer, ConsumedOffsets, GroupMetadata, GroupOffset};
-use crate::{Admin, AdminError, ConnectError, RequestError, TopicPartition};
-
-/// Records, a rebalance or the end of a partition.
-#[derive(Debug, Clone)]
-pub enum Event {
-    /// Records of one partition, a batch at a time.
-    Records(Records),
-    /// The group gave these partitions to this consumer.
-    Assigned(Vec<TopicPartition>),
-    /// The group takes these partitions away. They are this consumer's until it asks for the next event, so
-    /// this is the moment to commit what is done. With `enable.auto.commit` that happens by itself.
-    Revoked(Vec<TopicPartition>),
-    /// These partitions were given to others already, after this consumer was silent for too long.
-    Lost(Vec<TopicPartition>),
-    /// All records of the partition were delivered (only with `enable.partition.eof`). After a
-    /// change of the leader this waits until the new one knows which records were acknowledged.
-    EndOfPartition {
-        /// The partition.
-        partition: TopicPartition,
-        /// The offset the next record will have.
-        offset: i64,
-    },
-}
-
-/// Why a consumer cannot read.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum ConsumeError {
-    /// There is no offset to start at, and `auto.offset.reset` is `none`. The partition waits for a seek.
-    #[error("{partition} has no offset to start at, and auto.offset.reset is none")]
-    NoOffset {
-        /// The partition.
-        partition: TopicPartition,
-    },
-    /// A batch cannot be read. The partition waits for a seek behind it.
-    #[error("{partition}: the batch at offset {offset} is damaged: {source}")]
-    Corrupt {
-        /// The partition.
-        partition: TopicPartition,
-        /// The position at which it was to be read.
-        offset: i64,
-        /// What is wrong with it.
-        source: CorruptBatch,
-    },
-    /// A partition may not be read. It waits for a seek.
-    ///
-    /// The partition −1 stands for a subscribed topic that may not be described, or whose name is invalid. The
-    /// consumer reads it once that has changed.
-    #[error("{}: the broker answered {code}", partition_or_topic(partition))]
-    Partition {
-        /// The partition.
-        partition: TopicPartition,
-        /// The broker's answer.
-        code: ErrorCode,
-    },
-    /// The group refuses this consumer, which waits for another subscription.
-    #[error("group `{group}`: {}", group_refusal(*code))]
-    Group {
-        /// The group.
-        group: String,
-        /// The coordinator's answer.
-        code: ErrorCode,
-    },
-    /// The consumer was not polled for `max.poll.interval.ms` and has left its group. It joins again.
-    #[error("not polled for max.poll.interval.ms = {after_ms}: left the group")]
-    PollTimeout {
-        /// `max.poll.interval.ms`.
-        after_ms: i32,
-    },
-    /// Subscribing and committing need a group.
-    #[error("this needs the setting group.id")]
-    NoGroup,
-    /// The partition is not assigned to this consumer.
-    #[error("{partition} is not assigned to this consumer")]
-    NotAssigned {
-        /// The partition.
-        partition: TopicPartition,
-    },
-    /// A look-up failed.
-    #[error(transparent)]
-    Request(#[from] RequestError),
-}
-
-fn group_refusal(code: ErrorCode) -> String {
-    match code {
-        // The client may know this from the broker's versions, without asking.
-        ErrorCode::UNSUPPORTED_VERSION => {
-            format!("the broker does not support this group.protocol ({code})")
-        }
-        _ => format!("the coordinator answered {code}"),
-    }
-}
-
-fn partition_or_topic(partition: &TopicPartition) -> String {
-    if partition.partition < 0 {
-        format!("topic `{}`", partition.topic)
-    } else {
-        partition.to_string()
-    }
-}
-
-/// The application's progress with a revocation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Revocation {
-    None,
-    /// The event waits to be taken.
-    Announced,
-    /// The application has it and may be committing.
-    Taken,
-    /// The application has polled again.
-    Done,
-}
-
-/// The state that the application's calls and the driver change under one lock.
-struct ConsumerState {
-    positions: Positions,
-    /// See [`Consumer::limit_decompressed_bytes`].
-    decompressed_bytes_max: Option<usize>,
-    /// The subscribed topics; empty with a manual assignment.
-    topics: Vec<String>,
-    /// The pattern that `topics` follows.
-    pattern: Option<Pattern>,
-    /// The consumer must leave the group first, since the application has given up its partitions.
-    has_unsubscribed: bool,
-    /// Rebalances and errors. They are delivered before any record, so no record precedes its `Assigned`.
-    notices: VecDeque<Result<Event, ConsumeError>>,
-    /// Partitions about to be revoked are not delivered any more.
-    revocation: Revocation,
-    /// The member id and generation that commits are made with. Only the driver changes it.
-    committer: Committer,
-    commits: CommitCounts,
-    last_poll_ms: i64,
-    /// The application has polled since `last_poll_ms` without reading the clock. The driver gives that poll the
-    /// time of its next round, so it notices a stuck application at most one heartbeat late, and never early.
-    has_polled_untimed: bool,
-    /// The application waits in `next`, which does not count against `max.poll.interval.ms`.
-    is_polling: bool,
-    /// The application has not polled for too long.
-    has_timed_out: bool,
-    /// The driver is gone, so nothing will be fetched any more.
-    has_ended: bool,
-    /// A paused partition may be resumed at any moment, and must not wait for a long poll of the others.
-    polls_briefly: bool,
-}
-
-impl ConsumerState {
-    /// Removes partitions that the group gave. Returns false if the application has switched to a
-    /// manual assignment meanwhile.
-    fn remove_group_partitions(&mut self, partitions: &[TopicPartition]) -> bool {
-        let is_subscribed = !self.topics.is_empty();
-        if is_subscribed {
-            for partition in partitions {
-                self.positions.remove(partition);
-            }
-        }
-        is_subscribed
-    }
-
-    /// Returns whether partitions are gone that the application still takes for its own.
-    fn has_unreported_loss(&self) -> bool {
-        self.notices.iter().any(|notice| match notice {
-            Ok(Event::Lost(_)) => true,
-            Ok(Event::Revoked(_)) => self.revocation == Revocation::None,
-            _ => false,
-        })
-    }
-
-    /// Drops partitions that were assigned by hand.
-    fn begin_subscription(&mut self) {
-        if self.topics.is_empty() {
-            self.remove_all();
-        }
-        self.last_poll_ms = now_ms();
-    }
-
-    fn unsubscribe(&mut self) {
-        self.has_unsubscribed |= !self.topics.is_empty();
-        self.topics.clear();
-        self.pattern = None;
-    }
-
-    fn remove_all(&mut self) {
-        let all: Vec<_> = self.positions.partitions().cloned().collect();
-        for partition in &all {
-            self.positions.remove(partition);
-        }
-    }
-}
-
-/// The parts that a consumer shares with its driver.
-struct ConsumerShared {
-    state: Mutex<ConsumerState>,
-    cluster: Arc<Cluster>,
-    config: ConsumerConfig,
-    /// Held by the commit whose turn it is.
-    committing: tokio::sync::Mutex<()>,
-    /// The driver has something to reconsider.
-    wake: Notify,
-    /// There may be something to deliver.
-    ready: Notify,
-    is_closing: AtomicBool,
-}
-
-impl ConsumerShared {
-    /// Notes that the application asks for more, so it is done with earlier records and with a
-    /// revocation.
-    fn note_poll(&self, state: &mut ConsumerState) {
-        state.last_poll_ms = now_ms();
-        state.positions.note_processed();
-        let is_done = state.revocation == Revocation::Taken;
-        if is_done {
-            state.revocation = Revocation::Done;
-        }
-        if is_done || state.has_timed_out {
-            self.wake.notify_one();
-        }
-    }
-
-    /// Tells the application of an error that a retry will not fix. Every retry has it again, so it
-    /// is left out while an earlier error waits.
-    fn report_lasting(&self, error: ConsumeError) {
-        let mut state = self.state.lock();
-        if state.notices.iter().all(Result::is_ok) {
-            state.notices.push_back(Err(error));
-            self.ready.notify_waiters();
-        }
-    }
-
-    /// Takes the failure of a request that will be retried.
-    fn note_failure(&self, error: &RequestError) {
-        tracing::debug!(%error, "a request failed");
-        // The codes of a refusal mean something only to the request that got them.
-        if !error.is_retriable() && !matches!(error, RequestError::Refused { .. }) {
-            self.report_lasting(error.clone().into());
-        }
-    }
-
-    fn runtime_ended(&self) -> ConsumeError {
-        RequestError::from(ConnectError::runtime_ended(self.cluster.bootstrap_name())).into()
-    }
-
-    /// A topic that matched a pattern must not be created again after its deletion.
-    fn creates_topics(&self) -> bool {
-        self.config.allow_auto_create_topics && self.state.lock().pattern.is_none()
-    }
-}
+use crate::{Admin, AdminError, TopicPartition};
 
 /// A consumer. Fetches ahead in the background; [`Consumer::next`] hands out what has come.
 pub struct Consumer {
@@ -330,37 +86,7 @@ impl Consumer {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
 
-        let positions = Positions::new(limits(&config));
-        let committer = Committer {
-            instance_id: config.group_instance_id.clone(),
-            ..Committer::none()
-        };
-        let shared = Arc::new(ConsumerShared {
-            state: Mutex::new(ConsumerState {
-                positions,
-                decompressed_bytes_max: None,
-                topics: Vec::new(),
-                pattern: None,
-                has_unsubscribed: false,
-                notices: VecDeque::new(),
-                revocation: Revocation::None,
-                committer,
-                commits: CommitCounts::default(),
-                last_poll_ms: now_ms(),
-                has_polled_untimed: false,
-                is_polling: false,
-                has_timed_out: false,
-                has_ended: false,
-                polls_briefly: false,
-            }),
-            cluster: Cluster::with_network(config.client.clone(), network),
-            config,
-            committing: tokio::sync::Mutex::default(),
-            wake: Notify::new(),
-            ready: Notify::new(),
-            is_closing: AtomicBool::new(false),
-        });
-
+        let shared = Arc::new(ConsumerShared::new(config, network));
         let driver = tokio::spawn(driver::run(Arc::clone(&shared)));
         Ok(Self {
             shared,
@@ -828,15 +554,6 @@ impl Drop for Polling {
         let mut state = self.0.state.lock();
         state.is_polling = false;
         state.last_poll_ms = now_ms();
-    }
-}
-
-fn limits(config: &ConsumerConfig) -> Limits {
-    Limits {
-        reset: config.auto_offset_reset,
-        tells_ends: config.enable_partition_eof,
-        partition_bytes_max: (config.max_partition_fetch_bytes as usize).max(1),
-        bytes_max: (config.fetch_max_bytes as usize).max(1),
     }
 }
 
