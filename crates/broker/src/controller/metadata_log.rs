@@ -3,25 +3,28 @@
 //!
 //! Offsets and epochs are decided by the quorum; here batches are written and read as they are.
 
+mod damage;
+mod error;
+mod snapshot_files;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klamm_log::disk::{self, Access, Disk, File};
-use klamm_log::{FileSlice, Log, LogDirs, ReadError, StorageError, TopicPartition};
-use klamm_metadata::log_batch::{LogBatch, LogBatchError, decode_batch};
-use klamm_metadata::snapshot::{Snapshot, SnapshotError, SnapshotId};
-use klamm_quorum::election_state::ElectionStateError;
+use klamm_log::disk::{self, Access, Disk};
+use klamm_log::{FileSlice, Log, LogDirs, TopicPartition};
+use klamm_metadata::log_batch::{LogBatch, decode_batch};
+use klamm_metadata::snapshot::SnapshotId;
 use klamm_quorum::log_state::EpochStart;
 use klamm_quorum::{ElectionState, LogState, OffsetAndEpoch};
 use klamm_records::{BatchError, batches};
 use parking_lot::Mutex;
 
-use super::stored::{
-    Contents, Damage, LEDGER_FILE, LedgerFile, Reached, Survey, is_evidence, is_same_election,
-    keep_aside,
-};
-use crate::limits::SNAPSHOT_BYTES_MAX;
+pub(crate) use self::damage::Doubt;
+pub(super) use self::damage::Expected;
+pub use self::error::MetadataLogError;
+pub(crate) use self::snapshot_files::SnapshotFile;
+use super::stored::{LEDGER_FILE, LedgerFile, Reached};
 
 /// The folder's name.
 pub(crate) const FOLDER: &str = "__cluster_metadata-0";
@@ -31,152 +34,11 @@ pub(crate) const QUORUM_STATE_FILE: &str = "quorum-state";
 const QUORUM_STATE_BYTES_MAX: u64 = 1024 * 1024;
 /// The end of a snapshot's name while it is being loaded.
 const UNFINISHED_SUFFIX: &str = ".part";
-/// More than a snapshot's first batch has, which holds its time and the voters.
-const SNAPSHOT_HEADER_BYTES: usize = 64 * 1024;
 const READ_BYTES: usize = 8 * 1024 * 1024;
 
 /// The metadata log.
 pub(crate) fn metadata_name() -> TopicPartition {
     TopicPartition::new("__cluster_metadata", 0)
-}
-
-/// The metadata log cannot be used as it is.
-#[derive(Debug, thiserror::Error)]
-pub enum MetadataLogError {
-    /// The disk refused.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// The log cannot be read.
-    #[error("the metadata log cannot be read: {0}")]
-    Read(#[from] ReadError),
-    /// The log takes no batch.
-    #[error("the metadata log cannot be appended to: {0}")]
-    Append(#[from] klamm_log::AppendError),
-    /// A file of the folder cannot be read or written.
-    #[error("{}: {source}", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// A batch is damaged.
-    #[error("{}: the metadata log is damaged after offset {offset}: {source}", dir.display())]
-    Batch {
-        /// The log's folder.
-        dir: PathBuf,
-        /// Everything before it is intact.
-        offset: i64,
-        /// What is wrong with the batch.
-        source: BatchError,
-    },
-    /// Between two batches some are missing, which no controller leaves out.
-    #[error("{}: the metadata log has a gap between offsets {offset} and {found}", dir.display())]
-    Gap {
-        /// The log's folder.
-        dir: PathBuf,
-        /// Everything before it is intact.
-        offset: i64,
-        /// The first offset behind the gap.
-        found: i64,
-    },
-    /// A batch has another offset or epoch than the log has at its place.
-    #[error("{}: the batch at offset {offset} of the metadata log is out of order", dir.display())]
-    Misplaced {
-        /// The log's folder.
-        dir: PathBuf,
-        /// Everything before it is intact.
-        offset: i64,
-    },
-    /// The indexes or checkpoints contradict the batches.
-    #[error("{}: an index or a checkpoint of the metadata log does not fit its batches", dir.display())]
-    Derived {
-        /// The log's folder.
-        dir: PathBuf,
-    },
-    /// A batch's records are of newer software, or never were what a controller writes.
-    #[error("{}: the metadata log cannot be read: {source}", dir.display())]
-    Records {
-        /// The log's folder.
-        dir: PathBuf,
-        /// Which record it is, and what is wrong with it.
-        source: LogBatchError,
-    },
-    /// A batch is damaged in a way that hides those behind it.
-    #[error("{}: nothing can be read from offset {offset} on, but the log ends at {end}: the disk has damaged it", dir.display())]
-    Unreadable {
-        /// The folder.
-        dir: PathBuf,
-        /// Where reading stops.
-        offset: i64,
-        /// Where the log ends.
-        end: i64,
-    },
-    /// A snapshot is damaged.
-    #[error("{}: {source}", path.display())]
-    Snapshot {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: SnapshotError,
-    },
-    /// The election state is damaged.
-    #[error("{}: {source}", path.display())]
-    ElectionState {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: ElectionStateError,
-    },
-}
-
-impl MetadataLogError {
-    pub(crate) fn file(path: &Path, source: io::Error) -> Self {
-        Self::File {
-            path: path.to_owned(),
-            source,
-        }
-    }
-
-    /// Whether a file's content or an unreadable part of it may be the cause, so that writing it again may help.
-    pub(crate) fn may_be_damage(&self) -> bool {
-        match self {
-            Self::Storage(error) | Self::Read(ReadError::Storage(error)) => {
-                is_evidence(&error.source)
-                    && (error.is_damage()
-                        || error.operation == "read"
-                        || error.postpones_truncation()
-                        || error.source.kind() == io::ErrorKind::NotFound)
-            }
-            Self::File { source, .. } => is_evidence(source),
-            Self::Append(_) | Self::Records { .. } => false,
-            _ => true,
-        }
-    }
-}
-
-/// Why the files are to be checked at once.
-#[derive(Clone, Copy)]
-pub(crate) enum Doubt {
-    /// The batches from this offset on could not be read for another node.
-    Batches(i64),
-    /// A snapshot could not be read.
-    Snapshot,
-}
-
-/// What the files must have at least. Appends go on during a check.
-pub(super) struct Expected {
-    pub(super) end_offset: i64,
-    pub(super) log_bytes: u64,
-    pub(super) snapshot: Option<SnapshotId>,
-    pub(super) doubt: Option<Doubt>,
-}
-
-/// A snapshot as it lies on disk.
-pub(crate) struct SnapshotFile {
-    pub(crate) file: Box<dyn File>,
-    /// Its bytes.
-    pub(crate) size: u64,
 }
 
 /// The log, its snapshots and the election state.
@@ -227,18 +89,6 @@ impl MetadataLog {
         Ok(log)
     }
 
-    /// Removes the snapshots that end before the log start. A node leaves them if it stops just
-    /// after it has deleted the log's front. Followers would take their epoch for that of the log's
-    /// beginning.
-    fn remove_superseded_snapshots(&self, latest: SnapshotId) -> Result<(), MetadataLogError> {
-        let begin = self.log.log_start_offset().min(latest.end_offset);
-        let mut superseded = self
-            .snapshots()?
-            .into_iter()
-            .filter(|id| id.end_offset < begin);
-        superseded.try_for_each(|id| self.remove_file(&id.to_string()))
-    }
-
     /// Whether a snapshot that another node took replaces the log as a whole.
     fn is_behind(&self, snapshot: SnapshotId) -> bool {
         let end_offset = self.log.log_end_offset();
@@ -249,20 +99,6 @@ impl MetadataLog {
         let is_another =
             end_offset == snapshot.end_offset && epoch.is_some_and(|epoch| epoch != snapshot.epoch);
         end_offset < snapshot.end_offset || is_older || is_another
-    }
-
-    fn remove_unfinished_snapshots(&self) -> Result<(), MetadataLogError> {
-        let entries = self
-            .disk
-            .list(&self.dir)
-            .map_err(|source| self.file_error("", source))?;
-        for entry in entries
-            .iter()
-            .filter(|entry| entry.name.ends_with(UNFINISHED_SUFFIX))
-        {
-            self.remove_file(&entry.name)?;
-        }
-        Ok(())
     }
 
     /// Removes a file, unless another has.
@@ -335,121 +171,6 @@ impl MetadataLog {
             self.dir.display(),
             self.dir.with_file_name(LEDGER_FILE).display()
         )
-    }
-
-    /// Has the driver check the files.
-    pub(crate) fn doubt(&self, doubt: Doubt) {
-        *self.doubt.lock() = Some(doubt);
-    }
-
-    pub(super) fn take_doubt(&self) -> Option<Doubt> {
-        self.doubt.lock().take()
-    }
-
-    /// Reads all files, and returns the first damage.
-    pub(super) fn check(&self, expected: Expected) -> Result<Option<Damage>, MetadataLogError> {
-        let survey = Survey::of(&*self.disk, &self.dir, None)?;
-        let damaged = |what: String| Ok(Some(Damage::new(&self.dir, what)));
-        if survey.damage.is_some() {
-            return Ok(survey.damage);
-        }
-
-        if let Some(gone) = expected
-            .snapshot
-            .filter(|id| survey.snapshot_id() < Some(*id))
-        {
-            return damaged(format!("{gone} is gone"));
-        }
-        // Bad bytes behind all that is expected are those of an append that is under way.
-        if survey.end.offset < expected.end_offset || survey.intact_bytes < expected.log_bytes {
-            return match survey.tail {
-                Some(tail) => Ok(Some(tail)),
-                None => damaged("a segment is gone or too short".to_owned()),
-            };
-        }
-
-        // The survey uses no index.
-        if let Some(Doubt::Batches(offset)) = expected.doubt {
-            match self.read(offset, READ_BYTES) {
-                Err(MetadataLogError::Read(ReadError::OffsetOutOfRange { .. })) | Ok(_) => {}
-                Err(error) if error.may_be_damage() => return damaged(error.to_string()),
-                Err(error) => return Err(error),
-            }
-        }
-        self.check_election_state()
-    }
-
-    fn check_election_state(&self) -> Result<Option<Damage>, MetadataLogError> {
-        let mut ledger = self.ledger.lock();
-        if ledger.restore()? {
-            tracing::info!("{LEDGER_FILE} was missing or damaged, and is written again");
-        }
-
-        let what = match read_election_state(&*self.disk, &self.dir) {
-            Ok(stored) => {
-                let stored = stored.unwrap_or_default();
-                if is_same_election(&stored, &ledger.ledger().election) {
-                    return Ok(None);
-                }
-                "it is gone, or has been changed".to_owned()
-            }
-            Err(MetadataLogError::ElectionState { source, .. }) => source.to_string(),
-            Err(MetadataLogError::File { source, .. }) if is_evidence(&source) => {
-                source.to_string()
-            }
-            Err(error) => return Err(error),
-        };
-        Ok(Some(Damage::new(&self.dir.join(QUORUM_STATE_FILE), what)))
-    }
-
-    /// Does the part of a rewrite that needs room: writes the snapshot, and keeps the old files aside. Returns their
-    /// folder. The log is as usable as before after an error.
-    pub(super) fn prepare_rewrite(
-        &self,
-        contents: &Contents,
-        unique: u128,
-        reason: &str,
-    ) -> Result<Option<PathBuf>, MetadataLogError> {
-        let Some((id, bytes)) = &contents.snapshot else {
-            return keep_aside(&*self.disk, &self.dir, unique, reason);
-        };
-
-        // A damaged snapshot may have the new one's name.
-        let unfinished = format!("{id}.new{UNFINISHED_SUFFIX}");
-        self.replace_file(&unfinished, bytes)?;
-        let kept = keep_aside(&*self.disk, &self.dir, unique, reason)?;
-
-        let name = id.to_string();
-        self.disk
-            .rename(&self.dir.join(unfinished), &self.dir.join(&name))
-            .and_then(|()| self.disk.sync_dir(&self.dir))
-            .map_err(|source| self.file_error(&name, source))?;
-        Ok(kept)
-    }
-
-    /// Replaces the segments by the batches behind the prepared snapshot. A crash in between loses them, which the
-    /// ledger then shows.
-    pub(super) fn rewrite(
-        &self,
-        contents: &Contents,
-        epoch: i32,
-        now_ms: i64,
-    ) -> Result<(), MetadataLogError> {
-        let start = contents.offsets.start;
-        self.log.truncate_fully_and_start_at(start, start, now_ms)?;
-        self.dirs.checkpoint_offsets()?;
-
-        // One append for each batch, since no append may exceed a segment.
-        for batch in batches(&contents.batches) {
-            let batch = batch.map_err(|source| self.damaged(start, source))?;
-            self.append(batch.bytes(), epoch, now_ms)?;
-        }
-        self.flush()?;
-
-        match &contents.snapshot {
-            Some((id, _)) => self.remove_snapshots_before(*id),
-            None => Ok(()),
-        }
     }
 
     /// Reads and decodes every batch from `offset` on. A clean stop leaves nothing to recover, so each is
@@ -552,41 +273,6 @@ impl MetadataLog {
         Ok(bytes)
     }
 
-    /// The snapshots, oldest first.
-    pub(crate) fn snapshots(&self) -> Result<Vec<SnapshotId>, MetadataLogError> {
-        snapshots(&*self.disk, &self.dir)
-    }
-
-    /// Reads a snapshot.
-    pub(crate) fn load_snapshot(&self, id: SnapshotId) -> Result<Snapshot, MetadataLogError> {
-        let path = self.dir.join(id.to_string());
-        let bytes = disk::read_file(&*self.disk, &path, SNAPSHOT_BYTES_MAX);
-        let bytes = bytes.map_err(|source| self.file_error(&id.to_string(), source))?;
-        Snapshot::decode(&bytes).map_err(|source| MetadataLogError::Snapshot { path, source })
-    }
-
-    /// The records that Kafka's storage tool has chosen for a new cluster, which it leaves beside the
-    /// metadata log's folder.
-    pub(crate) fn load_kafka_bootstrap(&self) -> Result<Option<Snapshot>, MetadataLogError> {
-        let path = self.dir.with_file_name(KAFKA_BOOTSTRAP_FILE);
-        match disk::read_file(&*self.disk, &path, SNAPSHOT_BYTES_MAX) {
-            Ok(bytes) => Snapshot::decode(&bytes)
-                .map(Some)
-                .map_err(|source| MetadataLogError::Snapshot { path, source }),
-            Err(source) if source.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(MetadataLogError::File { path, source }),
-        }
-    }
-
-    /// Writes a snapshot, durable on return.
-    pub(crate) fn save_snapshot(
-        &self,
-        id: SnapshotId,
-        bytes: &[u8],
-    ) -> Result<(), MetadataLogError> {
-        self.replace_file(&id.to_string(), bytes)
-    }
-
     /// Replaces a file of the folder, durably. A folder that somebody has removed is made again.
     fn replace_file(&self, name: &str, bytes: &[u8]) -> Result<(), MetadataLogError> {
         let replace = || disk::replace_file(&*self.disk, &self.dir.join(name), bytes, true);
@@ -600,114 +286,6 @@ impl MetadataLog {
             let _ = self.disk.remove(&self.dir.join(format!("{name}.tmp")));
         }
         saved.map_err(|source| self.file_error(name, source))
-    }
-
-    /// A file for a snapshot that is being loaded, empty.
-    pub(crate) fn begin_snapshot(&self, id: SnapshotId) -> Result<Box<dyn File>, MetadataLogError> {
-        let name = format!("{id}{UNFINISHED_SUFFIX}");
-        let begun = self.disk.open(&self.dir.join(&name), Access::Create);
-        begun
-            .and_then(|file| file.set_size(0).map(|()| file))
-            .map_err(|source| self.file_error(&name, source))
-    }
-
-    /// Reads a snapshot that was loaded, once it is durable.
-    pub(crate) fn check_snapshot(
-        &self,
-        id: SnapshotId,
-        file: &dyn File,
-    ) -> Result<Snapshot, MetadataLogError> {
-        let name = format!("{id}{UNFINISHED_SUFFIX}");
-        file.sync_data()
-            .map_err(|source| self.file_error(&name, source))?;
-        let path = self.dir.join(&name);
-        let bytes = disk::read_file(&*self.disk, &path, SNAPSHOT_BYTES_MAX)
-            .map_err(|source| self.file_error(&name, source))?;
-        Snapshot::decode(&bytes).map_err(|source| MetadataLogError::Snapshot { path, source })
-    }
-
-    /// Has a snapshot that was loaded and checked replace the log and the snapshots before it.
-    pub(crate) fn install_snapshot(
-        &self,
-        id: SnapshotId,
-        now_ms: i64,
-    ) -> Result<(), MetadataLogError> {
-        self.note_cut(OffsetAndEpoch {
-            offset: id.end_offset,
-            epoch: id.epoch,
-        })?;
-
-        let name = id.to_string();
-        let unfinished = format!("{id}{UNFINISHED_SUFFIX}");
-        let renamed = self
-            .disk
-            .rename(&self.dir.join(&unfinished), &self.dir.join(&name));
-        renamed
-            .and_then(|()| self.disk.sync_dir(&self.dir))
-            .map_err(|source| self.file_error(&name, source))?;
-
-        // The snapshot is durable before the log goes. After a crash in between, `new` finds the
-        // log behind it and finishes the job.
-        self.log
-            .truncate_fully_and_start_at(id.end_offset, id.end_offset, now_ms)?;
-        self.dirs.checkpoint_offsets()?;
-        self.remove_snapshots_before(id)
-    }
-
-    /// A snapshot's file; none where there is no such snapshot.
-    pub(crate) fn open_snapshot(
-        &self,
-        id: SnapshotId,
-    ) -> Result<Option<SnapshotFile>, MetadataLogError> {
-        let name = id.to_string();
-        let opened = self.disk.open(&self.dir.join(&name), Access::Read);
-        match opened.and_then(|file| file.size().map(|size| SnapshotFile { file, size })) {
-            Ok(opened) => Ok(Some(opened)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(self.file_error(&name, source)),
-        }
-    }
-
-    /// Whether a snapshot's file is there and has the right checksums.
-    pub(crate) fn is_snapshot_intact(&self, id: SnapshotId) -> Result<bool, MetadataLogError> {
-        let path = self.dir.join(id.to_string());
-        Ok(Survey::check_snapshot(&*self.disk, &path)?.is_none())
-    }
-
-    /// Bytes of all snapshots. One that goes meanwhile, because another takes its place, has none.
-    pub(crate) fn snapshot_bytes(&self) -> Result<u64, MetadataLogError> {
-        let size = |id: SnapshotId| {
-            let name = id.to_string();
-            let metadata = self.disk.metadata(&self.dir.join(&name));
-            match metadata {
-                Ok(metadata) => Ok(metadata.size),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
-                Err(source) => Err(self.file_error(&name, source)),
-            }
-        };
-        self.snapshots()?.into_iter().map(size).sum()
-    }
-
-    /// The time of the last record in the oldest snapshot but the one that formatting wrote, in milliseconds.
-    pub(crate) fn oldest_snapshot_ms(&self) -> Result<Option<i64>, MetadataLogError> {
-        let mut taken = self
-            .snapshots()?
-            .into_iter()
-            .filter(|id| *id != SnapshotId::BOOTSTRAP);
-        let Some(oldest) = taken.next() else {
-            return Ok(None);
-        };
-        let Some(SnapshotFile { file, .. }) = self.open_snapshot(oldest)? else {
-            return Ok(None);
-        };
-
-        let mut bytes = vec![0; SNAPSHOT_HEADER_BYTES];
-        let Ok(read) = disk::read_up_to_at(&*file, &mut bytes, 0) else {
-            self.doubt(Doubt::Snapshot);
-            return Ok(None);
-        };
-        let header = batches(&bytes[..read]).next().and_then(Result::ok);
-        Ok(header.and_then(|batch| Snapshot::timestamp_of(&batch)))
     }
 
     /// Lowers the ledger to the end that the log is about to get.
@@ -733,11 +311,6 @@ impl MetadataLog {
         self.log.advance_log_start(snapshot.end_offset);
         self.log.delete_old_segments(now_ms)?;
         self.remove_snapshots_before(snapshot)
-    }
-
-    fn remove_snapshots_before(&self, snapshot: SnapshotId) -> Result<(), MetadataLogError> {
-        let mut older = self.snapshots()?.into_iter().filter(|id| *id < snapshot);
-        older.try_for_each(|id| self.remove_file(&id.to_string()))
     }
 
     /// Removes files of deleted segments whose time has come.
@@ -784,18 +357,6 @@ fn create_folder(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.create_dir(dir)?;
     make_private(disk, dir);
     disk.sync_dir(dir.parent().unwrap_or(dir))
-}
-
-fn snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotId>, MetadataLogError> {
-    let entries = disk
-        .list(dir)
-        .map_err(|source| MetadataLogError::file(dir, source))?;
-    let mut ids: Vec<_> = entries
-        .iter()
-        .filter_map(|entry| SnapshotId::from_file_name(&entry.name))
-        .collect();
-    ids.sort_unstable();
-    Ok(ids)
 }
 
 /// Makes the folder with the snapshot that a cluster begins with. Leaves alone what is there.
