@@ -1,4 +1,5 @@
-//! Tells the binary how it was built, and has the linker make an optimised build smaller.
+//! Tells the binary how it was built, lists the pages of the manual for it, and has the linker make an
+//! optimised build smaller.
 
 #![allow(
     clippy::print_stdout,
@@ -17,6 +18,7 @@ const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 
 fn main() {
     name_version();
+    list_pages();
 
     let opt_level = std::env::var("OPT_LEVEL").unwrap_or_default();
     println!("cargo::rustc-env=KLAMM_OPT_LEVEL={opt_level}");
@@ -33,6 +35,34 @@ fn main() {
     if is_native && link_probe(PACK_RELOCATIONS).is_some_and(|probe| runs(&probe)) {
         println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
     }
+}
+
+/// Writes the table of `commands/manual.rs`: each page of the manual's summary, in its order.
+///
+/// The folder `manual` is a link to `docs`, so that a packed crate has the pages too.
+fn list_pages() {
+    const SUMMARY: &str = "manual/SUMMARY.md";
+    println!("cargo::rerun-if-changed={SUMMARY}");
+    let summary = std::fs::read_to_string(SUMMARY).unwrap_or_else(|error| {
+        panic!("{SUMMARY}: {error}; the build needs the folder docs, and symbolic links")
+    });
+
+    let mut table = "&[\n".to_owned();
+    for (title, path) in summary.lines().filter_map(link_in) {
+        let file = format!("/manual/{path}");
+        let text = format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {file:?}))");
+        table += &format!("Page {{ path: {path:?}, title: {title:?}, text: {text} }},\n");
+    }
+    table.push(']');
+
+    let folder = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    std::fs::write(folder.join("pages.rs"), table).expect("OUT_DIR can be written");
+}
+
+/// Returns the title and the path of a line that ends with `[title](path)`.
+fn link_in(line: &str) -> Option<(&str, &str)> {
+    let (_, link) = line.split_once('[')?;
+    link.trim_end().strip_suffix(')')?.split_once("](")
 }
 
 fn runs(program: &Path) -> bool {

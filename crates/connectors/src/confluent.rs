@@ -4,7 +4,7 @@
 use klamm_connect_api::config::Harm::{Exposes, Misleads, Unknown};
 use klamm_connect_api::config::NameRule;
 
-const REMOVE: &str = "remove it if the behaviour in the manual suits you, or run the Java connector in Kafka's own worker";
+const REMOVE: &str = "remove it if the behaviour in `klamm manual confluent-connectors` suits you, or run the Java connector in Kafka's own worker";
 pub(crate) const ASSUME_ROLE: &str =
     "io.confluent.connect.s3.auth.AwsAssumeRoleCredentialsProvider";
 const NO_EFFECT: &str = "it has no effect on the data";

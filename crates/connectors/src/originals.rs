@@ -6,7 +6,7 @@
 use klamm_connect_api::config::Harm::{Exposes, Misleads};
 use klamm_connect_api::config::NameRule;
 
-const REMOVE: &str = "remove it if the behaviour in the manual suits you";
+const REMOVE: &str = "remove it if the behaviour in `klamm manual connectors` suits you";
 const REPLACE_FIELD: &str = "use the transform ReplaceField instead";
 const HEADERS: NameRule = NameRule::accepted(&["http.header.*"]);
 const UTC_ONLY: NameRule =

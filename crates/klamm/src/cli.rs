@@ -22,6 +22,7 @@ use crate::commands::features::Features;
 use crate::commands::format::Format;
 use crate::commands::group::GroupCommand;
 use crate::commands::log::LogCommand;
+use crate::commands::manual::Manual;
 use crate::commands::migrate::Migrate;
 use crate::commands::mirror::Mirror;
 use crate::commands::partition::PartitionCommand;
@@ -143,6 +144,7 @@ pub(crate) enum Command {
     Log(LogCommand),
     #[command(subcommand)]
     Cert(CertCommand),
+    Manual(Manual),
     Settings(Settings),
     RandomUuid(RandomUuid),
     Completions(Completions),

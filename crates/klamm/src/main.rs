@@ -125,6 +125,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Console(command) => block_on(command.run()),
         Command::Log(command) => command.run(),
         Command::Cert(command) => command.run(),
+        Command::Manual(command) => command.run(),
         Command::Settings(command) => command.run(),
         Command::RandomUuid(command) => command.run(),
         Command::Completions(command) => command.run(Cli::command()),

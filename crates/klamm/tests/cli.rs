@@ -83,6 +83,7 @@ const COMMANDS: &[&[&str]] = &[
     &["log"],
     &["log", "dump"],
     &["log", "verify"],
+    &["manual"],
     &["settings"],
     &["random-uuid"],
     &["completions"],
@@ -189,6 +190,11 @@ fn wrong_usage_is_exit_code_2_and_says_what_is_right() {
         ),
         (&["partition", "reassign", "--topic", "t"], "--to"),
         (&["partition", "elect-leader"], "<TOPIC[:PARTITIONS]>"),
+        (&["manual", "producer"], "did you mean client/producer?"),
+        (
+            &["manual", "no-such-page"],
+            "`klamm manual` lists the pages",
+        ),
         (&["settings", "retention.mss"], "did you mean retention.ms?"),
         (
             &["log", "dump", "Cargo.toml"],
@@ -318,6 +324,34 @@ fn settings_are_listed_and_described() {
             .iter()
             .any(|setting| setting["name"] == "cleanup.policy")
     );
+}
+
+#[test]
+fn the_manual_prints_each_page_that_it_lists() {
+    let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    let summary = std::fs::read_to_string(docs.join("SUMMARY.md")).unwrap();
+    let listed = klamm(&["manual"]).out;
+    let rows = listed.lines().skip(1);
+    let names: Vec<&str> = rows.filter_map(|row| row.split(' ').next()).collect();
+    assert_eq!(names.len(), summary.matches(".md)").count(), "{listed}");
+
+    for name in names {
+        let page = std::fs::read_to_string(docs.join(format!("{name}.md")))
+            .or_else(|_| std::fs::read_to_string(docs.join(name).join("README.md")));
+        assert_eq!(klamm(&["manual", name]).out, page.unwrap(), "{name}");
+    }
+}
+
+#[test]
+fn a_link_to_a_page_leads_to_the_manual() {
+    let setting = klamm(&["settings", "klamm.trash.retention.ms"]).out;
+    assert!(setting.contains(" klamm manual disasters\n"), "{setting}");
+
+    let page = klamm(&["manual", "disasters"]).out;
+    for link in ["docs/disasters.md", "../disasters.md#the-trash"] {
+        let Run { code, out, err } = klamm(&["manual", link]);
+        assert_eq!((code, out.as_str()), (0, page.as_str()), "{link}: {err}");
+    }
 }
 
 #[test]

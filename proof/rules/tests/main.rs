@@ -11,6 +11,7 @@ mod files;
 mod groups;
 mod imports;
 mod machines;
+mod manual_pages;
 mod owners;
 mod patterns;
 mod workspace;

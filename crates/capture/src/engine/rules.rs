@@ -5,7 +5,7 @@ use klamm_connect_api::config::{ConfigDef, NameRule};
 
 use super::{CHANNELS_RULE, CONSUMER_RULE};
 
-pub(crate) const REMOVE: &str = "remove it if the behaviour in the manual suits you";
+pub(crate) const REMOVE: &str = "remove it if the behaviour in `klamm manual capture` suits you";
 
 /// Present names, each with that of Debezium 1. [`RULES`] refuse a former name only if it is not obeyed.
 const FORMER_NAMES: [(&str, &str); 11] = [

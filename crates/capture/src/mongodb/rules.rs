@@ -16,7 +16,7 @@ const TLS: NameRule = NameRule::ignored(
 /// The file itself shows its type.
 const STORE_TYPES: NameRule =
     NameRule::accepted(&["mongodb.ssl.truststore.type", "mongodb.ssl.keystore.type"]);
-const JAVA: &str = "remove it if the behaviour in the manual suits you, or run the Java connector in Kafka's own worker";
+const JAVA: &str = "remove it if the behaviour in `klamm manual mongodb-originals` suits you, or run the Java connector in Kafka's own worker";
 const DEBEZIUM_TUNING: NameRule = NameRule::accepted(&[
     "mongodb.connect.timeout.ms",
     "mongodb.server.selection.timeout.ms",

@@ -41,7 +41,7 @@ const KNOWN: &[(&[&str], &str)] = &[
             "io.confluent.connect.transforms.",
             "com.github.jcustenborder.",
         ],
-        "Klamm lacks this vendor's plug-ins. It has Kafka's transforms and some of Debezium's; see docs/transforms.md",
+        "Klamm lacks this vendor's plug-ins. It has Kafka's transforms and some of Debezium's; see `klamm manual transforms`",
     ),
     (
         &["io.debezium.converters.CloudEventsConverter"],
@@ -50,7 +50,7 @@ const KNOWN: &[(&[&str], &str)] = &[
     (
         &["io.apicurio."],
         "Klamm lacks Apicurio's own protocol. Its converters under Confluent's class names speak Confluent's API; see \
-         docs/converters.md",
+         `klamm manual converters`",
     ),
 ];
 

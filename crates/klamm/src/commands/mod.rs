@@ -24,6 +24,7 @@ pub(crate) mod features;
 pub(crate) mod format;
 pub(crate) mod group;
 pub(crate) mod log;
+pub(crate) mod manual;
 pub(crate) mod migrate;
 pub(crate) mod mirror;
 pub(crate) mod partition;

@@ -7,6 +7,7 @@ use klamm_config::setting::{Default, Mode, Scope, Setting, Shown, Status};
 use klamm_config::table::{self, SECTIONS, Section};
 use serde_json::{Value, json};
 
+use crate::commands::manual::page_name;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
@@ -183,6 +184,13 @@ fn full_text(scope: Scope, setting: &Setting) -> String {
         );
     }
     line("in Klamm", status_text(setting.status));
+
+    // A description is Markdown, and its links lead to pages of the manual.
+    for rest in setting.doc.split("](").skip(1) {
+        if let Some((link, _)) = rest.split_once(')') {
+            line("see", &format!("klamm manual {}", page_name(link)));
+        }
+    }
     text
 }
 

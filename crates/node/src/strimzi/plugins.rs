@@ -38,7 +38,7 @@ pub(super) fn replace(
     {
         return Err(Error::new(format!(
             "spec.kafka.tieredStorage names a Java plugin, whose segments Klamm can neither read nor write; in a \
-             new cluster, set {STORE_SETTING} in spec.kafka.config, as docs/tiered-storage.md says"
+             new cluster, set {STORE_SETTING} in spec.kafka.config, as `klamm manual tiered-storage` says"
         )));
     }
     if is_on("STRIMZI_JMX_ENABLED") {

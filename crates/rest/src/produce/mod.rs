@@ -46,7 +46,7 @@ fn respelled(call: &Call, format: Format, key: Option<&RawValue>) -> Result<Opti
         call.proxy.warning_of_object_keys.call_once(|| {
             tracing::warn!(
                 "a key under a JSON Schema is an object, and its members keep their order; under draft 7 or older, \
-                 Confluent's proxy can reorder them and add defaults, and so choose another partition; see docs/rest.md"
+                 Confluent's proxy can reorder them and add defaults, and so choose another partition; see `klamm manual rest`"
             );
         });
     }

@@ -131,7 +131,7 @@ pub(super) fn tell_of_loss(replicas: &Replicas, partition: &Partition, loss: &Fl
         replicas,
         partition,
         true,
-        &format!("{loss}. No replica has them; see docs/disasters.md"),
+        &format!("{loss}. No replica has them; see `klamm manual disasters`"),
     );
 }
 

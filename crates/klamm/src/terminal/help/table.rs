@@ -50,7 +50,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Troubleshoot", &["doctor", "top", "log"]),
     (
         "Other commands",
-        &["settings", "random-uuid", "completions"],
+        &["manual", "settings", "random-uuid", "completions"],
     ),
 ];
 
@@ -185,6 +185,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("top", Reads),
     ("log dump", Reads),
     ("log verify", Reads),
+    ("manual", Reads),
     ("settings", Reads),
     ("random-uuid", Reads),
     ("completions", Reads),

@@ -286,7 +286,7 @@ fn steps_for_data(folder: &Path) -> String {
          klamm migrate --from HOST:PORT --to klamm:9092 --execute --once\n     \
          klamm migrate finish --from HOST:PORT --to klamm:9092\n  \
          4. Give the clients the address klamm:9092.\n\
-         docs/from-kafka.md has the options for logins and for a schema registry.",
+         `klamm manual from-kafka` has the options for logins and for a schema registry.",
         folder.display()
     )
 }
