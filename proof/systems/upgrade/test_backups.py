@@ -23,5 +23,11 @@ class Backups(Case):
         self.sh(f"{EARLIER} restore --from backup --topic t=last --execute")
         self.assertEqual([values(broker, "first"), values(broker, "last")], [["a"], list("abcd")])
 
+
+class BeforeEncryption(Case):
+    def test_a_release_without_encryption_says_that_it_cannot_read_an_encrypted_backup(self):
+        self.environment["KLAMM_BOOTSTRAP"] = broker = self.klamm("node", {})
+        self.sh("klamm topic create t --partitions 1")
+        write(broker, "t", ["a"])
         self.sh("openssl rand -base64 32 >key; klamm backup --to secret --once --key-file key")
         self.assertIn("needs a newer Klamm", self.sh(f"{EARLIER} backup verify --from secret", 1))
