@@ -69,21 +69,23 @@ pub(crate) struct ChangeReader<V>(pub SharedSerde<V>);
 impl<V> ChangeReader<V> {
     fn read(&self, bytes: &[u8]) -> Option<Result<Change<V>, SerdeError>> {
         let (kind, rest) = bytes.split_last()?;
-        let (is_latest, rest) = match kind {
-            OLD..=BOTH => (true, rest),
-            _ => rest
-                .split_last()
-                .map(|(is_latest, rest)| (*is_latest == 1, rest))?,
+        let (kind, is_latest, rest) = match kind.checked_sub(WITH_LATEST) {
+            None => (*kind, true, rest),
+            Some(kind) => {
+                let (is_latest, rest) = rest.split_last()?;
+                (kind, *is_latest == 1, rest)
+            }
         };
 
-        let (new, old) = match kind % WITH_LATEST {
+        let (new, old) = match kind {
             OLD => (None, Some(rest)),
             NEW => (Some(rest), None),
-            _ => {
+            BOTH => {
                 let (length, rest) = read_varint(rest)?;
                 let (new, old) = rest.split_at_checked(length)?;
                 (Some(new), Some(old))
             }
+            _ => return None,
         };
 
         let read = |value: Option<&[u8]>| value.map(|value| self.0.deserialize(value)).transpose();
@@ -257,5 +259,24 @@ where
             key,
             (new.as_ref(), sent_old.as_ref()),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::serde::Own;
+
+    #[test]
+    fn a_change_of_an_unknown_kind_is_refused() {
+        let reader = ChangeReader::<String>(Arc::new(Own));
+        let read = |kind: u8| reader.deserialize(&[b'a', 0, kind]);
+
+        let known = read(WITH_LATEST + NEW).unwrap();
+        assert_eq!(known.new.as_deref(), Some("a"));
+        assert!(known.old.is_none() && !known.is_latest);
+        for kind in WITH_LATEST + BOTH + 1..=u8::MAX {
+            assert!(read(kind).is_err(), "{kind}");
+        }
     }
 }
