@@ -347,6 +347,14 @@ impl JoinBuffer {
     }
 
     pub(crate) fn restore(&mut self, row_key: &[u8], value: Option<&[u8]>) {
+        // Such a row could never be due, and would hold up all rows behind it.
+        if row_key.len() < JOIN_KEY_PREFIX_BYTES + JOIN_KEY_SUFFIX_BYTES {
+            tracing::warn!(
+                "skipping a record in the changelog of a join's buffer: its key is too short"
+            );
+            return;
+        }
+
         match value.and_then(Buffered::decode) {
             Some((record, _)) => {
                 self.observed = self.observed.max(Some(record.timestamp));
@@ -359,6 +367,31 @@ impl JoinBuffer {
             None => {
                 self.records.remove(row_key);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_key_that_is_too_short_holds_up_no_other_record() {
+        let value = Buffered::default().encode(0);
+        let row_key = [
+            &[0; JOIN_KEY_PREFIX_BYTES][..],
+            b"k",
+            &[0; JOIN_KEY_SUFFIX_BYTES],
+        ]
+        .concat();
+
+        for length in 0..JOIN_KEY_PREFIX_BYTES + JOIN_KEY_SUFFIX_BYTES {
+            let mut buffer = JoinBuffer::default();
+            buffer.restore(&vec![0; length], Some(&value));
+            buffer.restore(&row_key, Some(&value));
+
+            let key = buffer.due(0).map(|(_, key, _)| key);
+            assert_eq!(key, Some(b"k".to_vec()), "{length}");
         }
     }
 }
