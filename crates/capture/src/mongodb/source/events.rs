@@ -180,8 +180,9 @@ impl<'s> Events<'s> {
         let name = format!("{database}.{collection}");
         if !self.collections.contains_key(&name) {
             if self.collections.len() >= MONGODB_NAMES_MAX {
+                // The claims stay, or a later collection could take a forgotten one's topic. There
+                // is only one for each topic of the connector.
                 self.collections = HashMap::new();
-                self.topics = Topics::default();
             }
 
             let is_included = self.source.collections.includes(database, collection)?;
@@ -338,5 +339,25 @@ mod tests {
         assert!(events.includes(("shop", "订单")).unwrap());
         assert!(!events.includes(("shop", "商品")).unwrap());
         assert!(events.includes(("shop", "客户")).unwrap_err().is_halt());
+    }
+
+    #[test]
+    fn a_topic_stays_claimed_when_its_collection_is_forgotten() {
+        let settings = [
+            ("mongodb.connection.string", "mongodb://127.0.0.1"),
+            ("topic.prefix", "live"),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let source = Source::new(&Config::new(Source::config(), settings.into()).unwrap()).unwrap();
+        let mut events = Events::new(&source);
+        assert!(events.includes(("shop", "订单")).unwrap());
+
+        for number in 0..MONGODB_NAMES_MAX {
+            let temporary = format!("tmp.agg_out.{number}");
+            assert!(!events.includes(("shop", &temporary)).unwrap());
+        }
+
+        assert!(events.includes(("shop", "客户")).unwrap_err().is_halt());
+        assert!(events.includes(("shop", "订单")).unwrap());
     }
 }
