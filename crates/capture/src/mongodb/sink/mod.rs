@@ -143,6 +143,7 @@ impl Sink {
                 Err(failure) if failure.is(INVALID_OPTIONS) && statements_max > 1 => {
                     statements_max = 1
                 }
+                // `write.timeout.ms` ends these attempts, and `max.retries` the repeats of the batch.
                 Err(failure) if failure.is(WRITE_CONFLICT) => {
                     self.fences
                         .end_predecessors(&mut connection, &self.database, &self.session, records)
