@@ -6,6 +6,7 @@
 //! | `manifests/NUMBER.json.zst` | a [`Manifest`] |
 //! | `newest` | the number of a manifest that was written, so that its loss is noticed |
 //! | `accepted` | the number of the last manifest whose gaps a person has accepted |
+//! | `damaged` | the objects in which a check has found damage, one on each line |
 //! | `data/NUMBER/WRITER/N.batches` | the batches of one fetch |
 //! | `data/NUMBER/WRITER/N.json.zst` | a [`Catalog`] of such objects |
 //!
