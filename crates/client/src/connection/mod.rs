@@ -317,7 +317,7 @@ impl Pending {
             }
             Err(_) => {
                 connection.close();
-                let after_ms = connection.inner.timeout.as_millis() as u64;
+                let after_ms = timeout.as_millis() as u64;
                 (
                     RequestError::TimedOut {
                         broker,

@@ -112,7 +112,12 @@ impl FakeCluster {
 
     /// For `bootstrap.servers`.
     pub(crate) fn bootstrap(&self) -> String {
-        format!("127.0.0.1:{}", self.ports[0])
+        format!("127.0.0.1:{}", self.port())
+    }
+
+    /// The port of broker 1.
+    pub(crate) fn port(&self) -> u16 {
+        self.ports[0]
     }
 
     /// All requests of a kind, in the order in which they came.

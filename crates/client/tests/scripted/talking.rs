@@ -1,7 +1,10 @@
 //! Connections: negotiation, errors by name, answers in the wrong order.
 
 use crate::scripted::fake_broker::{FakeCluster, Reply, TOPIC, api_versions};
-use klamm_client::{Admin, AdminConfig, AdminError, ConnectError, ErrorCode, RequestError};
+use klamm_client::{
+    Admin, AdminConfig, AdminError, ClassicMember, ClientConfig, ConnectError, ErrorCode,
+    RequestError,
+};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::{ApiVersionsResponse, DeleteTopicsResponse, delete_topics_response};
 
@@ -138,6 +141,27 @@ async fn a_silent_broker_is_not_waited_for_for_ever() {
             error,
             AdminError::Request(RequestError::TimedOut { after_ms: 100, .. })
         ),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_time_out_names_the_limit_of_its_own_request() {
+    let cluster = FakeCluster::start(1, 1, |request| {
+        (request.key == ApiKey::JoinGroup).then_some(Reply::Silence)
+    })
+    .await;
+    let config = ClientConfig {
+        bootstrap_servers: vec![("127.0.0.1".to_owned(), cluster.port())],
+        request_timeout_ms: 2000,
+        ..ClientConfig::default()
+    };
+
+    // A join may also take the rebalance's time.
+    let mut member = ClassicMember::new(config, "workers", "connect");
+    let error = member.join(&[], 10_000, 50).await.expect_err("silence");
+    assert!(
+        matches!(error, RequestError::TimedOut { after_ms: 2050, .. }),
         "{error}"
     );
 }
