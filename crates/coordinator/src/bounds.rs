@@ -40,6 +40,10 @@ pub(crate) const FENCE_RETRY_MS: i64 = 500;
 /// after this long.
 pub(crate) const TRANSACTION_RETRY_MS: i64 = 100;
 
+/// A transactional id has no more than this many records that are not committed. Each leader of a
+/// transaction's partitions adds one; further leaders wait for a commit.
+pub(crate) const UNCOMMITTED_CHANGES_MAX: usize = 32;
+
 /// The markers of no more than this many transactions are handed out at a time.
 pub(crate) const MARKERS_TAKEN_MAX: usize = 1_000;
 

@@ -6,7 +6,7 @@ use klamm_protocol::ErrorCode;
 
 use super::step::{TransactionAnswer, TransactionStep};
 use super::transaction::{NO_PRODUCER_ID, Transaction, TransactionState};
-use super::{Busy, Phase, TransactionShard};
+use super::{Phase, TransactionShard};
 use crate::bounds::{RECORD_OVERHEAD_BYTES, TIMEOUT_CHECK_PAUSE_MS_MIN, TIMER_WRITE_BYTES_MAX};
 use crate::moment::Moment;
 
@@ -193,7 +193,8 @@ impl TransactionShard {
         let idle = self.transactions.iter().filter(|(_, entry)| {
             let is_open = entry.current.state == TransactionState::Ongoing
                 || entry.current.state.is_prepared();
-            entry.busy == Busy::No && !is_open && entry.current.last_update_ms <= expired_before_ms
+            let is_changing = !entry.uncommitted.is_empty() || entry.refused_until_ms.is_some();
+            !is_changing && !is_open && entry.current.last_update_ms <= expired_before_ms
         });
         Changes::of(idle.map(|(id, _)| (Arc::clone(id), None)))
     }

@@ -8,7 +8,7 @@ use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 use super::record::TransactionRecord;
 use super::step::{TransactionAnswer, TransactionResponse, TransactionStep, TransactionWrite};
 use super::transaction::{NO_PRODUCER_EPOCH, Transaction, TransactionState};
-use super::{Busy, TransactionEntry, TransactionShard, Waiting};
+use super::{TransactionEntry, TransactionShard, Waiting};
 use crate::answer::{RequestContext, RequestId, coordinator_error};
 use crate::bounds::TRANSACTION_RETRY_MS;
 use crate::moment::Moment;
@@ -23,12 +23,20 @@ impl TransactionShard {
         } = write;
         debug_assert_eq!(records.len(), changes.len(), "each change has one record");
 
+        let mut ids = Vec::with_capacity(changes.len());
+        for (id, next) in changes {
+            if let Some(entry) = self.transactions.get_mut(&id) {
+                entry.uncommitted.push(next);
+                ids.push(id);
+            }
+        }
+
         self.written_end = base_offset + records.len() as i64;
         let deadline_ms = now.monotonic_ms + self.settings.request_timeout_ms;
         self.waiting.push_back(Waiting {
             end_offset: self.written_end,
             deadline_ms,
-            changes,
+            ids,
             answer,
         });
     }
@@ -51,11 +59,10 @@ impl TransactionShard {
         }
 
         for (id, _) in write.changes {
-            let Some(entry) = self.transactions.get_mut(&id) else {
+            let Some(entry) = self.transactions.get(&id) else {
                 continue;
             };
-            entry.busy = Busy::No;
-            if entry.current.state.is_prepared() {
+            if entry.is_decided() {
                 self.agenda.insert((retry_ms, id));
             } else if entry.current.producer_epoch == NO_PRODUCER_EPOCH {
                 self.transactions.remove(&id);
@@ -82,8 +89,8 @@ impl TransactionShard {
             .is_some_and(|first| first.end_offset <= self.committed_end)
         {
             if let Some(waiting) = self.waiting.pop_front() {
-                for (id, next) in waiting.changes {
-                    self.apply(id, next, now);
+                for id in waiting.ids {
+                    self.apply(id, now);
                 }
                 answers.extend(waiting.answer);
             }
@@ -92,8 +99,14 @@ impl TransactionShard {
         answers
     }
 
-    fn apply(&mut self, id: Arc<str>, next: Option<Transaction>, now: Moment) {
-        let Some(next) = next else {
+    /// Makes the oldest uncommitted change of an id its current state.
+    fn apply(&mut self, id: Arc<str>, now: Moment) {
+        let Some(entry) = self.transactions.get_mut(&id) else {
+            return;
+        };
+        let seen_open_ms = entry.seen_open_ms;
+        let mut changes = std::mem::take(&mut entry.uncommitted).into_iter();
+        let Some(next) = changes.next().flatten() else {
             self.transactions.remove(&id);
             return;
         };
@@ -112,23 +125,17 @@ impl TransactionShard {
             self.next_timeout_check_ms = self.next_timeout_check_ms.min(check_ms);
         }
 
-        let continued = self
-            .transactions
-            .get(&id)
-            .filter(|_| next.state == TransactionState::Ongoing);
-        let seen_open_ms = continued.and_then(|entry| entry.seen_open_ms);
-        self.transactions.insert(
-            id,
-            TransactionEntry {
-                seen_open_ms,
-                ..TransactionEntry::new(next)
-            },
-        );
+        let entry = TransactionEntry {
+            uncommitted: changes.collect(),
+            seen_open_ms: seen_open_ms.filter(|_| next.state == TransactionState::Ongoing),
+            ..TransactionEntry::new(next)
+        };
+        self.transactions.insert(id, entry);
     }
 
     /// Writes what becomes of one id, and answers when that is committed.
     pub(super) fn change(
-        &mut self,
+        &self,
         id: &Arc<str>,
         next: Transaction,
         request: RequestId,
@@ -165,7 +172,7 @@ impl TransactionShard {
         let until_ms = context.now.monotonic_ms + i64::from(next.timeout_ms);
         self.transactions
             .entry(id)
-            .and_modify(|entry| entry.busy = Busy::Refused { until_ms });
+            .and_modify(|entry| entry.refused_until_ms = Some(until_ms));
         TransactionStep::answer(
             context.request,
             response.into_failure(ErrorCode::UNSUPPORTED_VERSION),
@@ -174,7 +181,7 @@ impl TransactionShard {
 
     /// One write of several changes; `None` if there are none.
     pub(super) fn write(
-        &mut self,
+        &self,
         changes: Vec<(Arc<str>, Option<Transaction>)>,
         answer: Option<TransactionAnswer>,
     ) -> Option<TransactionWrite> {
@@ -184,9 +191,6 @@ impl TransactionShard {
 
         let mut records = Vec::with_capacity(changes.len());
         for (id, next) in &changes {
-            if let Some(entry) = self.transactions.get_mut(id) {
-                entry.busy = Busy::Writing;
-            }
             records.push(TransactionRecord::new(
                 id,
                 next.as_ref(),

@@ -12,9 +12,11 @@
 //!
 //! # What it promises
 //! - Every request is answered once, by this step or a later one.
-//! - A change counts when its record is committed. Until then the transactional id is busy, and all other
+//! - A change counts when its record is committed. Until then the transactional id is busy, and other
 //!   calls about it are answered with CONCURRENT_TRANSACTIONS, or with COORDINATOR_NOT_AVAILABLE once a
 //!   commit is overdue.
+//! - The exception is adding partitions, whose record may follow the uncommitted record of an open or a
+//!   completed transaction. The log commits in order, so its answer still rests only on what is committed.
 //! - A transaction whose end is committed gets its markers: they are tried until each partition has one, by
 //!   this shard or by one that replays its log.
 //! - A producer whose id was given to another one changes nothing any more.
@@ -90,23 +92,15 @@ enum Phase {
 struct TransactionEntry {
     /// As the last committed record says.
     current: Transaction,
-    busy: Busy,
+    /// What its records say that are appended and not committed yet, in the order of the log. `None`
+    /// removes the id. All but the first add partitions.
+    uncommitted: Vec<Option<Transaction>>,
+    /// Set if the records of this transaction version could not store a change. As in Kafka the id takes
+    /// no other change, but only until its transaction would time out.
+    refused_until_ms: Option<i64>,
     /// When a check first found the transaction open, on the monotonic clock. It also times out by
     /// this clock, since a wall clock that is set back would delay readers by as much.
     seen_open_ms: Option<i64>,
-}
-
-/// Whether a change is under way.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Busy {
-    No,
-    /// Its record is not committed yet.
-    Writing,
-    /// The records of this transaction version cannot store the change. As in Kafka the id takes no
-    /// other change, but only until its transaction would time out.
-    Refused {
-        until_ms: i64,
-    },
 }
 
 /// Changes that count when the log is committed up to an offset.
@@ -114,8 +108,8 @@ enum Busy {
 struct Waiting {
     end_offset: i64,
     deadline_ms: i64,
-    /// The next state of each transactional id; `None` removes the id.
-    changes: Vec<(Arc<str>, Option<Transaction>)>,
+    /// The transactional id of each record. Its entry holds the change.
+    ids: Vec<Arc<str>>,
     answer: Option<TransactionAnswer>,
 }
 
@@ -123,7 +117,8 @@ impl TransactionEntry {
     fn new(current: Transaction) -> Self {
         Self {
             current,
-            busy: Busy::No,
+            uncommitted: Vec::new(),
+            refused_until_ms: None,
             seen_open_ms: None,
         }
     }
@@ -139,17 +134,18 @@ impl TransactionEntry {
 
     /// Whether the transaction is decided and not completed.
     fn is_decided(&self) -> bool {
-        self.current.state.is_prepared() && self.busy == Busy::No
+        self.current.state.is_prepared() && self.uncommitted.is_empty()
     }
 
     /// Whether another change has to finish first. A decided transaction is busy until its markers
     /// are written.
     fn is_busy(&self, now: Moment) -> bool {
-        match self.busy {
-            Busy::No => self.current.state.is_prepared(),
-            Busy::Writing => true,
-            Busy::Refused { until_ms } => now.monotonic_ms < until_ms,
-        }
+        !self.uncommitted.is_empty() || self.current.state.is_prepared() || self.is_refused(now)
+    }
+
+    fn is_refused(&self, now: Moment) -> bool {
+        self.refused_until_ms
+            .is_some_and(|until_ms| now.monotonic_ms < until_ms)
     }
 }
 
@@ -250,12 +246,17 @@ impl TransactionShard {
     /// Returns the error for a request whose id is busy. While a commit is overdue this broker may not be the
     /// coordinator any more, so the client is sent to look for it.
     fn busy_error(&self, now: Moment) -> ErrorCode {
-        match self.waiting.front() {
-            Some(oldest) if oldest.deadline_ms <= now.monotonic_ms => {
-                ErrorCode::COORDINATOR_NOT_AVAILABLE
-            }
-            _ => ErrorCode::CONCURRENT_TRANSACTIONS,
+        if self.is_commit_overdue(now) {
+            ErrorCode::COORDINATOR_NOT_AVAILABLE
+        } else {
+            ErrorCode::CONCURRENT_TRANSACTIONS
         }
+    }
+
+    fn is_commit_overdue(&self, now: Moment) -> bool {
+        self.waiting
+            .front()
+            .is_some_and(|oldest| oldest.deadline_ms <= now.monotonic_ms)
     }
 
     /// The entry of an id that a producer says it has.
@@ -285,21 +286,26 @@ impl TransactionShard {
             "waiting out of order"
         );
 
-        let changes = self.waiting.iter().flat_map(|waiting| &waiting.changes);
-        let mut written: Vec<&Arc<str>> = changes.map(|(id, _)| id).collect();
+        let ids = self.waiting.iter().flat_map(|waiting| &waiting.ids);
+        let mut written: Vec<&Arc<str>> = ids.collect();
         written.sort();
-        assert!(
-            written.windows(2).all(|pair| pair[0] != pair[1]),
-            "two changes of one id at a time"
-        );
-        let writing = self
+        let changed = self
             .transactions
             .iter()
-            .filter(|(_, entry)| entry.busy == Busy::Writing);
+            .flat_map(|(id, entry)| std::iter::repeat_n(id, entry.uncommitted.len()));
         assert!(
-            writing.map(|(id, _)| id).eq(written),
-            "busy without a change, or the reverse"
+            changed.eq(written),
+            "a change without its record, or the reverse"
         );
+
+        for entry in self.transactions.values() {
+            let mut followers = entry.uncommitted.iter().skip(1);
+            let is_open = |next: &Transaction| next.state == TransactionState::Ongoing;
+            assert!(
+                followers.all(|next| next.as_ref().is_some_and(is_open)),
+                "only added partitions follow a change that is not committed"
+            );
+        }
     }
 
     /// Returns about how many entries [`Self::check_invariants`] visits.

@@ -2,10 +2,11 @@
 
 use klamm_protocol::ErrorCode;
 
-use super::TransactionShard;
 use super::step::{TransactionResponse, TransactionStep, TransactionalProducer};
 use super::transaction::{Partitions, Transaction, TransactionState};
+use super::{TransactionEntry, TransactionShard};
 use crate::answer::RequestContext;
+use crate::bounds::UNCOMMITTED_CHANGES_MAX;
 use crate::moment::Moment;
 
 impl TransactionShard {
@@ -46,11 +47,13 @@ impl TransactionShard {
         let entry = self.entry(producer.transactional_id)?;
         // This check comes first, since the producer may already use the id that the pending change
         // gives it.
-        if entry.is_busy(now) {
+        let Some(base) = self.base_for_adding(entry, now) else {
             return Err(self.busy_error(now));
-        }
-        check_producer(&entry.current, producer)?;
+        };
+        check_producer(base, producer)?;
 
+        // Only the committed state answers at once. Partitions whose record is not committed yet are
+        // written once more, so that this answer waits too.
         let known = &entry.current.partitions;
         let mut topics = added.iter();
         let has_all = topics.all(|(name, added)| {
@@ -61,11 +64,38 @@ impl TransactionShard {
         if entry.current.state == TransactionState::Ongoing && has_all {
             return Ok(None);
         }
-        Ok(Some(entry.current.with_partitions(
+        Ok(Some(base.with_partitions(
             added,
             client_version,
             now.wall_ms,
         )))
+    }
+
+    /// Returns the state that partitions are added to; `None` while the id is busy.
+    ///
+    /// A record that adds partitions or completes a transaction decides nothing about the producer, so
+    /// the next one need not wait a round trip for its commit. A new epoch and a decision must commit first.
+    fn base_for_adding<'e>(
+        &self,
+        entry: &'e TransactionEntry,
+        now: Moment,
+    ) -> Option<&'e Transaction> {
+        let Some(last) = entry.uncommitted.last() else {
+            return (!entry.is_busy(now)).then_some(&entry.current);
+        };
+
+        let has_room = entry.uncommitted.len() < UNCOMMITTED_CHANGES_MAX;
+        if !has_room || entry.is_refused(now) || self.is_commit_overdue(now) {
+            return None;
+        }
+        last.as_ref().filter(|last| {
+            matches!(
+                last.state,
+                TransactionState::Ongoing
+                    | TransactionState::CompleteCommit
+                    | TransactionState::CompleteAbort
+            )
+        })
     }
 
     /// Checks that the producer's transaction has these partitions. Returns an error code for each,

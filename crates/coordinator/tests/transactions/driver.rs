@@ -125,7 +125,11 @@ impl Coordinator {
 
     /// Everything in the log is committed.
     pub(crate) fn commit(&mut self) {
-        let answers = self.shard.committed(self.log.len() as i64, self.moment());
+        self.commit_below(self.log.len());
+    }
+
+    pub(crate) fn commit_below(&mut self, end_offset: usize) {
+        let answers = self.shard.committed(end_offset as i64, self.moment());
         self.note(answers);
         self.shard.check_invariants();
     }
@@ -191,11 +195,16 @@ impl Coordinator {
         }
     }
 
-    pub(crate) fn add(&mut self, id: &str, producer: (i64, i16), topic: &str) -> ErrorCode {
+    /// Asks to add a topic's first partition; returns the call's number.
+    pub(crate) fn begin_add(&mut self, id: &str, producer: (i64, i16), topic: &str) -> u64 {
         let client_version = self.version;
-        let request = self.call(|shard, context| {
+        self.call(|shard, context| {
             shard.add_partitions(context, &named(id, producer), [(topic, 0)], client_version)
-        });
+        })
+    }
+
+    pub(crate) fn add(&mut self, id: &str, producer: (i64, i16), topic: &str) -> ErrorCode {
+        let request = self.begin_add(id, producer, topic);
         match self.answer(request) {
             Some(TransactionResponse::Done(error)) => error,
             other => panic!("{other:?}"),

@@ -3,4 +3,5 @@
 mod conversations;
 mod driver;
 mod kafka_logs;
+mod overlaps;
 mod random;

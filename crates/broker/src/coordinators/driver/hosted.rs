@@ -36,8 +36,8 @@ pub(crate) struct Hosted<M: Machine> {
     /// without the lock. `i64::MAX` for none.
     deadline_ms: AtomicI64,
     rescheduled: Arc<Notify>,
-    /// Notified whenever records of the machine are committed.
-    pub(super) commits: Arc<Notify>,
+    /// Notified whenever records of the machine are appended or committed.
+    pub(super) changes: Arc<Notify>,
 }
 
 struct HostedState<M: Machine> {
@@ -87,7 +87,7 @@ impl<M: Machine> Hosted<M> {
             state,
             deadline_ms,
             rescheduled,
-            commits: Arc::default(),
+            changes: Arc::default(),
         }
     }
 
@@ -265,10 +265,10 @@ impl<M: Machine> Hosted<M> {
                 }
                 if appended.is_settled() {
                     answers.extend(state.machine.committed(appended.end_offset, now));
-                    self.commits.notify_waiters();
                 } else {
                     self.watch_commits(state, &appended);
                 }
+                self.changes.notify_waiters();
             }
             Err(error) => answers.extend(state.machine.append_failed(write, error, now)),
         }
@@ -339,7 +339,7 @@ impl<M: Machine> Hosted<M> {
             .machine
             .committed(end_offset, moment(&self.environment));
         state.deliver_all(answers);
-        self.commits.notify_waiters();
+        self.changes.notify_waiters();
         self.end_step(&state);
 
         state.uncommitted = Some(end_offset..uncommitted.end).filter(|rest| !rest.is_empty());

@@ -139,10 +139,10 @@ impl<M: Machine> Coordinator<M> {
         }
     }
 
-    /// Returns the signal that a partition's machine gives after each commit.
-    pub(crate) fn commits(&self, partition: i32) -> Arc<Notify> {
+    /// Returns the signal that a partition's machine gives after each append and each commit.
+    pub(crate) fn changes(&self, partition: i32) -> Arc<Notify> {
         self.machine(partition)
-            .map(|machine| machine.commits.clone())
+            .map(|machine| machine.changes.clone())
             .unwrap_or_default()
     }
 

@@ -194,10 +194,10 @@ pub(crate) async fn add_here<'p>(
     deadline: Instant,
 ) -> ErrorCode {
     let at = coordinators.transaction_partition(producer.transactional_id);
-    let commits = coordinators.transactions().commits(at);
+    let changes = coordinators.transactions().changes(at);
     loop {
-        // It is created before the request, so that it sees a commit in between.
-        let committed = commits.notified();
+        // It is created before the request, so that it sees a change in between.
+        let changed = changes.notified();
         let reply = coordinators.transactions().call(
             moment(coordinators.node().environment()),
             at,
@@ -211,6 +211,6 @@ pub(crate) async fn add_here<'p>(
         if error != ErrorCode::CONCURRENT_TRANSACTIONS || Instant::now() >= deadline {
             return error;
         }
-        let _ = timeout_at(deadline, committed).await;
+        let _ = timeout_at(deadline, changed).await;
     }
 }
