@@ -13,6 +13,7 @@ pub(super) struct Run<'a> {
     /// `None` for a message set of magic 0 or 1, which only says where it ends.
     pub(super) base_offset: Option<i64>,
     pub(super) end_offset: i64,
+    pub(super) batches: usize,
     /// Records that are no markers.
     pub(super) records: u64,
     pub(super) max_timestamp: i64,
@@ -28,6 +29,7 @@ impl<'a> Run<'a> {
             bytes: &[],
             base_offset,
             end_offset: 0,
+            batches: 0,
             records: 0,
             max_timestamp: -1,
         };
@@ -36,6 +38,7 @@ impl<'a> Run<'a> {
             let batch = batch.context("a fetched batch is damaged")?;
             run.bytes = &bytes[..run.bytes.len() + batch.bytes().len()];
             run.end_offset = batch.last_offset().saturating_add(1);
+            run.batches += 1;
             run.max_timestamp = run.max_timestamp.max(batch.max_timestamp());
             run.records += match batch {
                 AnyBatch::V2(batch) if batch.header().attributes.is_control() => 0,
@@ -55,6 +58,20 @@ impl<'a> Run<'a> {
             None => self.bytes.into(),
         }
     }
+}
+
+/// Returns the part of a fetch at `asked_offset` that a fetch at `next_offset` would begin with. It is empty
+/// if batches could lie between the two.
+pub(super) fn continuation(bytes: &[u8], asked_offset: i64, next_offset: i64) -> &[u8] {
+    let base_offset = BatchHeader::parse(bytes).map_or(asked_offset, |header| header.base_offset);
+    if base_offset.min(asked_offset) > next_offset {
+        return &[];
+    }
+
+    let whole = any_batches(bytes).map_while(Result::ok);
+    let copied = whole.take_while(|batch| batch.last_offset() < next_offset);
+    let copied_bytes: usize = copied.map(|batch| batch.bytes().len()).sum();
+    &bytes[copied_bytes..]
 }
 
 /// Returns batches without records that lead from `from` to `to`, across offsets that the source no longer
@@ -102,6 +119,33 @@ pub fn resets(offset: i64, producers: &[ProducerState]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_guess_continues_the_copy_only_if_it_cannot_have_skipped_a_batch() {
+        // Compaction has removed the offsets between the batches.
+        let mut bytes = Vec::new();
+        for base_offset in [20, 30, 50] {
+            let mut header = BatchHeader {
+                base_offset,
+                last_offset_delta: 9,
+                ..BatchHeader::default()
+            };
+            header.crc = header.compute_crc(&[]);
+            bytes.extend(header.write());
+        }
+        let last_offsets = |asked_offset, next_offset| -> Vec<i64> {
+            let rest = any_batches(continuation(&bytes, asked_offset, next_offset));
+            rest.map(|batch| batch.unwrap().last_offset()).collect()
+        };
+
+        assert_eq!(last_offsets(25, 20), [29, 39, 59]);
+        assert_eq!(last_offsets(25, 30), [39, 59]);
+        assert_eq!(last_offsets(25, 40), [59]);
+        assert_eq!(last_offsets(15, 15), [29, 39, 59]);
+        assert!(last_offsets(25, 60).is_empty());
+        assert!(last_offsets(25, 19).is_empty());
+        assert!(last_offsets(16, 15).is_empty());
+    }
 
     #[test]
     fn a_bridge_spans_the_gap_and_stays_inside_it() {

@@ -4,18 +4,18 @@
 //! soon as its batches are fetched; the target refuses all later appends if one fails.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use klamm_client::unstable::{Fetch, FetchedPartition};
+use klamm_client::unstable::{Fetch, FetchFrom, FetchedPartition};
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::{Codec, MirrorAction, MirrorWrite};
 
 use super::batches::{self, Run};
 use super::error::Error;
-use super::limits::{FETCH_BYTES_MAX, FETCH_BYTES_MIN, FETCH_TIME_MAX, FETCH_WAIT_MS};
+use super::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS};
 use super::plan::Removals;
 use super::progress::{Copied, Route};
+use super::window::{Backlog, Plan, Sample, Window};
 
 /// The position of one partition in a session.
 pub(super) struct Cursor<'r> {
@@ -27,6 +27,26 @@ pub(super) struct Cursor<'r> {
     pub(super) fetch_offset: i64,
     /// The transactions that are open in the copy before such a gap.
     pub(super) lost: Vec<ProducerState>,
+    /// The source's end, as it was last seen.
+    pub(super) high_watermark: i64,
+    pub(super) sample: Option<Sample>,
+}
+
+impl Cursor<'_> {
+    fn is_behind(&self) -> bool {
+        self.fetch_offset < self.high_watermark
+    }
+}
+
+/// What a fetch is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// New batches of partitions that may have none.
+    Follow,
+    /// A share of the partitions that are behind.
+    Share,
+    /// One partition from this offset, which is ahead of its cursor.
+    Guess(i64),
 }
 
 /// An encoded append to one partition.
@@ -45,7 +65,7 @@ pub(super) struct FetchSession<'r> {
     epoch: i32,
     /// The cursor that a full fetch begins with, so that no partition starves.
     first: usize,
-    fetch_bytes: i32,
+    pub(super) window: Window,
     removals: Removals,
 }
 
@@ -64,49 +84,91 @@ impl<'r> FetchSession<'r> {
             removals,
             epoch: 0,
             first: 0,
-            fetch_bytes: FETCH_BYTES_MIN,
+            window: Window::new(),
         }
     }
 
     pub(super) fn request(&mut self) -> Fetch<'r> {
         let mut listed = std::mem::take(&mut self.moved);
         if self.epoch == 0 {
-            listed = (self.first..self.cursors.len())
-                .chain(0..self.first)
-                .collect();
+            listed = self.in_turn().collect();
         }
 
-        let partitions = listed.iter().map(|at| {
-            let cursor = &self.cursors[*at];
-            let route: &'r Route = cursor.route;
-            route.source.fetch_from(cursor.fetch_offset)
-        });
+        let partitions = listed.iter().map(|at| self.position(*at));
         Fetch {
             is_committed_only: false,
             rack: "",
             partitions: partitions.collect(),
             max_wait_ms: FETCH_WAIT_MS,
-            max_bytes: self.fetch_bytes,
+            max_bytes: self.window.fetch_bytes(),
             partition_max_bytes: FETCH_BYTES_MAX,
             session_id: self.id,
             session_epoch: self.epoch,
         }
     }
 
-    /// Notes the end of a round. `took` includes its wait for the target and for bandwidth.
-    pub(super) fn answered(&mut self, session_id: i32, bytes: usize, took: Duration) {
+    /// Notes the answer to [`request`](Self::request).
+    pub(super) fn answered(&mut self, session_id: i32) {
         self.id = session_id;
         self.epoch = if session_id == 0 {
             0
         } else {
             self.epoch.checked_add(1).unwrap_or(1)
         };
+    }
 
-        if took > FETCH_TIME_MAX {
-            self.fetch_bytes = (self.fetch_bytes / 2).max(FETCH_BYTES_MIN);
-        } else if took < FETCH_TIME_MAX / 4 && bytes >= self.fetch_bytes as usize / 2 {
-            self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES_MAX);
+    /// Divides the backlog among several fetches. `None` if [`request`](Self::request) is next.
+    pub(super) fn plan(&self, fetches_max: usize) -> Option<Plan> {
+        let behind = self.in_turn().filter(|at| self.cursors[*at].is_behind());
+        let backlogs = behind.map(|at| {
+            let cursor = &self.cursors[at];
+            Backlog {
+                at,
+                offsets: cursor.fetch_offset..cursor.high_watermark,
+                sample: cursor.sample,
+            }
+        });
+        self.window.plan(backlogs, fetches_max)
+    }
+
+    /// Returns the fetches of a plan, which together name every partition. Their answers must be taken in this
+    /// order. None of them waits for batches, since the round would wait too.
+    pub(super) fn spread(&mut self, plan: &Plan) -> Vec<(Fetch<'r>, Purpose)> {
+        // The broker does not see these fetches in its session, so the next request lists all partitions.
+        self.epoch = 0;
+        self.moved.clear();
+
+        let fetch = |partitions| Fetch::new(partitions, plan.fetch_bytes, 0);
+        let mut fetches = Vec::new();
+        let caught_up = self.in_turn().filter(|at| !self.cursors[*at].is_behind());
+        let caught_up: Vec<_> = caught_up.map(|at| self.position(at)).collect();
+        if !caught_up.is_empty() {
+            fetches.push((fetch(caught_up), Purpose::Follow));
         }
+
+        for share in &plan.shares {
+            let partitions = share.iter().map(|at| self.position(*at)).collect();
+            fetches.push((fetch(partitions), Purpose::Share));
+        }
+        for guess in &plan.guesses {
+            let ahead = FetchFrom {
+                offset: guess.offset,
+                ..self.position(guess.at)
+            };
+            fetches.push((fetch(vec![ahead]), Purpose::Guess(guess.offset)));
+        }
+        fetches
+    }
+
+    /// Returns the numbers of all cursors, beginning with the one whose turn it is.
+    fn in_turn(&self) -> impl Iterator<Item = usize> {
+        (self.first..self.cursors.len()).chain(0..self.first)
+    }
+
+    fn position(&self, at: usize) -> FetchFrom<'r> {
+        let cursor = &self.cursors[at];
+        let route: &'r Route = cursor.route;
+        route.source.fetch_from(cursor.fetch_offset)
     }
 
     pub(super) fn routes(&self) -> impl Iterator<Item = &'r Route> {
@@ -120,6 +182,21 @@ impl<'r> FetchSession<'r> {
             .map(|at| (*at, self.cursors[*at].route))
     }
 
+    /// Returns the batches of a partition's answer that continue its copy.
+    pub(super) fn continuation<'b>(
+        &self,
+        at: usize,
+        bytes: &'b [u8],
+        purpose: Purpose,
+    ) -> &'b [u8] {
+        match purpose {
+            Purpose::Follow | Purpose::Share => bytes,
+            Purpose::Guess(offset) => {
+                batches::continuation(bytes, offset, self.cursors[at].fetch_offset)
+            }
+        }
+    }
+
     /// Returns the append that follows from a partition's answer.
     pub(super) fn take(
         &mut self,
@@ -129,6 +206,7 @@ impl<'r> FetchSession<'r> {
         codec: Codec,
     ) -> Result<Option<Append>, Error> {
         let cursor = &mut self.cursors[at];
+        cursor.high_watermark = data.high_watermark;
         let run = Run::of(bytes)?;
         let log_start_offset = if self.removals == Removals::Followed {
             data.log_start_offset
@@ -150,12 +228,19 @@ impl<'r> FetchSession<'r> {
             None => return Ok(None),
         };
 
+        let sample = run.as_ref().map(|run| Sample {
+            bytes: run.bytes.len(),
+            batches: run.batches,
+            offsets: run.end_offset - run.base_offset.unwrap_or(cursor.fetch_offset),
+        });
         *cursor = Cursor {
             route: cursor.route,
             log_start_offset,
             end_offset: next_offset,
             fetch_offset: next_offset,
             lost: Vec::new(),
+            high_watermark: data.high_watermark,
+            sample,
         };
         self.moved.push(at);
         self.first = at + 1;

@@ -12,20 +12,22 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use klamm_client::BrokerConnection;
-use klamm_client::unstable::{Fetch, Fetched, Nearby, SentWrites, nearby_replica};
-use tokio::sync::mpsc;
+use klamm_client::unstable::{Fetch, Nearby, SentWrites, nearby_replica};
+use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use super::Mirror;
 use super::compare::{self, RemoteLog};
 use super::error::{Context, Error};
-use super::fetch_session::{Cursor, FetchSession};
+use super::fetch_session::{Cursor, FetchSession, Purpose};
 use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
 use super::plan::Removals;
 use super::progress::{Copied, Route, Sighting};
 use super::reader::Reader;
 use super::site::{PartitionView, Site};
+use super::spread::{Answer, ask};
+use super::window::Harvest;
 
 /// The brokers that all partitions of a lane have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,14 +132,26 @@ struct Lane<'m> {
 
 /// The appends that follow from one fetch.
 #[derive(Default)]
-struct Round<'r> {
+struct Appends<'r> {
     writes: Vec<(&'r PartitionView, Vec<u8>)>,
     copied: Vec<(&'r Route, Copied)>,
     bytes: usize,
+    /// The bytes of a guess that are not appended.
+    dropped_bytes: usize,
     has_failure: bool,
 }
 
-type InFlight<'r> = (SentWrites, Vec<(&'r Route, Copied)>);
+/// The appends of a round, which wait for their commit.
+struct InFlight<'m> {
+    requests: Vec<(SentWrites, Vec<(&'m Route, Copied)>)>,
+    _budget: Option<SemaphorePermit<'m>>,
+}
+
+/// The answers of one round, in the order in which they are appended.
+struct Round<'m> {
+    answers: Vec<Answer>,
+    budget: Option<SemaphorePermit<'m>>,
+}
 
 impl<'m> Lane<'m> {
     /// Connects, and runs sessions until a connection fails.
@@ -270,6 +284,8 @@ impl<'m> Lane<'m> {
             end_offset: copy.end,
             fetch_offset,
             lost,
+            high_watermark: source.end,
+            sample: None,
         }))
     }
 
@@ -296,18 +312,12 @@ impl<'m> Lane<'m> {
     async fn fetch(
         &self,
         mut session: FetchSession<'m>,
-        (connection, rack): (&BrokerConnection, &str),
+        from: (&BrokerConnection, &str),
         in_flight: mpsc::Sender<InFlight<'m>>,
         until: Option<Instant>,
         reader: &mut Reader,
     ) -> Result<(), Error> {
-        let Mirror {
-            source,
-            target,
-            flow,
-            ..
-        } = self.mirror;
-        let bandwidth = &flow.bandwidth;
+        let bandwidth = &self.mirror.flow.bandwidth;
         loop {
             let began = Instant::now();
             let Ok(room) = in_flight.reserve().await else {
@@ -315,65 +325,111 @@ impl<'m> Lane<'m> {
             };
             bandwidth.ready().await;
 
-            let request = Fetch {
-                rack,
-                ..session.request()
-            };
-            let response = tokio::select! {
-                biased;
-                response = request.send(connection, Vec::new()) => Some(response),
-                () = reader.overdue() => None,
-            };
-            let Some(response) = response else {
+            let round = self.fetch_round(&mut session, from, reader).await;
+            let Some(round) = round.inspect_err(|_| reader.failed())? else {
                 tracing::info!(
                     "{}: the nearest replica does not answer; reading from the leader",
-                    source.name()
+                    self.mirror.source.name()
                 );
                 reader.failed();
                 return Ok(());
             };
 
-            let response = response.context(source.name());
-            let response =
-                response.and_then(|response| source.check(response.error_code).map(|()| response));
-            let response = response.inspect_err(|_| reader.failed())?;
+            let mut harvest = Harvest::default();
+            let mut requests = Vec::new();
+            let mut has_failure = false;
+            for answer in round.answers {
+                let appends = self.take(&mut session, &answer, reader.reads_follower())?;
+                harvest.fetches += 1;
+                harvest.bytes += appends.bytes;
+                harvest.dropped_bytes += appends.dropped_bytes;
+                harvest.has_empty_share |= answer.purpose == Purpose::Share && appends.bytes == 0;
+                has_failure = appends.has_failure;
 
-            let round = self.take(&mut session, &response, reader.reads_follower())?;
-            bandwidth.spend(round.writes.iter().map(|(_, bytes)| bytes.len()).sum());
-            if !round.writes.is_empty() {
-                room.send((
-                    target.send_writes(&self.target, round.writes).await?,
-                    round.copied,
-                ));
+                let written: usize = appends.writes.iter().map(|(_, bytes)| bytes.len()).sum();
+                bandwidth.spend(written + appends.dropped_bytes);
+                if !appends.writes.is_empty() {
+                    let sent = self.mirror.target.send_writes(&self.target, appends.writes);
+                    requests.push((sent.await?, appends.copied));
+                }
+                if has_failure {
+                    break;
+                }
             }
-            reader.session_id = response.session_id;
+            if !requests.is_empty() {
+                room.send(InFlight {
+                    requests,
+                    _budget: round.budget,
+                });
+            }
 
             let is_over = until.is_some_and(|until| until <= Instant::now());
             // A follower that has stopped sending although the leader has more may have lost its leader.
             let is_stalled = || {
-                round.bytes == 0
+                harvest.bytes == 0
                     && reader.reads_follower()
                     && self.mirror.progress.is_behind(session.routes())
             };
-            if round.has_failure || is_over && is_stalled() {
+            if has_failure || is_over && is_stalled() {
                 reader.failed();
             }
-            session.answered(response.session_id, round.bytes, began.elapsed());
-            if round.has_failure || is_over {
+            session.window.end_round(&harvest, began.elapsed());
+            if has_failure || is_over {
                 return Ok(());
             }
         }
     }
 
+    /// Fetches once in the session, or several times at once for a backlog. `None` if a follower does not answer.
+    async fn fetch_round(
+        &self,
+        session: &mut FetchSession<'m>,
+        (connection, rack): (&BrokerConnection, &str),
+        reader: &mut Reader,
+    ) -> Result<Option<Round<'m>>, Error> {
+        let source = &self.mirror.source;
+        // The replica in the mirror's rack is near, so one fetch fills the line.
+        let spread = if reader.reads_follower() {
+            None
+        } else {
+            reader.spares.prepare(self.mirror, session).await
+        };
+        if let Some(spread) = spread {
+            let fetches = session.spread(&spread.plan);
+            let answers = reader.spares.fetch(source, (connection, rack), fetches);
+            return Ok(Some(Round {
+                answers: answers.await?,
+                budget: Some(spread.budget),
+            }));
+        }
+
+        let request = Fetch {
+            rack,
+            ..session.request()
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = ask(source, connection, request, Purpose::Follow) => answer?,
+            () = reader.overdue() => return Ok(None),
+        };
+        reader.session_id = answer.fetched.session_id;
+        session.answered(answer.fetched.session_id);
+        Ok(Some(Round {
+            answers: vec![answer],
+            budget: None,
+        }))
+    }
+
     fn take(
         &self,
         session: &mut FetchSession<'m>,
-        response: &Fetched,
+        answer: &Answer,
         is_follower: bool,
-    ) -> Result<Round<'m>, Error> {
+    ) -> Result<Appends<'m>, Error> {
+        let response = &answer.fetched;
         let mirror = self.mirror;
         let now_ms = self.mirror.now_ms();
-        let mut round = Round::default();
+        let mut appends = Appends::default();
         if !is_follower {
             self.seen.renew(now_ms);
         }
@@ -389,19 +445,28 @@ impl<'m> Lane<'m> {
             let (at, route) = session
                 .find(data.topic_id, data.partition)
                 .ok_or_else(too_old)?;
-            match mirror.source.check(data.error_code).and_then(|()| {
-                session.take(at, data, response.batches(data), mirror.flow.settings.codec)
-            }) {
+
+            let fetched = response.batches(data);
+            let batches = session.continuation(at, fetched, answer.purpose);
+            appends.dropped_bytes += fetched.len() - batches.len();
+            // A guess that has missed says nothing about the offsets that the copy needs next.
+            if batches.is_empty() && matches!(answer.purpose, Purpose::Guess(_)) {
+                continue;
+            }
+
+            let checked = mirror.source.check(data.error_code);
+            match checked.and_then(|()| session.take(at, data, batches, mirror.flow.settings.codec))
+            {
                 Ok(Some(append)) => {
                     mirror.count_fetched(route, append.copied);
-                    round.bytes += append.copied.bytes as usize;
-                    round.writes.push((&route.copy, append.bytes));
-                    round.copied.push((route, append.copied));
+                    appends.bytes += append.copied.bytes as usize;
+                    appends.writes.push((&route.copy, append.bytes));
+                    appends.copied.push((route, append.copied));
                 }
                 Ok(None) => mirror.progress.succeeded(route),
                 Err(error) => {
                     mirror.fail(route, &error);
-                    round.has_failure = true;
+                    appends.has_failure = true;
                     continue;
                 }
             }
@@ -416,25 +481,27 @@ impl<'m> Lane<'m> {
                     .saw_source_end(route, data.high_watermark, now_ms)
             }
         }
-        Ok(round)
+        Ok(appends)
     }
 
     /// Notes committed appends, until one is refused.
     async fn acknowledge(&self, mut in_flight: mpsc::Receiver<InFlight<'m>>) -> Result<(), Error> {
         let mirror = self.mirror;
-        while let Some((sent, appends)) = in_flight.recv().await {
-            let answers = mirror.target.written(sent).await?;
-            for ((route, copied), answer) in appends.into_iter().zip(&answers) {
-                match answer {
-                    Ok(offsets) => {
-                        mirror.progress.appended(route, offsets.end);
-                        mirror.count_committed(route, copied);
+        while let Some(round) = in_flight.recv().await {
+            for (sent, appends) in round.requests {
+                let answers = mirror.target.written(sent).await?;
+                for ((route, copied), answer) in appends.into_iter().zip(&answers) {
+                    match answer {
+                        Ok(offsets) => {
+                            mirror.progress.appended(route, offsets.end);
+                            mirror.count_committed(route, copied);
+                        }
+                        Err(error) => mirror.fail(route, error),
                     }
-                    Err(error) => mirror.fail(route, error),
                 }
-            }
-            if answers.iter().any(Result::is_err) {
-                break;
+                if answers.iter().any(Result::is_err) {
+                    return Ok(());
+                }
             }
         }
         Ok(())

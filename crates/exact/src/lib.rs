@@ -40,12 +40,14 @@ mod report;
 mod requests;
 mod settings;
 mod site;
+mod spread;
 mod status;
 mod switch;
 mod tail;
 mod topic_configs;
 mod topics;
 mod verify;
+mod window;
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -54,7 +56,7 @@ use std::time::SystemTime;
 use futures_util::future::LocalBoxFuture;
 pub use klamm_metadata::mirror_state::MirrorRole;
 use klamm_net::{Network, TcpNetwork};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 pub use self::bandwidth::Bandwidth;
 pub use self::batches::{bridge, resets};
@@ -62,6 +64,7 @@ pub use self::configs::PINNED;
 use self::deletion::Witnesses;
 pub use self::error::{Error, lacks_exact_mirrors};
 pub use self::filter::Filter;
+use self::limits::SPREAD_BUDGET_FETCHES;
 pub use self::metrics::Meter;
 use self::plan::Removals;
 use self::progress::Progress;
@@ -115,6 +118,8 @@ pub struct Mirror {
     /// Notified when a leader or a role seems to have changed.
     stale: Notify,
     witnesses: Witnesses,
+    /// One permit for each fetch that lanes may add for a backlog.
+    spread_budget: Semaphore,
     environment: Environment,
 }
 
@@ -128,6 +133,7 @@ impl Mirror {
             meter: OnceLock::new(),
             stale: Notify::new(),
             witnesses: Witnesses::default(),
+            spread_budget: Semaphore::new(SPREAD_BUDGET_FETCHES),
             environment: environment.clone(),
             flow,
         })

@@ -18,7 +18,15 @@ pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// Fetches shrink when one takes longer than this, so that a slow link causes no timeouts.
 pub(super) const FETCH_TIME_MAX: Duration = Duration::from_secs(2);
 pub(super) const FETCH_WAIT_MS: i32 = 500;
-/// Appends of a lane that may wait for their commit.
+/// The fetches of one round for a backlog, each on a connection of its own.
+pub(super) const SPREAD_FETCHES_MAX: usize = 8;
+/// A round is divided only into fetches of at least this size.
+pub(super) const SPREAD_FETCH_BYTES_MIN: i32 = 256 << 10;
+/// Such fetches of all lanes whose batches are not committed yet. This bounds their memory.
+pub(super) const SPREAD_BUDGET_FETCHES: usize = 32;
+/// Their connections are closed after this time without use, before a firewall would forget them.
+pub(super) const SPARE_CONNECTION_IDLE: Duration = Duration::from_secs(30);
+/// Rounds of a lane whose appends may wait for their commit.
 pub(super) const APPENDS_IN_FLIGHT_MAX: usize = 4;
 /// Partitions that are compared at once, and groups whose offsets are committed at once.
 pub(super) const CONCURRENCY_MAX: usize = 32;

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::limits::{FOLLOWER_GRACE, FOLLOWER_PAUSE, FOLLOWER_SESSION};
 use super::site::Site;
+use super::spread::Spares;
 
 /// The choice of one lane, which outlasts its sessions.
 pub(super) struct Reader {
@@ -18,6 +19,7 @@ pub(super) struct Reader {
     follower_until: Option<Instant>,
     /// The fetch session at the broker that was read last, or 0.
     pub(super) session_id: i32,
+    pub(super) spares: Spares,
 }
 
 impl Reader {
@@ -27,6 +29,7 @@ impl Reader {
             leader_until: None,
             follower_until: None,
             session_id: 0,
+            spares: Spares::new(),
         }
     }
 

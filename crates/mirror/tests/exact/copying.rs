@@ -40,6 +40,37 @@ async fn two_mirrors_at_once_copy_batches_transactions_and_producer_state_once()
     assert_eq!(producers(&a).await, producers(&b).await);
 }
 
+/// The backlogs are large enough to be fetched over several connections. Batches of one size make the guessed
+/// offsets right, and the others make them overlap or leave gaps.
+#[tokio::test]
+async fn a_large_backlog_is_copied_batch_for_batch() {
+    let (a, b) = Site::pair();
+    let topics = ["even", "uneven", "idle"];
+    for topic in topics {
+        a.create(topic, &[], "first").await;
+    }
+    let producer = a.producer(&[("linger.ms", "0")]);
+    for number in 0..300 {
+        send(&producer, "even", &"e".repeat(40_000)).await.unwrap();
+        let bytes = 1_000 + number % 50 * 2_000;
+        send(&producer, "uneven", &"u".repeat(bytes)).await.unwrap();
+    }
+
+    mirroring(mirrors(&a, &b, &[]), async {
+        a.write("idle", "during").await.unwrap();
+        for topic in topics {
+            until_same(&a, &b, topic).await;
+        }
+
+        // The lane follows in its fetch session again.
+        for topic in topics {
+            a.write(topic, "after").await.unwrap();
+            until_same(&a, &b, topic).await;
+        }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn group_offsets_follow_but_never_pass_the_copy() {
     let (a, b) = Site::pair();
