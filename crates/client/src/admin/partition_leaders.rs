@@ -1,6 +1,6 @@
 //! Operations on partitions, which only their leaders can carry out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ impl Admin {
     /// deadline.
     ///
     /// `ask` sends the request for one broker and returns an outcome for each of its partitions. A
-    /// partition that it leaves out gets no outcome.
+    /// partition that it leaves out is refused with `UNKNOWN_SERVER_ERROR`.
     pub(super) async fn ask_leaders<T, F>(
         &self,
         partitions: Vec<TopicPartition>,
@@ -44,7 +44,10 @@ impl Admin {
 
             for (leader, partitions) in by_leader {
                 match ask(Arc::clone(&self.cluster), leader, partitions.clone()).await {
-                    Ok(outcomes) => sort_out(outcomes, &mut done, &mut again),
+                    Ok(mut outcomes) => {
+                        refuse_omitted(partitions, &mut outcomes);
+                        sort_out(outcomes, &mut done, &mut again);
+                    }
                     Err(error) if error.is_retriable() => {
                         let code = ErrorCode::NETWORK_EXCEPTION;
                         let refusal = Refusal {
@@ -136,6 +139,23 @@ impl Admin {
             }
         }
         Ok((by_leader, unknown))
+    }
+}
+
+/// Adds a refusal for each partition that was asked for and has no outcome. A caller that looks only for
+/// refusals would otherwise take it for a success.
+fn refuse_omitted<T>(asked: Vec<TopicPartition>, outcomes: &mut Outcomes<TopicPartition, T>) {
+    let mut omitted = BTreeSet::from_iter(asked);
+    for (partition, _) in outcomes.iter() {
+        omitted.remove(partition);
+    }
+
+    for partition in omitted {
+        let refusal = Refusal {
+            code: ErrorCode::UNKNOWN_SERVER_ERROR,
+            message: Some("the leader's answer lacks this partition".to_owned()),
+        };
+        outcomes.push((partition, Err(refusal)));
     }
 }
 

@@ -3,10 +3,12 @@
 use crate::scripted::fake_broker::{FakeCluster, Reply, TOPIC, api_versions};
 use klamm_client::{
     Admin, AdminConfig, AdminError, ClassicMember, ClientConfig, ConnectError, ErrorCode,
-    RequestError,
+    RequestError, TopicPartition,
 };
 use klamm_protocol::ApiKey;
-use klamm_protocol::messages::{ApiVersionsResponse, DeleteTopicsResponse, delete_topics_response};
+use klamm_protocol::messages::{
+    ApiVersionsResponse, DeleteRecordsResponse, DeleteTopicsResponse, delete_topics_response,
+};
 
 fn admin(servers: &str) -> Admin {
     let config = AdminConfig::from_properties([
@@ -100,6 +102,26 @@ async fn refusals_stand_beside_what_they_are_about() {
             ("b", Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
         ]
     );
+}
+
+#[tokio::test]
+async fn a_partition_that_its_leader_leaves_out_is_refused() {
+    let cluster = FakeCluster::start(1, 1, |request| {
+        (request.key == ApiKey::DeleteRecords)
+            .then(|| Reply::answer(DeleteRecordsResponse::default()))
+    })
+    .await;
+    let admin = Admin::new(AdminConfig::new(&cluster.bootstrap()).expect("valid"));
+
+    let partition = TopicPartition::new(TOPIC, 0);
+    let before = [(partition.clone(), Some(5))].into();
+    let outcomes = admin.delete_records(&before).await.expect("answered");
+
+    let codes: Vec<_> = outcomes
+        .into_iter()
+        .map(|(partition, outcome)| (partition, outcome.map_err(|refusal| refusal.code)))
+        .collect();
+    assert_eq!(codes, [(partition, Err(ErrorCode::UNKNOWN_SERVER_ERROR))]);
 }
 
 #[tokio::test]
