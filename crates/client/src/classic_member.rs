@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use klamm_protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest,
-};
+use klamm_protocol::messages::{HeartbeatRequest, JoinGroupRequest, SyncGroupRequest};
 use klamm_protocol::{ApiKey, ErrorCode};
 
 use crate::cluster::{Cluster, Coordinator};
 use crate::connection::Connection;
+use crate::group::leave::leave_request;
 use crate::{ClientConfig, RequestError};
 
 /// The four requests of a classic group's member. The caller decides when to send them and what the bytes
@@ -177,15 +175,8 @@ impl ClassicMember {
         // The coordinator's own connection may still be waiting for a JoinGroup that the caller gave up.
         let connection = coordinator.side_connection().await?;
 
-        let member = MemberIdentity {
-            member_id: self.member_id.as_str().into(),
-            ..MemberIdentity::default()
-        };
-        let request = LeaveGroupRequest {
-            group_id: self.group.as_str().into(),
-            member_id: "".into(),
-            members: vec![member],
-        };
+        let version = connection.version_of(ApiKey::LeaveGroup)?;
+        let request = leave_request(&self.group, &self.member_id, version);
         let code = connection.call(&request).await?.error_code;
         self.check(coordinator, &connection, ApiKey::LeaveGroup, code)
     }

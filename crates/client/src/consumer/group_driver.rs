@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use klamm_protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 use tokio::task::JoinSet;
@@ -26,6 +25,7 @@ use super::{
 use crate::clock::now_ms;
 use crate::cluster::{CoordinatorType, Metadata, Topics};
 use crate::config::{ConsumerConfig, GroupProtocol};
+use crate::group::leave::leave_request;
 use crate::group::offsets::Committer;
 use crate::group::subscription::PROTOCOL_TYPE;
 use crate::{RequestError, TopicPartition};
@@ -33,8 +33,6 @@ use crate::{RequestError, TopicPartition};
 /// How often offsets that have not moved are committed again. Those of partitions that were assigned by hand, and
 /// all before Kafka 2.1, expire `offsets.retention.minutes` after their commit, even while the consumer runs.
 const RECOMMIT_INTERVAL_MS: i64 = 60 * 60 * 1000;
-/// Since version 3 a LeaveGroup request has a list of members in place of one member id.
-const FIRST_LEAVE_VERSION_WITH_MEMBERS: i16 = 3;
 
 /// The result of an action that the membership asked for.
 pub(super) enum GroupEvent {
@@ -662,20 +660,7 @@ async fn send_leave(
     let connection = coordinator.connection().await?;
 
     let version = connection.version_of(ApiKey::LeaveGroup)?;
-    let is_batched = version >= FIRST_LEAVE_VERSION_WITH_MEMBERS;
-    let member = MemberIdentity {
-        member_id: member_id.into(),
-        ..MemberIdentity::default()
-    };
-    let request = LeaveGroupRequest {
-        group_id: group.into(),
-        member_id: if is_batched {
-            "".into()
-        } else {
-            member_id.into()
-        },
-        members: if is_batched { vec![member] } else { Vec::new() },
-    };
+    let request = leave_request(group, member_id, version);
     coordinator.answered(connection.call(&request).await?.error_code);
     Ok(())
 }

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Error, ErrorKind, Producer, ProducerConfig, ProducerRecord,
-    ShareConsumer,
+    ClassicMember, ClientConfig, Consumer, ConsumerConfig, Error, ErrorKind, Producer,
+    ProducerConfig, ProducerRecord, ShareConsumer,
 };
 use klamm_protocol::ApiKey;
+use klamm_protocol::messages::{JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse};
 
 use crate::scripted::fake_broker::{FakeCluster, Reply, TOPIC, api_versions};
 use crate::waits::soon;
@@ -73,4 +74,40 @@ async fn newer_kinds_of_members_are_refused() {
         "ShareGroupHeartbeat",
     );
     sharer.close_within(Duration::from_secs(40)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_classic_member_leaves_in_the_form_that_the_broker_knows() {
+    let broker = FakeCluster::start(1, 1, |request| match request.key {
+        ApiKey::ApiVersions => {
+            let mut versions = api_versions(&[
+                ApiKey::LeaveGroup,
+                ApiKey::JoinGroup,
+                ApiKey::ApiVersions,
+                ApiKey::Metadata,
+                ApiKey::FindCoordinator,
+            ]);
+            versions.api_keys[0].max_version = 2;
+            Some(Reply::answer(versions))
+        }
+        ApiKey::JoinGroup => Some(Reply::answer(JoinGroupResponse {
+            member_id: "worker-1".into(),
+            ..JoinGroupResponse::default()
+        })),
+        ApiKey::LeaveGroup => Some(Reply::answer(LeaveGroupResponse::default())),
+        _ => None,
+    })
+    .await;
+    let config = ClientConfig {
+        bootstrap_servers: vec![("127.0.0.1".to_owned(), broker.port())],
+        ..ClientConfig::default()
+    };
+
+    let mut member = ClassicMember::new(config, "workers", "connect");
+    soon(member.join(&[], 10_000, 10_000)).await.unwrap();
+    soon(member.leave()).await.unwrap();
+
+    let sent = broker.received(ApiKey::LeaveGroup);
+    let request: LeaveGroupRequest<'_> = sent[0].decode();
+    assert_eq!(&*request.member_id, "worker-1");
 }
