@@ -110,8 +110,6 @@ impl Cluster {
             });
         }
 
-        let next = Arc::new(self.metadata().of_controllers(&response, now_ms()));
-        self.metadata.store(Arc::clone(&next));
-        Ok(next)
+        Ok(self.change_metadata(|known| known.of_controllers(&response, now_ms())))
     }
 }

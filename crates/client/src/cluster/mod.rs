@@ -68,6 +68,9 @@ pub(crate) struct Cluster {
     /// Ordered, so that connections also end in the same order in every run of a simulation.
     slots: Mutex<BTreeMap<NodeKey, Arc<tokio::sync::Mutex<ConnectionSlot>>>>,
     metadata: ArcSwap<Metadata>,
+    /// Held from reading `metadata` to storing its successor. A named leader is noted without waiting for
+    /// `refreshing`, and the two changes must not undo each other.
+    changing: Mutex<()>,
     refreshing: tokio::sync::Mutex<()>,
     turn: Turn,
     coordinators: ArcSwap<Coordinators>,
@@ -87,6 +90,7 @@ impl Cluster {
             security: SecurityCache::default(),
             slots: Mutex::default(),
             metadata: ArcSwap::default(),
+            changing: Mutex::default(),
             refreshing: tokio::sync::Mutex::default(),
             turn: Turn::default(),
             coordinators: ArcSwap::default(),
@@ -207,8 +211,17 @@ impl Cluster {
             .await
     }
 
+    /// Replaces the metadata by its successor, and returns that.
+    fn change_metadata(&self, successor: impl FnOnce(&Metadata) -> Metadata) -> Arc<Metadata> {
+        let _changing = self.changing.lock();
+        let next = Arc::new(successor(&self.metadata()));
+        self.metadata.store(Arc::clone(&next));
+        next
+    }
+
     /// Takes over a leader that a broker has named in its answer. Returns whether it was new.
     pub(crate) fn note_leader(&self, topic: &str, partition: i32, leader: i32, epoch: i32) -> bool {
+        let _changing = self.changing.lock();
         match self.metadata().with_leader(topic, partition, leader, epoch) {
             Some(next) => {
                 self.metadata.store(Arc::new(next));
@@ -368,13 +381,8 @@ erased!(
                 });
             }
 
-            let next = Arc::new(self.metadata().updated(
-                &response,
-                topics == Topics::All,
-                now_ms(),
-            ));
-            self.metadata.store(Arc::clone(&next));
-            Ok(next)
+            let is_of_all = topics == Topics::All;
+            Ok(self.change_metadata(|known| known.updated(&response, is_of_all, now_ms())))
         }
     }
 );
@@ -404,4 +412,54 @@ pub(crate) fn metadata_request<'t>(
 /// Returns whether an error means that the cached leaders or topics are out of date.
 pub(crate) fn asks_for_refresh(code: ErrorCode) -> bool {
     code.class() == klamm_protocol::ErrorClass::Refresh || code == ErrorCode::UNKNOWN_LEADER_EPOCH
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_protocol::messages::MetadataResponse;
+    use klamm_protocol::messages::metadata_response::{
+        MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_named_leader_and_a_refresh_do_not_undo_each_other() {
+        const ROUNDS: i32 = 20_000;
+        let response = MetadataResponse {
+            brokers: vec![MetadataResponseBroker {
+                node_id: 1,
+                ..Default::default()
+            }],
+            topics: vec![MetadataResponseTopic {
+                name: Some("t".into()),
+                topic_id: Uuid::from_u128(7),
+                partitions: vec![MetadataResponsePartition {
+                    leader_id: 1,
+                    leader_epoch: 0,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let cluster = Cluster::new(ClientConfig::default());
+        let refresh = || cluster.change_metadata(|known| known.updated(&response, false, 0));
+        let first = refresh().generation;
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                for epoch in 1..=ROUNDS {
+                    assert!(cluster.note_leader("t", 0, 1, epoch));
+                }
+            });
+            for _ in 0..ROUNDS {
+                refresh();
+            }
+        });
+
+        let metadata = cluster.metadata();
+        assert_eq!(metadata.generation, first + ROUNDS as u64);
+        assert_eq!(metadata.partition("t", 0).unwrap().leader_epoch, ROUNDS);
+    }
 }
