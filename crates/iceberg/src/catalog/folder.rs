@@ -2,6 +2,9 @@
 //!
 //! `version-hint.text` beside these files names the current one. A commit replaces it last, and holds the lock of
 //! the file `lock` from its first read on.
+//!
+//! A table that another replaces is noted in the file `replaced` first, and gets its new name from there. So a kill
+//! between the two steps does not lose it.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -16,6 +19,7 @@ use crate::format::metadata::{MAIN, Metadata, NewTable, Requirement, Update};
 use crate::limits::OLD_VERSIONS;
 
 const HINT: &str = "version-hint.text";
+const REPLACED: &str = "replaced";
 
 pub(super) struct Folder(pub(super) PathBuf);
 
@@ -136,19 +140,58 @@ impl Folder {
             return Err(io::Error::other(format!("there is a table {kept} already")));
         }
 
-        self.make_folder(name)?;
+        let folder = self.make_folder(name)?;
+        self.keep_replaced(name)?;
         self.forget(successor)?;
 
-        let mut old = None;
+        // The note is written under the lock, so that it has the old table's last commit.
+        let mut noted = Ok(());
         self.store(name, |current| {
-            old = current;
-            Some(new)
+            if let Some(old) = current {
+                let note = json!({ "name": kept.to_string(), "metadata": old });
+                noted = write_durably(&folder.join(REPLACED), &note.to_string());
+            }
+            noted.is_ok().then_some(new)
         })?;
-        if old.is_some() {
-            self.make_folder(kept)?;
-            self.store(kept, |_| old)?;
+        noted?;
+
+        self.keep_replaced(name)
+    }
+
+    /// Gives the table that was replaced under this name its new name, if that is still to be done.
+    fn keep_replaced(&self, name: &TableName) -> io::Result<()> {
+        let folder = self.metadata_folder(name);
+        let path = folder.join(REPLACED);
+        // Nearly always there is no note, and a reader may lack the right to take the lock.
+        if !path.exists() {
+            return Ok(());
         }
-        Ok(())
+
+        let lock = File::create(folder.join("lock"))?;
+        lock.lock()?;
+        let mut note: Value = match fs::read_to_string(&path) {
+            // Another process held the lock, and has done the work.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            text => serde_json::from_str(&text?)?,
+        };
+        let old = note["metadata"].take();
+        let kept = note["name"]
+            .as_str()
+            .and_then(|kept| TableName::parse(kept).ok())
+            .ok_or_else(|| io::Error::other(format!("{} names no table", path.display())))?;
+
+        // A swap that ended before its commit has left the old table where it was.
+        let current: Option<Value> = self
+            .current(name)?
+            .map(|version| serde_json::from_str(&version.json))
+            .transpose()?;
+        if current.is_some_and(|current| current["table-uuid"] != old["table-uuid"]) {
+            self.make_folder(&kept)?;
+            self.store(&kept, |stored| stored.is_none().then_some(old))?;
+        }
+
+        fs::remove_file(&path)?;
+        File::open(&folder)?.sync_all()
     }
 
     fn failed(&self) -> String {
@@ -158,6 +201,7 @@ impl Folder {
 
 impl Catalog for Folder {
     fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error> {
+        self.keep_replaced(name).retriable(self.failed())?;
         let current = self.current(name).retriable(self.failed())?;
         current
             .map(|version| {
@@ -336,4 +380,69 @@ fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
         }
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table(name: &str) -> TableName {
+        TableName::split(&format!("default.{name}"))
+    }
+
+    /// Returns a warehouse with the tables `orders` and `next`.
+    fn warehouse(root: &Path) -> Folder {
+        let folder = Folder::new(root).unwrap();
+        let empty = NewTable {
+            schema: Default::default(),
+            partition_spec: Default::default(),
+            location: None,
+            properties: Default::default(),
+        };
+        for name in ["orders", "next"] {
+            let location = format!("file:///{name}");
+            let mut metadata = first_metadata(&location, &empty);
+            metadata["table-uuid"] = json!(name);
+            metadata["last-column-id"] = json!(0);
+
+            folder.make_folder(&table(name)).unwrap();
+            folder.store(&table(name), |_| Some(metadata)).unwrap();
+        }
+        folder
+    }
+
+    /// Returns the name under which a table was created.
+    fn origin(folder: &Folder, name: &str) -> Option<String> {
+        let loaded = folder.load(&table(name)).unwrap();
+        loaded.map(|loaded| loaded.metadata.table_uuid)
+    }
+
+    /// Swaps while a folder is in the way of one file, which ends the swap there as a kill would.
+    fn swap_until(folder: &Folder, name: &str, file: &str) {
+        let obstacle = folder.metadata_folder(&table(name)).join(file);
+        fs::create_dir_all(&obstacle).unwrap();
+        let swapped = folder.swap(&table("orders"), &table("next"), &table("kept"));
+        assert!(swapped.is_err());
+        fs::remove_dir(obstacle).unwrap();
+    }
+
+    #[test]
+    fn the_old_table_is_kept_if_a_swap_ends_after_its_commit() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = warehouse(root.path());
+        swap_until(&folder, "kept", "v1.metadata.json");
+
+        assert_eq!(origin(&folder, "orders").as_deref(), Some("next"));
+        assert_eq!(origin(&folder, "kept").as_deref(), Some("orders"));
+    }
+
+    #[test]
+    fn the_old_table_gets_no_second_name_if_a_swap_ends_before_its_commit() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = warehouse(root.path());
+        swap_until(&folder, "orders", "v2.metadata.json");
+
+        assert_eq!(origin(&folder, "orders").as_deref(), Some("orders"));
+        assert_eq!(origin(&folder, "kept"), None);
+    }
 }
