@@ -89,15 +89,33 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
         }
 
         let is_done = plan.is_idle() || plan == previous;
-        if !is_done {
-            step.carry_out(&plan).await?;
+        let mut setback = None;
+        if !is_done
+            && let Some(error) = step.carry_out(&plan).await?
+            && !is_of_deletion(tier, partition, &error).await
+        {
+            setback = note_setback(tier, partition, &error);
         }
-        tier.set_trouble(partition, gap.as_deref());
+
+        tier.set_trouble(partition, gap.or(setback).as_deref());
         if is_done {
             return Ok(());
         }
         previous = plan;
     }
+}
+
+/// Returns the replica's trouble for a store's error that copies go on beside. It is logged once, since each
+/// step of a backlog has it again. Other errors end the round when no copy is left.
+fn note_setback(tier: &Tier, partition: &Partition, error: &TierError) -> Option<String> {
+    if !matches!(error, TierError::Store(_) | TierError::OtherStore { .. }) {
+        return None;
+    }
+
+    if !tier.has_trouble(partition) {
+        tracing::warn!("{}: tiered storage tries again: {error}", partition.name());
+    }
+    Some(error.to_string())
 }
 
 /// The replica as it was when a plan was made.
@@ -173,7 +191,8 @@ impl<'a> Step<'a> {
         }
     }
 
-    async fn carry_out(&self, plan: &Plan) -> Result<(), TierError> {
+    /// Returns the error of an eviction or a removal, if a segment was copied in spite of it.
+    async fn carry_out(&self, plan: &Plan) -> Result<Option<TierError>, TierError> {
         let name = self.partition.name();
         if !plan.earlier_epochs.is_empty() {
             let epochs = plan
@@ -210,19 +229,21 @@ impl<'a> Step<'a> {
 
         self.check_unchanged()?;
         self.write(&plan.changes).await?;
+        let freed = found.and(self.remove(&plan.remove).await);
+        let Some(segment) = &plan.copy else {
+            return freed.map(|()| None);
+        };
+
         // A store that refuses removals must not stop copies: the local disk would fill.
-        match (self.remove(&plan.remove).await, &plan.copy) {
-            (removed, None) => found.and(removed),
-            (_, Some(segment)) => self
-                .copy(segment, plan.copy_follows.as_deref())
-                .await
-                .inspect_err(|error| {
-                    self.count(
-                        Figure::CopyErrors,
-                        u64::from(!matches!(error, TierError::Outdated)),
-                    );
-                }),
-        }
+        self.copy(segment, plan.copy_follows.as_deref())
+            .await
+            .inspect_err(|error| {
+                self.count(
+                    Figure::CopyErrors,
+                    u64::from(!matches!(error, TierError::Outdated)),
+                );
+            })?;
+        Ok(freed.err())
     }
 
     /// Deletes the local segments below `offset`. Those below the log start may have no copy, so

@@ -1,8 +1,9 @@
-//! Tiered logs on a disk that has no room for their log start.
+//! Tiered logs on a disk that has no room for their log start, and with a store that refuses removals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::{fmt, future, io};
 
@@ -11,6 +12,7 @@ use klamm_harness::waiting::until;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
+use klamm_protocol::extensions::{DescribeNodeRequest, facts};
 use klamm_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -18,6 +20,7 @@ use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::{DeleteRecordsRequest, FetchRequest, ListOffsetsRequest};
 use klamm_protocol::{ErrorCode, Records};
+use tokio::sync::watch;
 
 const SETTINGS: &[&str] = &[
     "log.dirs=/a",
@@ -92,6 +95,45 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
     until("the rest goes once there is room", || {
         local_start(&disk, "partly") == 5
     });
+}
+
+#[test]
+fn a_refused_removal_is_reported_while_segments_wait_to_be_copied() {
+    let store = Arc::new(Store::default());
+    store.refuses_removals.store(true, Ordering::Relaxed);
+    store.held_from.send_replace(Some(2));
+    let mut node = Node::on_disk(&SimulatedDisk::seeded(1), SETTINGS);
+    node.store = Some(store.clone());
+    node.start();
+    node.create_topic("t", &TIERED);
+    produce(&node, "t", 0..9);
+    until("two segments are copied", || {
+        offset_at(&node, "t", LATEST_TIERED) == Some(1)
+    });
+
+    // The first segment expires and is due for removal, and the backlog never ends.
+    assert_eq!(delete_records(&node, "t", 1), ErrorCode::NONE);
+    store.held_from.send_replace(Some(7));
+    until("copies go on", || {
+        offset_at(&node, "t", LATEST_TIERED) == Some(6)
+    });
+    until("the refusal is reported", || {
+        tier_trouble(&node).is_some_and(|trouble| trouble.contains("no right to delete"))
+    });
+
+    store.refuses_removals.store(false, Ordering::Relaxed);
+    store.held_from.send_replace(None);
+    until("the trouble ends", || tier_trouble(&node).is_none());
+}
+
+fn tier_trouble(node: &Node) -> Option<String> {
+    let request = DescribeNodeRequest {
+        node_id: 1,
+        fact: facts::CONDITION.into(),
+    };
+    let response = node.ask(&request, 0);
+    let condition: serde_json::Value = serde_json::from_slice(&response.document).unwrap();
+    condition["tier_trouble"].as_str().map(str::to_owned)
 }
 
 fn produce(node: &Node, topic: &'static str, offsets: Range<i64>) {
@@ -179,7 +221,12 @@ fn local_start(disk: &SimulatedDisk, topic: &str) -> i64 {
 
 /// An object store in memory.
 #[derive(Default)]
-struct Store(Mutex<BTreeMap<String, Bytes>>);
+struct Store {
+    objects: Mutex<BTreeMap<String, Bytes>>,
+    refuses_removals: AtomicBool,
+    /// The uploads of segments from this offset on get no answer for now.
+    held_from: watch::Sender<Option<i64>>,
+}
 
 impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -189,15 +236,25 @@ impl fmt::Display for Store {
 
 impl RemoteStore for Store {
     fn put(&self, key: &str, content: Bytes) -> StoreReply<()> {
-        self.0.lock().unwrap().insert(key.to_owned(), content);
-        Box::pin(future::ready(Ok(())))
+        self.objects.lock().unwrap().insert(key.to_owned(), content);
+
+        let name = key.rsplit('/').next().unwrap();
+        let offset: Option<i64> = name
+            .strip_suffix(".log")
+            .map(|digits| digits.parse().unwrap());
+        let mut held_from = self.held_from.subscribe();
+        Box::pin(async move {
+            let is_free = |held: &Option<i64>| held.is_none() || offset < *held;
+            drop(held_from.wait_for(is_free).await);
+            Ok(())
+        })
     }
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
         let part = |it: &Bytes| {
             it.slice(it.len().min(range.start as usize)..it.len().min(range.end as usize))
         };
-        let found = self.0.lock().unwrap().get(key).map(part);
+        let found = self.objects.lock().unwrap().get(key).map(part);
         Box::pin(future::ready(
             found.ok_or_else(|| StoreError::Missing(key.to_owned())),
         ))
@@ -206,12 +263,23 @@ impl RemoteStore for Store {
     fn folders(&self, folder: &str) -> StoreReply<Vec<String>> {
         let prefix = format!("{folder}/");
         let name = |key: &String| Some(key.strip_prefix(&prefix)?.split_once('/')?.0.to_owned());
-        let names: BTreeSet<String> = self.0.lock().unwrap().keys().filter_map(name).collect();
+        let names: BTreeSet<String> = self
+            .objects
+            .lock()
+            .unwrap()
+            .keys()
+            .filter_map(name)
+            .collect();
         Box::pin(future::ready(Ok(Vec::from_iter(names))))
     }
 
     fn remove_folder(&self, folder: &str) -> StoreReply<()> {
-        self.0
+        if self.refuses_removals.load(Ordering::Relaxed) {
+            let refusal = StoreError::Failed("no right to delete".to_owned());
+            return Box::pin(future::ready(Err(refusal)));
+        }
+
+        self.objects
             .lock()
             .unwrap()
             .retain(|key, _| !key.starts_with(&format!("{folder}/")));
