@@ -7,13 +7,12 @@ import unittest
 from pathlib import Path
 
 SCRIPT = Path(__file__).resolve().parent.parent / "habits"
-HEAD = "crate it paired-let string-error\n"
 
 
 class Habits(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.write(".ci/habits.txt", HEAD)
+        self.write(".ci/text-errors.txt", "# A reason.\n\n")
         self.write("crates/a/Cargo.toml", "")
         shutil.copy(SCRIPT, self.root / ".ci")
 
@@ -64,20 +63,29 @@ class Habits(unittest.TestCase):
         self.assertEqual(self.found(tests), [])
         self.assertEqual(self.found(tests + "fn g() -> Result<(), String> {}"), ["string-error"])
 
-    def test_a_count_may_only_fall(self):
-        self.write(".ci/habits.txt", HEAD + "a 2 0 0\n")
-        self.write("crates/a/src/lib.rs", "fn f() { g(|it| 1, |it| 2); }")
-        self.assertEqual(self.habits().returncode, 0)
+    def refusal(self):
+        run = self.habits()
+        self.assertEqual(run.returncode != 0, bool(run.stderr))
+        return run.stderr
 
-        self.write("crates/a/src/lib.rs", "fn f() { g(|it| 1); }")
-        self.assertIn("--lower", self.habits().stderr)
-        self.assertEqual(self.habits("--lower").returncode, 0)
-        self.assertEqual(self.habits().returncode, 0)
+    def test_each_habit_is_refused_with_its_place(self):
+        self.assertEqual(self.refusal(), "")
+        self.write("crates/a/src/lib.rs", "fn f() -> Result<(), String> {\ng(|it| 1);\nlet (a, b) = (1, 2); }")
+        places = [f"crates/a/src/lib.rs:{place}" for place in ["1: string-error", "2: it", "3: paired-let"]]
+        self.assertEqual(self.refusal().splitlines()[:-1], places)
 
-        self.write("crates/a/src/lib.rs", "fn f() { g(|it| 1, |it| 2); }")
-        for arguments in [(), ("--lower",), ()]:
-            self.assertIn("a has 1 more of `it`", self.habits(*arguments).stderr)
+    def test_the_list_allows_only_text_errors_and_only_in_its_paths(self):
+        self.write(".ci/text-errors.txt", "crates/a/src/parse\ncrates/a/src/lib.rs\n")
+        for file in ["parse/deep.rs", "lib.rs"]:
+            self.write(f"crates/a/src/{file}", "fn f() -> Result<(), String> {}")
+        self.assertEqual(self.refusal(), "")
 
-    def test_a_new_crate_may_have_none(self):
-        self.write("crates/a/src/lib.rs", "fn f() { let (a, b) = (1, 2); }")
-        self.assertIn("a has 1 more of `paired-let`", self.habits().stderr)
+        self.write("crates/a/src/parser.rs", "fn f() -> Result<(), String> {}")
+        self.write("crates/a/src/parse/other.rs", "fn f() { g(|it| 1); }")
+        self.assertIn("parser.rs:1: string-error", self.refusal())
+        self.assertIn("parse/other.rs:1: it", self.refusal())
+
+    def test_an_entry_that_is_not_needed_is_refused(self):
+        self.write(".ci/text-errors.txt", "crates/a/src/lib.rs\n")
+        self.write("crates/a/src/lib.rs", "fn f() -> Result<(), Error> {}")
+        self.assertIn("crates/a/src/lib.rs has no text errors", self.refusal())
