@@ -200,4 +200,3 @@ impl From<Problem> for LoadError {
         }
     }
 }
-

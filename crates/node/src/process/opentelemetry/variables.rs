@@ -231,4 +231,3 @@ fn keep_method(attempt: redirect::Attempt<'_>) -> redirect::Action {
         attempt.stop()
     }
 }
-
