@@ -25,13 +25,9 @@ pub struct Bounds {
     pub follower_flushes_max: usize,
     /// Bytes of a request that its connection's worker handles. A larger one goes to the thread for heavy requests.
     pub light_frame_bytes_max: usize,
-    /// An answer of this size is worth its round trip, and is not held for more.
-    pub gathered_bytes_max: usize,
     /// From this many partitions on, a follower's fetch session is large: the follower does not restart it to
     /// add one.
     pub large_session_partitions: usize,
-    /// From this many produce requests a second on, a node gathers its answers to followers.
-    pub busy_requests_per_second: u64,
     /// A beat of the relay with fewer bytes goes directly, since its requests would cost more than its bytes.
     pub relay_object_bytes_min: usize,
     /// A beat with more bytes is split into several.
@@ -51,9 +47,7 @@ impl Default for Bounds {
             assignments_per_request_max: 2250,
             follower_flushes_max: BLOCKING_THREADS_MAX,
             light_frame_bytes_max: 64 * 1024,
-            gathered_bytes_max: 64 * 1024,
             large_session_partitions: 64,
-            busy_requests_per_second: 400,
             relay_object_bytes_min: 256 << 10,
             relay_object_bytes_max: 16 << 20,
             relay_slot_ms: 20_000,
@@ -129,9 +123,6 @@ pub(crate) const REPLICA_RETRY_MS_MIN: u64 = 20;
 
 /// The receive buffer that a busy fetcher keeps from one response to the next. A larger one is freed.
 pub(crate) const FETCHER_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
-
-/// A follower that allows a shorter wait (`replica.fetch.wait.max.ms`) is never held.
-pub(crate) const GATHERED_WAIT_MS_MIN: u64 = 250;
 
 /// An idle partition of a consumer's session is read again after this time, or up to twice as late.
 pub(crate) const CONSUMER_PARKING_MS: i64 = 5000;

@@ -58,7 +58,6 @@ pub(crate) struct Machine {
     /// The remote store, if the node has tiered storage.
     pub(crate) store: Option<Arc<dyn RemoteStore>>,
     /// Whether the node treats its few partitions as many: it parks them, closes their files and summarizes them.
-    /// It also treats its few requests as many, and gathers its answers.
     pub(crate) is_crowded: bool,
     /// The broker's bounds.
     pub(crate) bounds: Bounds,

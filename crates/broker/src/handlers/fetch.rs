@@ -23,12 +23,12 @@ use klamm_protocol::{ErrorCode, Reader as BytesReader, Records};
 use klamm_replica::relay::NO_BEAT;
 use klamm_replica::{FetchPlan, PartitionAnswer, PartitionKey, TopicKey, Wanted};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 use crate::handlers::fetch_plan::{Found, find_all, plan, reader};
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::limits::{GATHERED_WAIT_MS_MIN, TIER_READS_PER_FETCH_MAX};
+use crate::limits::TIER_READS_PER_FETCH_MAX;
 use crate::node::Distance;
 use crate::replicas::parking::SessionFetch;
 use crate::replicas::partition::{FetchedPartition, Partition, Reader, Waiting};
@@ -116,9 +116,6 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     }
 
     let fetched = fetch.read(Pass::First);
-    if let Some(beat) = fetch.held_until(&fetched) {
-        return Ok(Outcome::Later(Box::pin(fetch.gather(beat))));
-    }
     if fetch.is_complete(&fetched) {
         Ok(Outcome::Respond(fetch.answer(fetched)?))
     } else {
@@ -132,8 +129,6 @@ struct Limits {
     max_bytes: usize,
     deadline: Instant,
     may_wait: bool,
-    /// Whether the wait is so long that a few milliseconds of it may go to gathering.
-    may_gather: bool,
     /// Whether the consumer is over its quota, and gets no records.
     is_over_quota: bool,
 }
@@ -152,7 +147,6 @@ impl Limits {
             max_bytes,
             deadline: Instant::now() + Duration::from_millis(wait_ms),
             may_wait: wait_ms > 0,
-            may_gather: wait_ms >= GATHERED_WAIT_MS_MIN,
             is_over_quota: quota_bytes == 0,
         }
     }
@@ -186,8 +180,6 @@ enum Pass<'a> {
     /// The first read. Only this one tells the leader machine what a follower has, so that a
     /// request counts once, at the time of its arrival.
     First,
-    /// Again, after the answer was held for a beat.
-    Gathered,
     /// Again, with the signal that ends the request's wait.
     Again(&'a Arc<Notify>),
 }
@@ -493,29 +485,6 @@ impl Fetch {
                 .session
                 .as_ref()
                 .map_or(self.plan.partitions.is_empty(), SessionFetch::is_outdated)
-    }
-
-    /// Returns the time until which a follower's answer is held for more records, if the node is busy.
-    fn held_until(&self, fetched: &Fetched) -> Option<Instant> {
-        let small_bytes = self.broker.environment().bounds().gathered_bytes_max;
-        let is_small = !fetched.is_urgent && !fetched.is_cut && fetched.bytes < small_bytes;
-        let may_hold =
-            matches!(self.reader, Reader::Follower { .. }) && self.limits.may_gather && is_small;
-        may_hold
-            .then(|| self.broker.replicas().gathering().next_beat())
-            .flatten()
-    }
-
-    /// Sleeps until the beat, so that no append wakes it, and then answers with all that has come.
-    async fn gather(mut self, beat: Instant) -> Result<Response, RequestError> {
-        sleep_until(beat).await;
-        self.catch_up();
-        let fetched = self.read(Pass::Gathered);
-        if self.is_complete(&fetched) {
-            self.answer(fetched)
-        } else {
-            self.wait().await
-        }
     }
 
     /// Waits for enough bytes, for an error, or for the request's time to pass.

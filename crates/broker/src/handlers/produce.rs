@@ -65,12 +65,6 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return produce_from_mirror::handle_old_spelling(context, request);
     }
 
-    context
-        .broker
-        .replicas()
-        .gathering()
-        .count_produce_request();
-
     let may_transact = may_transact(context, &request);
     if request.transactional_id.is_some() && may_transact.is_ok() && !context.broker.is_cut_off() {
         let checks = produce_in_transaction::checks(context, &request);

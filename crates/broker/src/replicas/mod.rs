@@ -4,7 +4,6 @@ pub(crate) mod apply_metadata;
 pub(crate) mod catching_up;
 pub(crate) mod directory_assignments;
 mod find_partition;
-mod gathering;
 pub(crate) mod log_maintenance;
 pub(crate) mod offline_directories;
 pub(crate) mod parking;
@@ -28,7 +27,6 @@ use klamm_replica::{FetchSessions, Position};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::directory_assignments::DirectoryAssignments;
-use self::gathering::Gathering;
 use self::offline_directories::OfflineDirectories;
 use self::parking::Parking;
 use self::partition::{HostedTopics, Partition};
@@ -54,7 +52,6 @@ pub(crate) struct Replicas {
     flush_queues: Arc<partition::FlushQueues>,
     fetch_sessions: Mutex<FetchSessions>,
     parking: Parking,
-    gathering: Arc<Gathering>,
     moves: Moves,
     repairs: Repairs,
     directory_assignments: DirectoryAssignments,
@@ -106,11 +103,6 @@ impl Replicas {
         let config = node.config();
         let sessions_max = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
         let cleaner_ran_ms = node.environment().clock.monotonic_ms().into();
-        let busy_per_second = node.environment().bounds().busy_requests_per_second;
-        let gathering = Arc::new(Gathering::new(
-            busy_per_second,
-            node.environment().clock.now_ms(),
-        ));
         let relay = store
             .filter(|_| node.rack().is_some())
             .map(|store| Arc::new(Relay::new(node.clone(), store)));
@@ -122,10 +114,9 @@ impl Replicas {
             hosted: ArcSwap::default(),
             following: tokio::sync::Mutex::default(),
             log_dirs,
-            flush_queues: Arc::new(partition::FlushQueues::new(gathering.clone())),
+            flush_queues: Arc::default(),
             fetch_sessions: Mutex::new(FetchSessions::new(sessions_max)),
             parking: Parking::default(),
-            gathering,
             moves: Moves::default(),
             repairs: Repairs::default(),
             directory_assignments: DirectoryAssignments::default(),
@@ -178,10 +169,6 @@ impl Replicas {
 
     pub(crate) fn parking(&self) -> &Parking {
         &self.parking
-    }
-
-    pub(crate) fn gathering(&self) -> &Gathering {
-        &self.gathering
     }
 
     /// In-sync replicas on their way to the controller.

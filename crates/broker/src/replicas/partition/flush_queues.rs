@@ -1,22 +1,18 @@
 //! The partitions that wait for the journal of their log directory. One flush runs for each directory, with all
-//! partitions that have come since the last one. It begins when that has ended, or on a busy node at the next
-//! [beat](crate::replicas::gathering).
+//! partitions that have come since the last one. It begins when that has ended.
 
 use std::sync::{Arc, Weak};
 
 use klamm_log::{Journal, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until};
 
 use super::Partition;
-use crate::environment::{Environment, Place};
-use crate::replicas::gathering::Gathering;
 
 /// A directory has a queue while its flushes run.
+#[derive(Default)]
 pub(crate) struct FlushQueues {
     queues: Mutex<Vec<Queue>>,
-    gathering: Arc<Gathering>,
 }
 
 struct Queue {
@@ -34,13 +30,6 @@ pub(super) enum Asker {
 }
 
 impl FlushQueues {
-    pub(crate) fn new(gathering: Arc<Gathering>) -> Self {
-        Self {
-            queues: Mutex::default(),
-            gathering,
-        }
-    }
-
     /// Has these replicas of followers flushed. Returns the outcome of each, which is missing if the broker stops.
     pub(crate) fn flush_followers(
         self: &Arc<Self>,
@@ -82,61 +71,27 @@ impl FlushQueues {
         drop(queues);
 
         for (journal, partition) in begun {
-            self.clone().flush_at(
-                self.time_for(partition),
-                journal.clone(),
-                partition.environment.clone(),
-            );
+            let queues = self.clone();
+            let journal = journal.clone();
+            let executors = &partition.environment.executors;
+            executors.run_blocking(Box::new(move || queues.flush_all(&journal)));
         }
     }
 
-    /// Returns the time until which a flush waits for more partitions. A lone replica has no followers to wait with.
-    fn time_for(&self, first: &Partition) -> Option<Instant> {
-        if first.leadership().is_alone {
-            None
-        } else {
-            self.gathering.next_flush()
-        }
-    }
-
-    fn flush_at(
-        self: Arc<Self>,
-        time: Option<Instant>,
-        journal: Arc<Journal>,
-        environment: Environment,
-    ) {
-        let executors = environment.executors.clone();
-        let Some(time) = time else {
-            return executors.run_blocking(Box::new(move || self.flush_all(journal, environment)));
-        };
-        environment
-            .clone()
-            .spawn(Place::Worker(0), move || async move {
-                sleep_until(time).await;
-                self.flush_at(None, journal, environment);
-            });
-    }
-
-    /// The thread goes on while partitions wait and need not wait for a beat, which spares each round the start of a job.
-    fn flush_all(self: Arc<Self>, journal: Arc<Journal>, environment: Environment) {
+    /// The thread goes on while partitions wait, which spares each round the start of a job.
+    fn flush_all(&self, journal: &Arc<Journal>) {
         loop {
-            Partition::flush_as_asked(self.take(&journal));
+            Partition::flush_as_asked(self.take(journal));
 
             let mut queues = self.queues.lock();
             let Some(at) = queues
                 .iter()
-                .position(|queue| Arc::ptr_eq(&queue.journal, &journal))
+                .position(|queue| Arc::ptr_eq(&queue.journal, journal))
             else {
                 return;
             };
-            let Some((next, _)) = queues[at].waiting.first() else {
+            if queues[at].waiting.is_empty() {
                 return drop(queues.swap_remove(at));
-            };
-            let next = next.upgrade();
-            drop(queues);
-
-            if let Some(time) = next.and_then(|next| self.time_for(&next)) {
-                return self.flush_at(Some(time), journal, environment);
             }
         }
     }

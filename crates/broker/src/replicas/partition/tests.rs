@@ -22,7 +22,6 @@ use super::mirrored::COPY_FLUSH_BYTES;
 use super::*;
 use crate::environment::{Executors, Place, SystemClock, SystemRandom, TaskMaker};
 use crate::limits::RELAY_FLUSH_STEP_BYTES;
-use crate::replicas::gathering::Gathering;
 
 /// Nobody is reached, and what is left to other threads is never done.
 struct Nowhere;
@@ -84,10 +83,7 @@ pub(crate) fn partition_on(dirs: &Arc<LogDirs>, topic: &str) -> Arc<Partition> {
         topic_id: Uuid::from_u128(1),
         partition: 0,
     };
-    let queues = Arc::new(FlushQueues::new(Arc::new(Gathering::new(
-        u32::MAX.into(),
-        0,
-    ))));
+    let queues = Arc::new(FlushQueues::default());
     Arc::new(Partition::new(
         topic.into(),
         id,
