@@ -1,9 +1,11 @@
-//! Where and on what the figures were taken.
+//! The machine that the figures are taken on: what it is, what its host withholds, and its page cache.
 
-use std::fmt;
+use std::fs::{self, File};
+use std::path::Path;
 use std::process::Command;
-use std::{fs, thread};
+use std::{fmt, io, thread};
 
+use rustix::fs::Advice;
 use serde_json::{Value, json};
 
 use crate::failure::{Failure, Result};
@@ -13,7 +15,7 @@ const STAT: &str = "/proc/stat";
 
 /// The hardware and the kernel.
 pub(crate) struct Machine {
-    pub(crate) cores: usize,
+    cores: usize,
     processor: String,
     memory_gib: u64,
     kernel: String,
@@ -93,6 +95,13 @@ fn stolen_ticks(stat: &str) -> Option<u64> {
         .nth(7)?
         .parse()
         .ok()
+}
+
+/// Writes a file to the disk, and asks the kernel to take it out of the page cache.
+pub(crate) fn evict(path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    file.sync_data()?;
+    Ok(rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?)
 }
 
 /// The first line of what a program says; empty if it cannot be run.

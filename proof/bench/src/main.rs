@@ -102,6 +102,12 @@ fn compare(arguments: &Arguments) -> Result<()> {
     };
     let results = rounds::run(&scenarios, &arguments.plan(), &launcher, keep)?;
     println!("\n{}", table::markdown(&results));
+    if !results.failures.is_empty() {
+        let failures = results.failures.join("\n");
+        return Err(Failure::Other(format!(
+            "these turns have failed:\n{failures}"
+        )));
+    }
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::failure::{Failure, Result};
 
@@ -65,14 +65,6 @@ pub(crate) fn raise_descriptor_limit() -> Result<()> {
         },
     )
     .map_err(std::io::Error::from)?)
-}
-
-/// Sends SIGKILL to a child that has not been waited for.
-pub(crate) fn kill(pid: u32) {
-    if let Some(pid) = Pid::from_raw(pid as i32) {
-        // It may have ended already.
-        let _ = kill_process(pid, Signal::KILL);
-    }
 }
 
 fn read(path: &str) -> Result<String> {

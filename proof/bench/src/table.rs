@@ -55,82 +55,7 @@ pub(crate) fn page(results: &Results, machine: &Machine) -> String {
         }
         previous = &row.scenario;
     }
-    page + &section("Missed", results.rows.iter().flat_map(misses))
-        + &section(
-            "Not measured",
-            results
-                .failures
-                .iter()
-                .cloned()
-                .chain(results.left.iter().map(left)),
-        )
-}
-
-fn left(scenario: &String) -> String {
-    format!("`{scenario}`: the run was broken off before it")
-}
-
-/// A list under a heading; nothing where there is nothing to list.
-fn section(heading: &str, lines: impl IntoIterator<Item = String>) -> String {
-    let lines: String = lines
-        .into_iter()
-        .map(|line| format!("- {line}\n"))
-        .collect();
-    if lines.is_empty() {
-        lines
-    } else {
-        format!("\n## {heading}\n\n{lines}")
-    }
-}
-
-/// What a figure should be and is not. Where the floor itself misses what is aimed at, that is the reason.
-fn misses(row: &Row) -> Vec<String> {
-    let Row {
-        scenario, metric, ..
-    } = row;
-    let miss = |value: Option<f64>, goal: Option<Goal>, of: &str| {
-        let (value, goal) = (value?, goal?);
-        let missed = format!(
-            "`{scenario}`, {}: {}{of}, aimed at {goal}",
-            metric.name,
-            figure(value)
-        );
-        (!goal.is_met(value)).then_some(missed)
-    };
-    let floor = row
-        .floor
-        .and_then(|floor| Some((floor, row.ratio_of(floor, Target::Kafka)?)));
-    let reason = match (floor, metric.against_kafka) {
-        (Some((floor, ratio)), Some(goal)) if !goal.is_met(ratio) => {
-            format!("; the floor ({floor}) is itself at {}", figure(ratio))
-        }
-        _ => String::new(),
-    };
-    let of_floor = row
-        .floor
-        .map(|floor| format!(" of the floor ({floor})"))
-        .unwrap_or_default();
-    let against_kafka = miss(
-        row.ratio(Target::Kafka),
-        metric.against_kafka,
-        " of Kafka's",
-    );
-    [
-        against_kafka.map(|missed| missed + &reason),
-        miss(
-            row.floor.and_then(|floor| row.ratio(floor)),
-            metric.against_floor,
-            &of_floor,
-        ),
-        miss(
-            row.series(Target::Klamm).map(Series::median),
-            metric.absolute,
-            "",
-        ),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+    page
 }
 
 fn cells(row: &Row, is_first: bool) -> [String; 7] {
@@ -202,7 +127,7 @@ pub(crate) fn figure(value: f64) -> String {
     }
 }
 
-pub(crate) fn thousands(value: i64) -> String {
+fn thousands(value: i64) -> String {
     match value {
         0..1000 => value.to_string(),
         _ => format!("{},{:03}", thousands(value / 1000), value % 1000),
@@ -210,7 +135,7 @@ pub(crate) fn thousands(value: i64) -> String {
 }
 
 /// Lines of a table, each column as wide as its widest cell.
-fn aligned(lines: &[Vec<String>]) -> String {
+pub(crate) fn aligned(lines: &[Vec<String>]) -> String {
     let width = |column: usize| {
         lines
             .iter()
@@ -239,7 +164,6 @@ fn aligned(lines: &[Vec<String>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::{Metric, Scenario};
 
     #[test]
     fn figures_are_short() {
@@ -297,29 +221,5 @@ mod tests {
             "{}",
             table(&row)
         );
-    }
-
-    #[test]
-    fn what_is_missed_is_listed_with_the_floor_where_that_is_the_reason() {
-        let metric = Metric::new("CPU")
-            .against_kafka(Goal::AtMost(0.2))
-            .against_floor(Goal::AtMost(1.5));
-        let scenario = Scenario {
-            name: "produce".to_owned(),
-            about: String::new(),
-            floor: Some(Target::Null),
-            is_quick: true,
-            metrics: vec![metric.clone()],
-            rounds_max: u32::MAX,
-            run: Box::new(|_| unreachable!("nothing runs here")),
-        };
-        let mut row = Row::new(&scenario, &metric);
-        row.set(Target::Klamm, vec![0.5], false);
-        row.set(Target::Kafka, vec![1.0], false);
-        row.set(Target::Null, vec![0.4], false);
-        let missed = "`produce`, CPU: 0.50 of Kafka's, aimed at ≤ 0.2; the floor (null broker) is itself at 0.40";
-        assert_eq!(misses(&row), [missed]);
-        row.set(Target::Klamm, vec![0.1], false);
-        assert_eq!(misses(&row), [""; 0]);
     }
 }

@@ -1,172 +1,103 @@
-//! Small line charts as SVG. They have no background, and colours that stand out on white and on black.
+//! The chart: for each load and round trip a bar, whose length is Klamm's figure as a share of Kafka's.
 
-/// Each line's name, colour and dashes. The dashes tell them apart without colours.
-const STYLES: [(&str, &str, &str); 2] = [
-    ("Klamm", "#2f81f7", "none"),
-    ("Apache Kafka", "#d4700a", "6 3"),
-];
-const GREY: &str = "#7a828c";
-/// The edges of the area of the lines.
-const LEFT: f64 = 56.0;
-const RIGHT: f64 = 384.0;
-const TOP: f64 = 52.0;
-const BOTTOM: f64 = 212.0;
+use super::loads;
+use super::saved::{Case, Saved};
+use crate::target::Target;
 
-/// An axis that reaches from its first tick to its last.
-pub(super) struct Axis {
-    ticks: Vec<f64>,
-    is_logarithmic: bool,
-}
+pub(super) const TITLE: &str = "Klamm's figures as a share of Apache Kafka's (shorter is better)";
+const INK: &str = "#1f2328";
+/// From the shortest round trip to the longest. They differ in brightness too.
+const COLOURS: [&str; 3] = ["#032563", "#0969da", "#80ccff"];
+const WIDTH: f64 = 820.0;
+const TOP: f64 = 72.0;
+const BARS_LEFT: f64 = 340.0;
+const BAR_HEIGHT: f64 = 10.0;
+const LOAD_GAP: f64 = 8.0;
+const LEGEND_STEP: f64 = 80.0;
+/// The length of a bar that is as long as Kafka's.
+const KAFKA_LENGTH: f64 = 280.0;
+/// A longer bar is cut here. Its label has the whole ratio.
+const RATIO_MAX: f64 = 1.5;
 
-impl Axis {
-    pub(super) fn logarithmic(ticks: impl IntoIterator<Item = f64>) -> Self {
-        Self {
-            ticks: ticks.into_iter().collect(),
-            is_logarithmic: true,
-        }
-    }
-
-    /// A logarithmic axis with ticks at `unit` times the powers of `factor`, around these positive values.
-    pub(super) fn around(values: impl Iterator<Item = f64>, unit: f64, factor: f64) -> Self {
-        // A value on a tick must not get a further tick from an error in rounding.
-        let powers: Vec<f64> = values
-            .map(|value| ((value / unit).log(factor) * 1e6).round() / 1e6)
-            .collect();
-        let first = powers
+pub(super) fn svg(saved: &Saved) -> String {
+    let round_trips_ms = saved.round_trips_ms();
+    let coloured = || {
+        round_trips_ms
             .iter()
             .copied()
-            .reduce(f64::min)
-            .unwrap_or(0.0)
-            .floor() as i32;
-        let last = powers
-            .iter()
-            .copied()
-            .reduce(f64::max)
-            .unwrap_or(0.0)
-            .ceil() as i32;
-        Self::logarithmic((first..=last.max(first + 1)).map(|power| unit * factor.powi(power)))
+            .zip(COLOURS.into_iter().cycle())
+    };
+    let kafka_x = BARS_LEFT + KAFKA_LENGTH;
+
+    let mut parts = vec![text(16.0, TOP - 18.0, "start", "Round trip")];
+    let mut legend_x = 16.0 + LEGEND_STEP;
+    for (round_trip_ms, colour) in coloured() {
+        parts.push(bar(legend_x, TOP - 27.0, 16.0, colour));
+        parts.push(text(
+            legend_x + 22.0,
+            TOP - 18.0,
+            "start",
+            &format!("{round_trip_ms} ms"),
+        ));
+        legend_x += LEGEND_STEP;
     }
+    parts.push(text(kafka_x, TOP - 18.0, "middle", "as Kafka"));
 
-    /// A linear axis from zero to the first multiple of `step` that no value exceeds.
-    pub(super) fn from_zero(values: impl Iterator<Item = f64>, step: f64) -> Self {
-        let steps = (values.fold(step, f64::max) / step).ceil() as u32;
-        Self {
-            ticks: (0..=steps).map(|tick| f64::from(tick) * step).collect(),
-            is_logarithmic: false,
-        }
-    }
-
-    fn place(&self, value: f64, from: f64, to: f64) -> f64 {
-        let scaled = |value: f64| {
-            if self.is_logarithmic {
-                value.ln()
-            } else {
-                value
-            }
-        };
-        let (first, last) = (
-            scaled(self.ticks[0]),
-            scaled(self.ticks[self.ticks.len() - 1]),
-        );
-        (from + (to - from) * (scaled(value) - first) / (last - first)).round()
-    }
-}
-
-/// A chart of Klamm's line and Kafka's.
-pub(super) struct Chart<'a> {
-    pub(super) title: &'a str,
-    pub(super) x_title: &'a str,
-    pub(super) x: Axis,
-    pub(super) y: Axis,
-    pub(super) lines: &'a [Vec<(f64, f64)>; 2],
-}
-
-impl Chart<'_> {
-    pub(super) fn svg(&self) -> String {
-        let mut parts = vec![
-            format!(
-                r#"<svg xmlns="http://www.w3.org/2000/svg" width="410" height="256" viewBox="0 0 410 256" font-family="sans-serif" font-size="12" fill="{GREY}" role="img">"#
-            ),
-            format!("<title>{}</title>", self.title),
-            format!(
-                r#"<text x="4" y="16" font-weight="bold">{}</text>"#,
-                self.title
-            ),
-            text(
-                f64::midpoint(LEFT, RIGHT),
-                BOTTOM + 38.0,
-                "middle",
-                self.x_title,
-            ),
-        ];
-        for tick in &self.y.ticks {
-            let y = self.y.place(*tick, BOTTOM, TOP);
+    let mut y = TOP;
+    for load in loads::all() {
+        let top = y;
+        for (round_trip_ms, colour) in coloured() {
+            let case = Case {
+                load: load.name,
+                round_trip_ms,
+            };
+            let Some(ratio) = saved.ratio(case, 0, Target::Kafka) else {
+                continue;
+            };
+            let length = KAFKA_LENGTH * ratio.min(RATIO_MAX);
+            parts.push(bar(BARS_LEFT, y, length, colour));
             parts.push(format!(
-                r#"<path d="M{LEFT} {y}H{RIGHT}" stroke="{GREY}" stroke-opacity="0.35"/>"#
+                r#"<text x="{:.0}" y="{:.0}" font-size="10">{ratio:.2}</text>"#,
+                BARS_LEFT + length + 4.0,
+                y + BAR_HEIGHT - 1.0
             ));
-            parts.push(text(LEFT - 8.0, y + 4.0, "end", &label(*tick)));
+            y += BAR_HEIGHT;
         }
-        for tick in &self.x.ticks {
-            let x = self.x.place(*tick, LEFT, RIGHT);
-            parts.push(format!(r#"<path d="M{x} {BOTTOM}v5" stroke="{GREY}"/>"#));
-            parts.push(text(x, BOTTOM + 19.0, "middle", &label(*tick)));
+
+        if y > top {
+            // A ratio has no unit.
+            let about = load.figures[0]
+                .trim_end_matches(", ms")
+                .trim_end_matches(", s");
+            parts.push(text(
+                BARS_LEFT - 10.0,
+                f64::midpoint(top, y) + 4.0,
+                "end",
+                about,
+            ));
+            y += LOAD_GAP;
         }
-        parts.extend((0..STYLES.len()).flat_map(|index| self.line(index)));
-        parts.join("\n") + "\n</svg>\n"
     }
 
-    /// A line with its dots and its entry in the legend.
-    fn line(&self, index: usize) -> Vec<String> {
-        let (name, colour, dashes) = STYLES[index];
-        let stroke = format!(
-            r#"fill="none" stroke="{colour}" stroke-width="2" stroke-dasharray="{dashes}""#
-        );
-        let place =
-            |(x, y): &(f64, f64)| (self.x.place(*x, LEFT, RIGHT), self.y.place(*y, BOTTOM, TOP));
-        let dots: Vec<(f64, f64)> = self.lines[index].iter().map(place).collect();
-        let points: Vec<String> = dots.iter().map(|(x, y)| format!("{x},{y}")).collect();
-        let legend = LEFT + 90.0 * index as f64;
-        let mut parts = vec![
-            format!(r#"<path d="M{legend} 33h24" {stroke}/>"#),
-            text(legend + 30.0, 37.0, "start", name),
-            format!(r#"<polyline points="{}" {stroke}/>"#, points.join(" ")),
-        ];
-        parts.extend(
-            dots.iter()
-                .map(|(x, y)| format!(r#"<circle cx="{x}" cy="{y}" r="3" fill="{colour}"/>"#)),
-        );
-        parts
-    }
+    let height = y + LOAD_GAP;
+    let line_top = TOP - 10.0;
+    format!(
+        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="13" fill="{INK}">
+<title>{TITLE}</title>
+<rect width="{WIDTH}" height="{height}" fill="#ffffff"/>
+<text x="16" y="26" font-size="15" font-weight="bold">{TITLE}</text>
+{}
+<path d="M{kafka_x} {line_top}V{y}" stroke="{INK}" stroke-dasharray="4 3"/>
+</svg>
+"##,
+        parts.join("\n")
+    )
+}
+
+fn bar(x: f64, y: f64, length: f64, colour: &str) -> String {
+    format!(r#"<rect x="{x}" y="{y}" width="{length:.0}" height="{BAR_HEIGHT}" fill="{colour}"/>"#)
 }
 
 fn text(x: f64, y: f64, anchor: &str, text: &str) -> String {
     format!(r#"<text x="{x}" y="{y}" text-anchor="{anchor}">{text}</text>"#)
-}
-
-fn label(tick: f64) -> String {
-    if tick < 1000.0 {
-        tick.to_string()
-    } else {
-        crate::table::thousands(tick as i64)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn axes_reach_around_their_values() {
-        let axis = Axis::around([9.0, 1000.0].into_iter(), 1.0, 10.0);
-        assert_eq!(axis.ticks, [1.0, 10.0, 100.0, 1000.0]);
-        assert_eq!(axis.place(10.0, 300.0, 0.0), 200.0);
-        assert_eq!(
-            Axis::from_zero([0.2, 1.1].into_iter(), 0.5).ticks,
-            [0.0, 0.5, 1.0, 1.5]
-        );
-        assert_eq!(
-            Axis::around([].into_iter(), 500.0, 4.0).ticks,
-            [500.0, 2000.0]
-        );
-    }
 }

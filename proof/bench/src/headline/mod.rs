@@ -1,177 +1,379 @@
-//! The headline set: the everyday load on a cluster of Klamm, of its static binary and of Apache Kafka in turn,
-//! within a limit of time, and the part of `docs/performance.md` that shows it.
+//! The headline set: the loads of real clients on three nodes of Klamm and of Apache Kafka, at several round
+//! trips. It prints the figures and the aims, and writes the table and the chart of `docs/performance.md`.
 //!
-//! Results are saved after every measurement. One that fails or does not fit is named on the page, and the
-//! others go on.
+//! One cluster runs at a time, and takes all loads of a round trip. A load that fails has no figures; the
+//! others go on with a new cluster, and the command fails at its end.
 
+mod aims;
+mod bare;
 mod chart;
-mod ladder;
+mod kafka_tools;
+mod line;
+mod loads;
 mod page;
+mod round;
 mod saved;
-mod turn;
 
+use std::env;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::process::Command;
+use std::time::{Duration, Instant};
 
-use klamm_peers::everyday::Clients;
+use clap::builder::PossibleValuesParser;
+use klamm_harness::process::output_of;
 
 use crate::failure::{Failure, Result};
+use crate::load::everyday;
 use crate::machine::{Machine, said};
 use crate::process::raise_descriptor_limit;
-use crate::target::{KAFKA_VERSION, Launcher, Target, existing, named_or_built};
-use saved::{Saved, Side};
-use turn::Turn;
+use crate::table::figure;
+use crate::target::{Cluster, Launcher, Target, existing, named_or_built};
+use line::Line;
+use loads::{Driver, Load};
+use round::{Round, Size};
+use saved::{Case, Saved, Turn};
 
-/// The turns divide the time by these weights. Kafka needs more, for its start and its warm-up.
-const KLAMM_WEIGHT: f64 = 0.42;
-const KAFKA_WEIGHT: f64 = 0.58;
-/// Time that is kept for deleting the clusters' files. A slow disk takes longer, but the page is written by then.
-const CLEAN_UP: Duration = Duration::from_secs(30);
+/// The cleaner looks for work often, so that `compaction` does not measure its pause.
+const SETTINGS: [(&str, &str); 2] = [
+    ("min.insync.replicas", "2"),
+    ("log.cleaner.backoff.ms", "100"),
+];
+/// The everyday load is light, so it may warm up for this many times as long as the others.
+const EVERYDAY_WARM_UPS: u32 = 5;
+const SMOKE: Size = Size {
+    counted: Duration::from_secs(1),
+    divisor: 10,
+};
 
-/// The headline set of docs/performance.md: the everyday load on Klamm, then on Apache Kafka
+/// The loads of docs/performance.md on Klamm and on Apache Kafka, and the table of aims
 #[derive(clap::Args, Debug)]
 pub(crate) struct Headline {
+    /// The loads to measure; all if none is given
+    #[arg(value_name = "LOAD", value_parser = PossibleValuesParser::new(loads::all().map(|load| load.name)))]
+    names: Vec<String>,
+
+    /// The round trips to and between the brokers, in milliseconds
+    #[arg(
+        long,
+        value_name = "MS",
+        value_delimiter = ',',
+        default_value = "0,2,20"
+    )]
+    round_trips: Vec<u32>,
+
     /// The broker's binary; without it the release build is made and taken
     #[arg(long, value_name = "FILE")]
     klamm: Option<PathBuf>,
 
-    /// The static binary of a release, which gets a turn and a column of its own
-    #[arg(long = "static", value_name = "FILE", required_if_eq("only", "static"))]
-    static_binary: Option<PathBuf>,
+    /// A second binary of Klamm, such as an earlier release, which takes a turn of its own
+    #[arg(long, value_name = "FILE")]
+    other_build: Option<PathBuf>,
 
-    /// The limit of time; measurements that do not fit are left out, and named
-    #[arg(long, value_name = "N", default_value_t = 14, value_parser = clap::value_parser!(u32).range(1..))]
-    minutes: u32,
+    /// Leave Apache Kafka out
+    #[arg(long)]
+    without_kafka: bool,
 
-    /// Seconds of a round; twice as many at 2,000 records a second, and in the warm-up
+    /// The rounds that count, for each load
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+
+    /// Seconds of a round that repeats a step; the everyday load takes five times as many
     #[arg(long, value_name = "S", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
 
-    /// The longest warm-up of the JVMs, in seconds
-    #[arg(long, value_name = "S", default_value_t = 240)]
+    /// The seconds after which no further round of a load's warm-up begins
+    #[arg(long, value_name = "S", default_value_t = 45)]
     warm_up: u32,
 
-    /// Measure only this broker, and keep the others' saved results; the page then says so
-    #[arg(long, value_parser = ["klamm", "static", "kafka"])]
-    only: Option<String>,
+    /// One short round with a tenth of the records, to see that the loads run
+    #[arg(long, conflicts_with_all = ["rounds", "seconds", "warm_up", "json"])]
+    smoke: bool,
 
-    /// Measure nothing: write the page and its charts from the saved results
-    #[arg(long, conflicts_with = "only")]
+    /// Use TLS, between the brokers too
+    #[arg(long)]
+    tls: bool,
+
+    /// Run in a new network namespace and delay packets, so that TCP sees the round trip; needs root
+    #[arg(long, requires = "klamm")]
+    namespace: bool,
+
+    /// This process was started again in the new namespace
+    #[arg(long, hide = true, requires = "namespace")]
+    entered: bool,
+
+    /// Keep the figures in this file; those that it has of other loads and round trips stay
+    #[arg(long, value_name = "FILE")]
+    json: Option<PathBuf>,
+
+    /// Measure nothing: take all figures from --json
+    #[arg(long, requires = "json", conflicts_with_all = ["names", "namespace"])]
     no_run: bool,
 
-    /// The saved results
-    #[arg(long, value_name = "FILE", default_value = "proof/bench/headline.json")]
-    json: PathBuf,
-
-    /// The page whose marked part is replaced; the charts go into `images` beside it
-    #[arg(long, value_name = "FILE", default_value = "docs/performance.md")]
-    write: PathBuf,
+    /// Replace the marked part of this page, and the chart in `images` beside it
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["smoke", "without_kafka"])]
+    write: Option<PathBuf>,
 
     /// Where the brokers' data goes
-    #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
+    #[arg(long, value_name = "DIR", default_value_os_t = env::temp_dir())]
     data: PathBuf,
+}
+
+/// A running cluster.
+struct Site {
+    /// Stands before the line, so that the nodes end first.
+    cluster: Cluster,
+    _line: Line,
 }
 
 impl Headline {
     pub(crate) fn run(&self) -> Result<()> {
         // A wrong path must not be noticed only after the measurements.
-        page::check(&self.write)?;
-        let keeps = self.no_run || (self.only.is_some() && self.json.exists());
-        let mut saved = if keeps {
-            Saved::read(&self.json)?
-        } else {
-            Saved::default()
+        if let Some(path) = &self.write {
+            page::check(path)?;
+        }
+        let mut saved = match &self.json {
+            Some(path) if self.no_run || path.exists() => Saved::read(path)?,
+            _ => Saved::default(),
         };
-        let failures = if self.no_run {
-            0
-        } else {
-            self.measure(&mut saved)?
-        };
-        println!("{}", page::write(&saved, &self.write)?);
-        match failures {
-            0 => Ok(()),
-            _ => Err(Failure::Other(format!(
-                "{failures} measurements failed; the page names them"
-            ))),
+
+        let mut failures = Vec::new();
+        if !self.no_run {
+            let launcher = self.prepare()?;
+            self.begin(&launcher, &mut saved)?;
+            for round_trip_ms in &self.round_trips {
+                for target in self.brokers() {
+                    failures.extend(self.measure(&launcher, target, *round_trip_ms, &mut saved)?);
+                }
+            }
+            self.measure_bare_machine(&mut saved)?;
+        }
+
+        println!(
+            "{}\n\n{}\n{}",
+            saved.setting,
+            page::details(&saved),
+            aims::table(&saved)
+        );
+        if !failures.is_empty() {
+            let failures = failures.join("\n");
+            return Err(Failure::Other(format!(
+                "these loads have failed:\n{failures}"
+            )));
+        }
+        self.write
+            .as_ref()
+            .map_or(Ok(()), |path| page::write(&saved, path))
+    }
+
+    fn loads(&self) -> impl Iterator<Item = &'static Load> {
+        loads::all()
+            .filter(|load| self.names.is_empty() || self.names.iter().any(|name| name == load.name))
+    }
+
+    fn brokers(&self) -> Vec<Target> {
+        let mut brokers = vec![Target::Klamm];
+        brokers.extend(self.other_build.is_some().then_some(Target::OtherBuild));
+        brokers.extend((!self.without_kafka).then_some(Target::Kafka));
+        brokers
+    }
+
+    fn rounds(&self) -> u32 {
+        if self.smoke { 1 } else { self.rounds }
+    }
+
+    fn size(&self) -> Size {
+        if self.smoke {
+            return SMOKE;
+        }
+        Size {
+            counted: Duration::from_secs(self.seconds.into()),
+            divisor: 1,
         }
     }
 
-    /// Returns the targets in their order, each with the share of the time at which its turn ends.
-    fn turns(&self) -> Vec<(Target, f64)> {
-        let mut turns = vec![
-            ("klamm", Target::Klamm, KLAMM_WEIGHT),
-            ("static", Target::OtherBuild, KLAMM_WEIGHT),
-            ("kafka", Target::Kafka, KAFKA_WEIGHT),
-        ];
-        turns
-            .retain(|(_, target, _)| *target != Target::OtherBuild || self.static_binary.is_some());
-        turns.retain(|(name, ..)| self.only.as_ref().is_none_or(|only| only == name));
-        let total: f64 = turns.iter().map(|(.., weight)| weight).sum();
-        let mut used = 0.0;
-        let with_share = |(_, target, weight): (&str, Target, f64)| {
-            used += weight;
-            (target, used / total)
-        };
-        turns.into_iter().map(with_share).collect()
-    }
-
-    /// Returns how many measurements failed.
-    fn measure(&self, saved: &mut Saved) -> Result<usize> {
+    /// Builds and fetches all programs, and then enters the namespace, which reaches no registry.
+    fn prepare(&self) -> Result<Launcher> {
         raise_descriptor_limit()?;
-        let other_build = self.static_binary.as_deref().map(existing).transpose()?;
         let launcher = Launcher {
             klamm: named_or_built(self.klamm.as_deref())?,
-            other_build,
+            other_build: self.other_build.as_deref().map(existing).transpose()?,
             folder: self.data.clone(),
         };
-        Clients::Plain.command()?;
-        let machine = Machine::look();
-        (saved.machine, saved.machine_cores) = (machine.to_string(), machine.cores);
-        let (began, limit) = (
-            Instant::now(),
-            Duration::from_secs(60 * u64::from(self.minutes)),
-        );
-        let run = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
-        // Deleting many files slows the creation of others, so all folders stay until the end.
-        let (mut folders, mut failures) = (Vec::new(), 0);
-        for (target, share) in self.turns() {
-            let version = match target {
-                Target::Kafka => KAFKA_VERSION.to_owned(),
-                _ => said(&launcher.binary(target)?.to_string_lossy(), &["--version"]),
-            };
-            let (seconds, warm_up_cap) = (self.seconds, self.warm_up);
-            *saved.side_mut(target) = Side {
-                run,
-                version,
-                seconds,
-                warm_up_cap,
-                ..Side::default()
-            };
-            saved.write(&self.json)?;
-            let deadline = began + limit.mul_f64(share).min(limit - CLEAN_UP);
-            let mut turn = Turn {
-                target,
-                began,
-                deadline,
-                saved,
-                path: &self.json,
-                failures: 0,
-            };
-            folders.extend(turn.run(&launcher)?);
-            failures += turn.failures;
-            page::write(saved, &self.write)?;
+        for target in self.brokers() {
+            launcher.commands(target)?;
         }
-        let minutes = began.elapsed().as_secs_f64() / 60.0;
-        eprintln!("the page is written after {minutes:.1} minutes; deleting the clusters' files");
-        thread::scope(|scope| {
-            for folder in folders {
-                scope.spawn(|| drop(folder));
+        self.loads().try_for_each(round::prepare)?;
+
+        if self.entered {
+            output_of(Command::new("ip").args(["link", "set", "dev", "lo", "up"]))?;
+        } else if self.namespace {
+            line::tunnel_command()?;
+            let mut again = Command::new("unshare");
+            again.arg("--net").arg(env::current_exe()?);
+            // It replaces this process, and returns only if it cannot.
+            let error = again.args(env::args_os().skip(1)).arg("--entered").exec();
+            return Err(Failure::doing("unshare")(error));
+        }
+        Ok(launcher)
+    }
+
+    /// Makes room for this run's figures. Those of another setting cannot stand beside them.
+    fn begin(&self, launcher: &Launcher, saved: &mut Saved) -> Result<()> {
+        for round_trip_ms in self.round_trips.iter().copied() {
+            for load in self.loads() {
+                saved.forget(Case {
+                    load: load.name,
+                    round_trip_ms,
+                });
             }
-        });
+        }
+
+        let version = said(&launcher.klamm.to_string_lossy(), &["--version"]);
+        let tls = if self.tls { ", with TLS" } else { "" };
+        let delayed = if self.namespace {
+            ", with the delay below TCP"
+        } else {
+            ""
+        };
+        let machine = Machine::look();
+        let setting = format!(
+            "Medians of {} rounds of `{version}` on {machine}{tls}{delayed}.",
+            self.rounds()
+        );
+        if !saved.turns.is_empty() && saved.setting != setting {
+            return Err(Failure::Other(format!(
+                "the file of --json has other figures; name a new one\nthose: {}\nthese: {setting}",
+                saved.setting
+            )));
+        }
+        saved.setting = setting;
+        Ok(())
+    }
+
+    /// Runs all loads on one broker. Returns their failures, and fails itself only if nothing can be saved.
+    fn measure(
+        &self,
+        launcher: &Launcher,
+        target: Target,
+        round_trip_ms: u32,
+        saved: &mut Saved,
+    ) -> Result<Vec<String>> {
+        let mut failures = Vec::new();
+        let mut running: Option<Site> = None;
+        for load in self.loads() {
+            let case = Case {
+                load: load.name,
+                round_trip_ms,
+            };
+            let label = format!("{} at {round_trip_ms} ms on {target}", load.name);
+
+            // A load that fails takes its cluster with it, since it has left its topics there.
+            let site = running
+                .take()
+                .map_or_else(|| self.start(launcher, target, round_trip_ms), Ok);
+            let measured = site.and_then(|mut site| {
+                let turn = self.turn(&site.cluster, load, Turn::new(case, target), &label);
+                // A node that has ended explains more than its clients do.
+                site.cluster.check_alive()?;
+                Ok((turn?, site))
+            });
+
+            match measured {
+                Ok((turn, site)) => {
+                    running = Some(site);
+                    self.keep(turn, saved)?;
+                }
+                Err(failure) => {
+                    eprintln!("{label}: {failure}");
+                    failures.push(format!("{label}: {failure}"));
+                }
+            }
+        }
         Ok(failures)
+    }
+
+    fn start(&self, launcher: &Launcher, target: Target, round_trip_ms: u32) -> Result<Site> {
+        rustix::fs::sync();
+        let mut line = Line::open(Duration::from_millis(round_trip_ms.into()), self.entered)?;
+        let mut cluster =
+            Cluster::create(launcher, target, &[everyday::SETTINGS, SETTINGS].concat())?;
+
+        let mut routes = Vec::new();
+        for _ in cluster.nodes() {
+            routes.push(line.route()?);
+        }
+        cluster.add_line(launcher, &routes, self.tls)?;
+        cluster.start()?;
+        Ok(Site {
+            cluster,
+            _line: line,
+        })
+    }
+
+    /// Warms the cluster up with a load, and then adds the rounds that count to `turn`.
+    fn turn(&self, cluster: &Cluster, load: &Load, mut turn: Turn, label: &str) -> Result<Turn> {
+        let run = |kind: &str| -> Result<Round> {
+            let round = round::run(cluster, load, self.size())?;
+            let cpu_seconds = figure(round.usage.cpu_seconds);
+            eprintln!(
+                "{label}, {kind}: {}, {cpu_seconds} s of CPU",
+                figure(round.figures[0])
+            );
+            Ok(round)
+        };
+
+        // Klamm has no compiler, so it gets one round.
+        let warm_ups = if load.driver == Driver::Everyday {
+            EVERYDAY_WARM_UPS
+        } else {
+            1
+        };
+        let cap = Duration::from_secs(self.warm_up.into()) * warm_ups;
+        let began = Instant::now();
+        let mut is_warm = self.smoke;
+        while !is_warm && began.elapsed() < cap {
+            is_warm = !run("warm-up")?.usage.is_compiling();
+        }
+
+        let mut cold_rounds = 0;
+        for _ in 0..self.rounds() {
+            let round = run("counted")?;
+            cold_rounds += u32::from(round.usage.is_compiling());
+            turn.cpu_seconds.push(round.usage.cpu_seconds);
+            turn.rounds.push(round.figures);
+        }
+        turn.is_cold = 2 * cold_rounds > self.rounds();
+        Ok(turn)
+    }
+
+    /// The bare machine has no delay and no TLS, so it stands only beside loads without either.
+    fn measure_bare_machine(&self, saved: &mut Saved) -> Result<()> {
+        if !self.round_trips.contains(&0) || self.tls || self.namespace {
+            return Ok(());
+        }
+
+        for load in self.loads() {
+            let Some(bare) = load.bare else { continue };
+            let case = Case {
+                load: load.name,
+                round_trip_ms: 0,
+            };
+            let mut turn = Turn::new(case, Target::Null);
+            for _ in 0..self.rounds() {
+                rustix::fs::sync();
+                let seconds = bare.seconds(&self.data, self.size().divisor);
+                turn.rounds
+                    .push(vec![seconds.map_err(Failure::doing("the bare machine"))?]);
+            }
+            self.keep(turn, saved)?;
+        }
+        Ok(())
+    }
+
+    /// Saves a turn at once, so that a run that is broken off leaves what it has.
+    fn keep(&self, turn: Turn, saved: &mut Saved) -> Result<()> {
+        saved.turns.push(turn);
+        self.json.as_ref().map_or(Ok(()), |path| saved.write(path))
     }
 }

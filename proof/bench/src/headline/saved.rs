@@ -1,199 +1,183 @@
-//! The results of the headline set with all their rounds, and their file.
+//! The figures of the rounds, and their file.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use crate::failure::{Failure, Result};
-use crate::load::everyday::{LONE_RATE, PARTITIONS, Round};
 use crate::results::Series;
 use crate::target::Target;
 
-#[derive(Debug, Default, PartialEq)]
+/// All that was measured.
+#[derive(Default, Debug, PartialEq)]
 pub(super) struct Saved {
-    pub(super) machine: String,
-    pub(super) machine_cores: usize,
-    pub(super) klamm: Side,
-    pub(super) static_binary: Side,
-    pub(super) kafka: Side,
+    /// The machine, the builds and the line, as a sentence.
+    pub(super) setting: String,
+    pub(super) turns: Vec<Turn>,
 }
 
-/// The results of one broker.
-#[derive(Debug, Default, PartialEq)]
-pub(super) struct Side {
-    /// The second in which the command began, which tells whether the sides are from one run; 0 if this one has not run.
-    pub(super) run: u64,
-    pub(super) version: String,
-    /// The length of a round.
-    pub(super) seconds: u32,
-    pub(super) warm_up_cap: u32,
-    pub(super) warm_up_seconds: u64,
-    pub(super) warm_up: Vec<Round>,
-    pub(super) points: Vec<Point>,
-    /// The measurements that were left out or failed, each with the reason.
-    pub(super) missing: Vec<String>,
+/// A load at one round trip. Its turns are those that are compared.
+#[derive(Clone, Copy)]
+pub(super) struct Case<'a> {
+    pub(super) load: &'a str,
+    pub(super) round_trip_ms: u32,
 }
 
-/// One load.
+/// One target's rounds of a case. [`Target::Null`] is the bare machine.
 #[derive(Debug, PartialEq)]
-pub(super) struct Point {
-    pub(super) rate: u32,
-    pub(super) partitions: i32,
-    pub(super) rounds: Vec<Round>,
+pub(super) struct Turn {
+    pub(super) load: String,
+    pub(super) round_trip_ms: u32,
+    pub(super) target: Target,
+    /// The figures of each round.
+    pub(super) rounds: Vec<Vec<f64>>,
+    /// The nodes' time in each round.
+    pub(super) cpu_seconds: Vec<f64>,
+    /// Whether a JVM still compiled in most rounds.
+    pub(super) is_cold: bool,
 }
 
-impl Saved {
-    pub(super) fn side_mut(&mut self, target: Target) -> &mut Side {
-        match target {
-            Target::Klamm => &mut self.klamm,
-            Target::OtherBuild => &mut self.static_binary,
-            _ => &mut self.kafka,
+impl Turn {
+    /// Returns a turn without rounds.
+    pub(super) fn new(case: Case<'_>, target: Target) -> Self {
+        Self {
+            load: case.load.to_owned(),
+            round_trip_ms: case.round_trip_ms,
+            target,
+            rounds: Vec::new(),
+            cpu_seconds: Vec::new(),
+            is_cold: false,
         }
     }
 
-    pub(super) fn read(path: &Path) -> Result<Self> {
-        let json = crate::read_json(path)?;
-        let read = || {
-            let (klamm, kafka) = (
-                Side::from_json(&json["klamm"])?,
-                Side::from_json(&json["kafka"])?,
-            );
-            let (machine, machine_cores) =
-                (text(&json["machine"])?, number(&json["machine_cores"])?);
-            let static_binary = json
-                .get("static")
-                .map_or_else(|| Some(Side::default()), Side::from_json)?;
-            Some(Self {
-                machine,
-                machine_cores,
-                klamm,
-                static_binary,
-                kafka,
-            })
-        };
-        read().ok_or_else(|| {
-            Failure::Other(format!(
-                "{} holds no results of the headline set",
-                path.display()
-            ))
-        })
-    }
-
-    pub(super) fn write(&self, path: &Path) -> Result<()> {
-        let json = json!({
-            "machine": self.machine,
-            "machine_cores": self.machine_cores,
-            "klamm": self.klamm.to_json(),
-            "static": self.static_binary.to_json(),
-            "kafka": self.kafka.to_json(),
-        });
-        fs::write(path, format!("{json}\n")).map_err(Failure::doing(path.display().to_string()))
-    }
-}
-
-impl Side {
-    pub(super) fn has_run(&self) -> bool {
-        self.run != 0
-    }
-
-    /// Returns one figure of a load; `None` if it was not measured.
-    pub(super) fn series(&self, load: (u32, i32), of: fn(&Round) -> f64) -> Option<Series> {
-        let point = self
-            .points
-            .iter()
-            .find(|point| (point.rate, point.partitions) == load)?;
-        Series::new(point.rounds.iter().map(of).collect())
-    }
-
-    /// Returns the rates at the usual number of partitions, ascending, each with its 99th percentile.
-    pub(super) fn ladder(&self) -> Vec<(u32, f64)> {
-        let rates = self
-            .points
-            .iter()
-            .filter(|point| point.partitions == PARTITIONS && point.rate != LONE_RATE);
-        let p99_ms = |rate| {
-            Some(
-                self.series((rate, PARTITIONS), |round| round.p99_ms)?
-                    .median(),
-            )
-        };
-        let mut rungs: Vec<_> = rates
-            .filter_map(|point| Some((point.rate, p99_ms(point.rate)?)))
-            .collect();
-        rungs.sort_by_key(|(rate, _)| *rate);
-        rungs
+    fn is_of(&self, case: Case<'_>) -> bool {
+        self.load == case.load && self.round_trip_ms == case.round_trip_ms
     }
 
     fn to_json(&self) -> Value {
-        let rounds = |rounds: &[Round]| rounds.iter().map(round_to_json).collect::<Value>();
-        let point = |point: &Point| json!({ "rate": point.rate, "partitions": point.partitions, "rounds": rounds(&point.rounds) });
         json!({
-            "run": self.run,
-            "version": self.version,
-            "seconds": self.seconds,
-            "warm_up_cap": self.warm_up_cap,
-            "warm_up_seconds": self.warm_up_seconds,
-            "warm_up": rounds(&self.warm_up),
-            "points": self.points.iter().map(point).collect::<Value>(),
-            "missing": self.missing,
+            "load": self.load,
+            "round_trip_ms": self.round_trip_ms,
+            "target": self.target.to_string(),
+            "rounds": self.rounds,
+            "cpu_seconds": self.cpu_seconds,
+            "is_cold": self.is_cold,
         })
     }
 
     fn from_json(json: &Value) -> Option<Self> {
-        let point = |json: &Value| {
-            let rounds = list(&json["rounds"], round_from_json)?;
-            Some(Point {
-                rate: number(&json["rate"])?,
-                partitions: number(&json["partitions"])?,
-                rounds,
-            })
-        };
+        let mut targets = Target::value_variants().iter().copied();
+        let name = json["target"].as_str()?;
         Some(Self {
-            run: number(&json["run"])?,
-            version: text(&json["version"])?,
-            seconds: number(&json["seconds"])?,
-            warm_up_cap: number(&json["warm_up_cap"])?,
-            warm_up_seconds: number(&json["warm_up_seconds"])?,
-            warm_up: list(&json["warm_up"], round_from_json)?,
-            points: list(&json["points"], point)?,
-            missing: list(&json["missing"], text)?,
+            load: json["load"].as_str()?.to_owned(),
+            round_trip_ms: json["round_trip_ms"].as_u64()?.try_into().ok()?,
+            target: targets.find(|target| target.to_string() == name)?,
+            rounds: serde_json::from_value(json["rounds"].clone()).ok()?,
+            cpu_seconds: serde_json::from_value(json["cpu_seconds"].clone()).ok()?,
+            is_cold: json["is_cold"].as_bool()?,
         })
     }
 }
 
-fn round_to_json(round: &Round) -> Value {
-    json!({
-        "cores": round.cores,
-        "compiler_cores": round.compiler_cores,
-        "client_cores": round.client_cores,
-        "stolen_cores": round.stolen_cores,
-        "mib": round.mib,
-        "p50_ms": round.p50_ms,
-        "p99_ms": round.p99_ms,
-    })
+impl Saved {
+    pub(super) fn read(path: &Path) -> Result<Self> {
+        let json = crate::read_json(path)?;
+        let read = || {
+            let turns = json["turns"].as_array()?.iter().map(Turn::from_json);
+            Some(Self {
+                setting: json["setting"].as_str()?.to_owned(),
+                turns: turns.collect::<Option<_>>()?,
+            })
+        };
+        read().ok_or_else(|| {
+            Failure::Other(format!("{} has no figures of this command", path.display()))
+        })
+    }
+
+    pub(super) fn write(&self, path: &Path) -> Result<()> {
+        let turns: Vec<Value> = self.turns.iter().map(Turn::to_json).collect();
+        let json = json!({ "setting": self.setting, "turns": turns });
+        fs::write(path, json.to_string()).map_err(Failure::doing(path.display().to_string()))
+    }
+
+    /// Drops all turns of a case, so that no ratio has figures of two runs.
+    pub(super) fn forget(&mut self, case: Case<'_>) {
+        self.turns.retain(|turn| !turn.is_of(case));
+    }
+
+    pub(super) fn has(&self, case: Case<'_>) -> bool {
+        self.turns.iter().any(|turn| turn.is_of(case))
+    }
+
+    pub(super) fn round_trips_ms(&self) -> BTreeSet<u32> {
+        self.turns.iter().map(|turn| turn.round_trip_ms).collect()
+    }
+
+    pub(super) fn turn(&self, case: Case<'_>, target: Target) -> Option<&Turn> {
+        let mut turns = self.turns.iter();
+        turns.find(|turn| turn.is_of(case) && turn.target == target)
+    }
+
+    /// Returns the values of the load's figure with this number.
+    pub(super) fn series(&self, case: Case<'_>, figure: usize, target: Target) -> Option<Series> {
+        let rounds = self.turn(case, target)?.rounds.iter();
+        Series::new(
+            rounds
+                .filter_map(|round| round.get(figure).copied())
+                .collect(),
+        )
+    }
+
+    pub(super) fn median(&self, case: Case<'_>, figure: usize, target: Target) -> Option<f64> {
+        Some(self.series(case, figure, target)?.median())
+    }
+
+    /// Returns Klamm's median divided by another target's.
+    pub(super) fn ratio(&self, case: Case<'_>, figure: usize, other: Target) -> Option<f64> {
+        let ratio = self.median(case, figure, Target::Klamm)? / self.median(case, figure, other)?;
+        ratio.is_finite().then_some(ratio)
+    }
 }
 
-fn round_from_json(json: &Value) -> Option<Round> {
-    Some(Round {
-        cores: json["cores"].as_f64()?,
-        compiler_cores: json["compiler_cores"].as_f64()?,
-        client_cores: json["client_cores"].as_f64()?,
-        stolen_cores: json["stolen_cores"].as_f64()?,
-        mib: json["mib"].as_f64()?,
-        p50_ms: json["p50_ms"].as_f64()?,
-        p99_ms: json["p99_ms"].as_f64()?,
-    })
+#[cfg(test)]
+impl Saved {
+    /// Adds a round for Klamm and one for Kafka.
+    pub(super) fn with(mut self, load: &str, round_trip_ms: u32, klamm: f64, kafka: f64) -> Self {
+        let case = Case {
+            load,
+            round_trip_ms,
+        };
+        for (target, value) in [(Target::Klamm, klamm), (Target::Kafka, kafka)] {
+            self.turns.push(Turn {
+                rounds: vec![vec![value]],
+                ..Turn::new(case, target)
+            });
+        }
+        self
+    }
 }
 
-fn list<T>(json: &Value, item: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> {
-    json.as_array()?.iter().map(item).collect()
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn number<T: TryFrom<u64>>(json: &Value) -> Option<T> {
-    json.as_u64()?.try_into().ok()
-}
+    #[test]
+    fn figures_outlast_the_run_until_their_case_is_measured_again() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let both = Saved::default()
+            .with("bulk", 0, 1.0, 2.0)
+            .with("bulk", 20, 3.0, 4.0);
+        both.write(file.path()).unwrap();
+        let mut read = Saved::read(file.path()).unwrap();
+        assert_eq!(read, both);
 
-fn text(json: &Value) -> Option<String> {
-    json.as_str().map(str::to_owned)
+        read.forget(Case {
+            load: "bulk",
+            round_trip_ms: 20,
+        });
+        assert_eq!(read, Saved::default().with("bulk", 0, 1.0, 2.0));
+    }
 }

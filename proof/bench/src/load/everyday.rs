@@ -58,13 +58,8 @@ pub(crate) struct Everyday<'a> {
 }
 
 impl<'a> Everyday<'a> {
-    /// Starts the clients on a new topic. No wait for them lasts beyond the deadline.
-    pub(crate) fn start(
-        cluster: &'a Cluster,
-        topic: &'a Topic,
-        clients: Clients,
-        deadline: Option<Instant>,
-    ) -> Result<Self> {
+    /// Starts the clients on a new topic.
+    pub(crate) fn start(cluster: &'a Cluster, topic: &'a Topic, clients: Clients) -> Result<Self> {
         write_first_records(cluster, topic)?;
         if clients == Clients::Shares {
             for group in [0, 1].map(|number| format!("{}-{number}", topic.name)) {
@@ -75,17 +70,11 @@ impl<'a> Everyday<'a> {
                 )?;
             }
         }
-        let servers: Vec<_> = cluster
-            .endpoints()
-            .iter()
-            .map(|endpoint| endpoint.address.to_string())
-            .collect();
         let load = Load::start(
             clients,
-            &servers.join(","),
+            &cluster.servers(),
             &topic.name,
             cluster.authority().as_deref(),
-            deadline,
         )?;
         Ok(Self {
             cluster,

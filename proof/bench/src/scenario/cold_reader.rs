@@ -1,16 +1,15 @@
 //! A consumer at the tail, while another reads data that is not in the page cache.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
-
-use rustix::fs::Advice;
 
 use super::Goal::AtMost;
 use super::end_to_end::produce_and_follow;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
 use crate::load::{Tally, Timetable, fill};
+use crate::machine::evict;
 use crate::target::Node;
 use crate::wire::{BatchShape, Connection, FetchRange, Fetcher, PreparedBatch, Topic};
 
@@ -108,9 +107,7 @@ fn drop_from_page_cache(folder: &Path) -> Result<()> {
     for entry in fs::read_dir(folder).map_err(Failure::doing(folder.display().to_string()))? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "log") {
-            let file = File::open(&path)?;
-            file.sync_data()?;
-            rustix::fs::fadvise(&file, 0, None, Advice::DontNeed).map_err(std::io::Error::from)?;
+            evict(&path)?;
         }
     }
     Ok(())

@@ -136,7 +136,7 @@ pub(super) fn scenarios() -> Vec<Scenario> {
             floor: None,
             is_quick: false,
             metrics: vec![
-                aimed("cores", 0.2),
+                Metric::new("cores"),
                 Metric::new("clients' cores"),
                 Metric::new("stolen cores"),
                 Metric::new("MiB"),
@@ -170,7 +170,7 @@ fn run(stage: &Stage<'_>, variant: Variant) -> Result<Figures> {
         variant.partitions,
         settings,
         |cluster, topic| {
-            let mut load = Everyday::start(cluster, topic, variant.clients, None)?;
+            let mut load = Everyday::start(cluster, topic, variant.clients)?;
             // The clients connect in this round. Java's are compiled, and share groups spread their partitions.
             let is_slow = matches!(variant.clients, Clients::Java | Clients::Shares);
             load.round(

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{BufWriter, Write};
 
-use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
 use crate::load::{FetchLoad, Phase, Reading, fill};
@@ -24,16 +23,13 @@ fn hot() -> Scenario {
         partitions_per_request: 1,
         bytes_max: 1 << 20,
     };
-    let cpu = Metric::new("CPU s/GB")
-        .against_kafka(AtMost(0.75))
-        .against_floor(AtMost(1.15));
     Scenario {
         name: "fetch-hot".to_owned(),
         about: "1 MiB at a time from the page cache, 4 connections with a partition each"
             .to_owned(),
         floor: Some(Target::Sendfile),
         is_quick: true,
-        metrics: vec![cpu, Metric::new("MB/s")],
+        metrics: vec![Metric::new("CPU s/GB"), Metric::new("MB/s")],
         rounds_max: u32::MAX,
         run: Box::new(move |stage| {
             let reading = run(stage, &load, BATCH_BYTES)?;

@@ -8,7 +8,6 @@ mod connections;
 mod end_to_end;
 mod everyday;
 mod fetch;
-mod flush;
 mod latency;
 mod many_partitions;
 mod memory;
@@ -160,7 +159,6 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(fetch::scenarios());
     all.extend(latency::scenarios());
     all.extend([end_to_end::scenario(), cold_reader::scenario()]);
-    all.extend(flush::scenarios());
     all.extend(recompress::scenarios());
     all.extend([transactions::scenario(), rebalance::scenario()]);
     all.push(tls::scenario());

@@ -1,5 +1,6 @@
 //! Three nodes, each broker and controller, that are one cluster.
 
+use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
@@ -19,6 +20,13 @@ pub(crate) struct Cluster {
     cluster: process::Cluster,
     folder: TempDir,
     endpoints: Vec<Endpoint>,
+}
+
+/// Where a node listens, and the address that leads there.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    pub(crate) listening: SocketAddr,
+    pub(crate) advertised: SocketAddr,
 }
 
 impl Cluster {
@@ -55,10 +63,31 @@ impl Cluster {
 
     /// Gives each node a TLS listener before it starts. The nodes replicate over these too.
     pub(crate) fn add_tls(&mut self, launcher: &Launcher) -> Result<()> {
-        settings::make_certificates(&launcher.klamm, self.folder.path())?;
+        settings::make_certificates(&launcher.klamm, self.folder.path(), None)?;
         for (node, endpoint) in self.cluster.nodes().iter().zip(&mut self.endpoints) {
             *endpoint = settings::add_tls_listener(node, self.folder.path())?;
             node.add_settings("inter.broker.listener.name=SSL")?;
+        }
+        Ok(())
+    }
+
+    /// Makes loads and replication take these routes, before the nodes start. All advertise the same host.
+    pub(crate) fn add_line(
+        &mut self,
+        launcher: &Launcher,
+        routes: &[Route],
+        has_tls: bool,
+    ) -> Result<()> {
+        let certificates = has_tls.then_some(self.folder.path());
+        if let Some(folder) = certificates {
+            let host = routes.first().map(|route| route.advertised.ip());
+            settings::make_certificates(&launcher.klamm, folder, host)?;
+        }
+
+        self.endpoints.clear();
+        for (node, route) in self.cluster.nodes().iter().zip(routes) {
+            self.endpoints
+                .push(settings::add_line_listener(node, *route, certificates)?);
         }
         Ok(())
     }
@@ -72,6 +101,12 @@ impl Cluster {
     /// Returns each node's listener for loads: the one with TLS, if there is one.
     pub(crate) fn endpoints(&self) -> &[Endpoint] {
         &self.endpoints
+    }
+
+    /// Returns those listeners as `bootstrap.servers` takes them.
+    pub(crate) fn servers(&self) -> String {
+        let endpoints = self.endpoints().iter();
+        Vec::from_iter(endpoints.map(|endpoint| endpoint.address.to_string())).join(",")
     }
 
     /// Deletes a topic, and waits until its files are gone.

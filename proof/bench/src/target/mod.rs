@@ -16,7 +16,7 @@ use std::time::Duration;
 use klamm_harness::process::Commands;
 use tempfile::TempDir;
 
-pub(crate) use cluster::Cluster;
+pub(crate) use cluster::{Cluster, Route};
 pub(crate) use kafka::VERSION as KAFKA_VERSION;
 pub(crate) use node::{Node, wait_until_gone};
 

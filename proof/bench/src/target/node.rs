@@ -54,7 +54,7 @@ impl Node {
 
     /// Lets closed-loop loads go through a TLS listener. The node must not have started.
     pub(super) fn add_tls(&mut self, launcher: &Launcher) -> Result<()> {
-        settings::make_certificates(&launcher.klamm, self.folder.path())?;
+        settings::make_certificates(&launcher.klamm, self.folder.path(), None)?;
         self.endpoint = settings::add_tls_listener(&self.node, self.folder.path())?;
         Ok(())
     }

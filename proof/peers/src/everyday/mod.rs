@@ -16,7 +16,7 @@ use std::path::Path;
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::failover::go_program;
 use crate::{folder, jars, python};
@@ -81,18 +81,16 @@ pub struct Load {
     process: Process,
     orders: ChildStdin,
     answers: Receiver<String>,
-    deadline: Option<Instant>,
 }
 
 impl Load {
     /// Starts the clients on a topic that exists, and waits until the groups have formed. With the certificate
-    /// of an authority, franz-go uses TLS. No wait for the clients lasts beyond the deadline.
+    /// of an authority, franz-go uses TLS.
     pub fn start(
         clients: Clients,
         servers: &str,
         topic: &str,
         authority: Option<&Path>,
-        deadline: Option<Instant>,
     ) -> io::Result<Self> {
         let mut command = clients.command()?;
         command
@@ -112,7 +110,6 @@ impl Load {
             process,
             orders,
             answers,
-            deadline,
         };
         load.answer("the groups have not formed").map(|_| load)
     }
@@ -151,11 +148,8 @@ impl Load {
     }
 
     fn answer(&self, fault: &str) -> io::Result<String> {
-        let left = self.deadline.map_or(PATIENCE, |deadline| {
-            deadline.saturating_duration_since(Instant::now())
-        });
         self.answers
-            .recv_timeout(left.min(PATIENCE))
+            .recv_timeout(PATIENCE)
             .map_err(|error| match error {
                 RecvTimeoutError::Timeout => io::Error::other(format!("{fault} in time")),
                 RecvTimeoutError::Disconnected => {
