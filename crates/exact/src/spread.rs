@@ -1,7 +1,6 @@
 //! Carries out a round that fetches a backlog over several connections to the source's leader.
 //!
-//! The lane's own connection meanwhile fetches the partitions that have caught up, so that they never wait for
-//! more than a round.
+//! Each round also fetches the partitions that have caught up, so they never wait for more than a round.
 
 use futures_util::future::{join_all, try_join_all};
 use klamm_client::BrokerConnection;
