@@ -36,6 +36,17 @@ pub enum Place {
     Spare,
 }
 
+/// A kind of work that has threads of its own, so that it delays neither flushes nor the other kinds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Help {
+    /// Reads of a log that a client waits for: cold data, searches by time, indexes.
+    Read,
+    /// Compression and decompression of produced batches.
+    Compute,
+    /// Rounds of compaction.
+    Compact,
+}
+
 /// Threads.
 pub trait Executors: Send + Sync {
     /// How many threads serve connections.
@@ -64,6 +75,10 @@ pub trait Executors: Send + Sync {
     }
     /// Runs work that waits on the disk, away from the threads that run tasks.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>);
+    /// Runs work on the threads for its kind.
+    fn run_helping(&self, _help: Help, work: Box<dyn FnOnce() + Send>) {
+        self.run_blocking(work);
+    }
     /// Runs work that grows with the users' data, away from the threads that run tasks. It waits for no disk.
     fn run_computing(&self, work: Box<dyn FnOnce() + Send>) {
         self.run_blocking(work);
@@ -141,6 +156,23 @@ impl Environment {
         self.executors.run_blocking(Box::new(move || {
             let _ = done.send(work());
         }));
+        result.await.map_err(|_| ExecutorStopped)
+    }
+
+    /// Runs `work` on the threads for its kind, and waits for what it returns. Work that nobody waits for any more
+    /// does not begin.
+    pub(crate) async fn helped<T: Send + 'static>(
+        &self,
+        help: Help,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Stopped<T> {
+        let (done, result) = oneshot::channel();
+        let job = move || {
+            if !done.is_closed() {
+                let _ = done.send(work());
+            }
+        };
+        self.executors.run_helping(help, Box::new(job));
         result.await.map_err(|_| ExecutorStopped)
     }
 

@@ -23,6 +23,12 @@ pub struct Bounds {
     pub assignments_per_request_max: usize,
     /// Partitions that one fetcher flushes at the same time.
     pub follower_flushes_max: usize,
+    /// Fetches that a follower may have in flight on one connection. With 1, it is offered no pipeline.
+    pub fetches_in_flight_max: usize,
+    /// Bytes of records that may be under way to each fetcher before the leader waits for it.
+    pub fetch_window_bytes_min: usize,
+    /// Bytes by which the windows of all fetchers of a node may exceed that. At the bound they stop growing.
+    pub fetch_budget_bytes: usize,
     /// Bytes of a request that its connection's worker handles. A larger one goes to the thread for heavy requests.
     pub light_frame_bytes_max: usize,
     /// From this many partitions on, a follower's fetch session is large: the follower does not restart it to
@@ -34,6 +40,8 @@ pub struct Bounds {
     pub relay_object_bytes_max: usize,
     /// The relay's objects of so long a time share a folder, which is removed as long after its last one.
     pub relay_slot_ms: i64,
+    /// Bytes of a Produce request that a worker compresses with their topic's codec. More go to a helper thread.
+    pub light_compressed_bytes_max: usize,
 }
 
 impl Default for Bounds {
@@ -46,22 +54,40 @@ impl Default for Bounds {
             elections_per_step_max: 1000,
             assignments_per_request_max: 2250,
             follower_flushes_max: BLOCKING_THREADS_MAX,
+            fetches_in_flight_max: 96,
+            fetch_window_bytes_min: 1 << 20,
+            fetch_budget_bytes: 256 << 20,
             light_frame_bytes_max: 64 * 1024,
             large_session_partitions: 64,
             relay_object_bytes_min: 256 << 10,
             relay_object_bytes_max: 16 << 20,
             relay_slot_ms: 20_000,
+            light_compressed_bytes_max: 4096,
         }
     }
 }
 
 /// Free receive buffers kept by each worker. Beyond the bound a buffer is freed when its connection has no
-/// use for it.
-pub(crate) const FREE_BUFFER_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// use for it. It holds a request with full batches for a dozen partitions, whose buffer would else grow again each time.
+pub(crate) const FREE_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Threads for work that waits on the disk: flushes, deletions, loading, cold reads. At the bound such work
-/// queues.
+/// Threads for work that waits on the disk: flushes, deletions, loading. At the bound such work queues.
 pub(crate) const BLOCKING_THREADS_MAX: usize = 16;
+
+/// Threads for the cold reads and searches of clients and followers. At the bound those queue.
+pub(crate) const READING_THREADS_MAX: usize = 16;
+
+/// Rounds of compaction of users' topics that run at a time, however high `log.cleaner.threads` is.
+pub(crate) const CLEANER_THREADS_MAX: usize = 256;
+
+/// How often partitions that wait for a thread of the cleaner look whether `log.cleaner.threads` was raised.
+pub(crate) const CLEANER_LOOK_MS: u64 = 1000;
+
+/// A throttled round of compaction sleeps so long at a time. In between it notices a stop, a deletion or a new limit.
+pub(crate) const CLEANER_PAUSE_MS: u64 = 20;
+
+/// Compaction may make up for so long a time in which it has stayed below its limit.
+pub(crate) const CLEANER_BURST_MS: u64 = 100;
 
 /// How long a blocking thread without work is kept.
 pub(crate) const BLOCKING_THREAD_IDLE_MS: u64 = 5_000;
@@ -123,6 +149,12 @@ pub(crate) const REPLICA_RETRY_MS_MIN: u64 = 20;
 
 /// The receive buffer that a busy fetcher keeps from one response to the next. A larger one is freed.
 pub(crate) const FETCHER_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// A follower with a small session dials again if its leader is silent for so long after it has added a partition.
+pub(crate) const FETCHER_PROBE_MS: u64 = 1000;
+
+/// A follower's queued fetches stop waiting when its next one is so late. They would keep a dead follower caught up.
+pub(crate) const FOLLOWER_SILENCE_MS: u64 = 1000;
 
 /// An idle partition of a consumer's session is read again after this time, or up to twice as late.
 pub(crate) const CONSUMER_PARKING_MS: i64 = 5000;
@@ -277,6 +309,9 @@ pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: usize = 30;
 /// The wait before it is written again.
 pub(crate) const DEAD_LETTER_RETRY_MS: u64 = 1000;
 
+/// Bytes of records that are copied for dead letters at a time, and one record more.
+pub(crate) const DEAD_LETTER_COPY_BYTES_MAX: usize = 32 << 20;
+
 /// How often a share partition says that its dead letters cannot be written.
 pub(crate) const DEAD_LETTER_WARNING_INTERVAL_MS: i64 = 60_000;
 
@@ -315,10 +350,16 @@ pub(crate) const TIMER_WRITE_EXTRA_BYTES_MAX: usize = 1 << 20;
 /// second names every partition of a client.
 pub(crate) const LIGHT_RECORDS_BYTES_MAX: usize = 16 << 20;
 
-/// The same in the bytes that the compressed batches of a Produce request inflate to.
-pub(crate) const LIGHT_INFLATED_BYTES_MAX: usize = 32 << 20;
+/// The same in the bytes that the compressed batches of a Produce request inflate to. More go to a helper thread.
+pub(crate) const LIGHT_INFLATED_BYTES_MAX: usize = 1 << 20;
 
-/// The same in array elements, or in batches of a mirror's writes. Long strings make elements count for more.
+/// A compressed batch is expected to inflate by this factor, so that a worker seldom begins one that it must give up.
+pub(crate) const INFLATION_EXPECTED: usize = 4;
+
+/// The bytes that a Produce request may inflate to on a helper thread. More go to the thread for heavy requests.
+pub(crate) const HELPED_INFLATED_BYTES_MAX: usize = 32 << 20;
+
+/// What a worker handles in array elements, or in batches of a mirror's writes. Long strings make elements count for more.
 pub(crate) const LIGHT_ELEMENTS_MAX: usize = 20_000;
 
 /// The same in resources of DescribeConfigs, each of which is answered with dozens of settings.
@@ -460,6 +501,8 @@ pub(crate) const COMMIT_HOLD_REST_FACTOR: u32 = 9;
 /// The backups that have metrics, and the bytes of their reports that one read takes.
 pub(crate) const METRICS_BACKUPS_MAX: usize = 1000;
 pub(crate) const METRICS_BACKUP_READ_BYTES: usize = 1 << 20;
+/// Bytes that a batch of such reports is decompressed to. Its further records are skipped.
+pub(crate) const METRICS_BACKUP_BATCH_BYTES_MAX: usize = 8 << 20;
 
 /// The time from the announcement of a planned election to the election, and for which its leaders hold `acks=1` back.
 pub(crate) const ANNOUNCEMENT_MS: u64 = 500;
@@ -481,8 +524,8 @@ pub(crate) const RELAY_PATIENCE_MS: u64 = 2000;
 pub(crate) const RELAY_STORING_BYTES_MAX: usize = 256 << 20;
 /// How long a follower's request for pointers waits for a beat.
 pub(crate) const RELAY_POINTERS_WAIT_MS: u64 = 1000;
-/// A follower appends so many relayed bytes before it lets its worker serve other connections.
-pub(crate) const RELAY_APPEND_STEP_BYTES: usize = 256 << 10;
+/// A follower appends so many bytes before it lets its worker serve other connections.
+pub(crate) const FOLLOWER_APPEND_STEP_BYTES: usize = 256 << 10;
 /// The pause before a leader that cannot relay is asked for pointers again.
 pub(crate) const RELAY_RETRY_MS: u64 = 1000;
 /// Failures of the store are reported once they have gone on for this long, and until there is none for thrice as long.

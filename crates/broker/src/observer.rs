@@ -32,6 +32,8 @@ pub struct ReplicaStatus {
     pub high_watermark: i64,
     /// The offset after the last record.
     pub log_end_offset: i64,
+    /// The records below this offset survive a power loss.
+    pub durable_offset: i64,
     /// Whether a disk error has failed the replica.
     pub is_failed: bool,
 }
@@ -147,6 +149,15 @@ impl Observer {
         })
     }
 
+    /// Returns one local replica; `None` if it is not here, or the node is gone.
+    pub fn replica(&self, id: TopicIdPartition) -> Option<ReplicaStatus> {
+        let broker = self.0.upgrade()?;
+        let hosted = broker.replicas().hosted();
+        let partition = hosted.by_id(id.topic_id)?.partition(id.partition)?;
+        let (_, status) = status(partition);
+        Some(status)
+    }
+
     /// Returns the local replicas, sorted by topic id and index; none if the node is gone.
     pub fn replicas(&self) -> Vec<(TopicIdPartition, ReplicaStatus)> {
         let Some(broker) = self.0.upgrade() else {
@@ -176,6 +187,7 @@ fn status(partition: &Partition) -> (TopicIdPartition, ReplicaStatus) {
         // Read before the log's end, which it never passes.
         high_watermark: log.high_watermark(),
         log_end_offset: log.log_end_offset(),
+        durable_offset: log.durable_offset(),
         is_failed: log.is_failed(),
     };
     (id, status)

@@ -45,7 +45,7 @@ pub(crate) enum Outcome {
     /// it.
     Later(LaterResponse),
     /// The answer comes when the request is carried out, and later requests of the connection wait until it
-    /// is: what they ask may depend on it.
+    /// is: what they ask may depend on it. `Peer::release_hold` ends their wait before the answer.
     BlocksConnection(LaterResponse),
 }
 

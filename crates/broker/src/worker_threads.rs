@@ -1,5 +1,5 @@
 //! The threads of a real broker: one a core that serves connections, one for control, one for heavy
-//! requests, one for the watch, helpers for the disk.
+//! requests, one for the watch, and helpers for the disk and for long computations.
 //!
 //! Each worker runs a single-threaded runtime, so what a request touches stays on one core and nothing is
 //! handed to another thread on the way from socket to log and back.
@@ -10,13 +10,14 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use klamm_net::BufferPool;
-use tokio::runtime::{Builder, Handle, LocalOptions};
+use tokio::runtime::{Builder, Handle, LocalOptions, Runtime};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
-use crate::environment::{Executors, Place, TaskMaker};
+use crate::environment::{Executors, Help, Place, TaskMaker};
 use crate::limits::{
-    BLOCKING_THREAD_IDLE_MS, BLOCKING_THREADS_MAX, FREE_BUFFER_BYTES_MAX, STOP_MS_MAX,
+    BLOCKING_THREAD_IDLE_MS, BLOCKING_THREADS_MAX, CLEANER_THREADS_MAX, FREE_BUFFER_BYTES_MAX,
+    READING_THREADS_MAX, STOP_MS_MAX,
 };
 use crate::worker_load::WorkerLoad;
 
@@ -29,6 +30,9 @@ pub struct WorkerThreads {
     watch: UnboundedSender<TaskMaker>,
     blocking: Handle,
     watching: Handle,
+    reading: Helpers,
+    computing: Helpers,
+    compacting: Helpers,
     threads: Mutex<Vec<JoinHandle<()>>>,
     stopping: tokio::sync::watch::Sender<bool>,
 }
@@ -43,6 +47,11 @@ impl WorkerThreads {
             0 => std::thread::available_parallelism().map_or(1, |cores| cores.get()),
             count => count,
         };
+
+        let reading = Helpers::new("klamm-read", READING_THREADS_MAX)?;
+        let computing = Helpers::new("klamm-compute", workers)?;
+        // The internal topics have a thread beside those of `log.cleaner.threads`.
+        let compacting = Helpers::new("klamm-cleaner", CLEANER_THREADS_MAX + 1)?;
 
         let (stopping, _) = tokio::sync::watch::channel(false);
         let mut threads = Vec::new();
@@ -62,6 +71,9 @@ impl WorkerThreads {
             watch,
             blocking,
             watching,
+            reading,
+            computing,
+            compacting,
             threads: Mutex::new(threads),
             stopping,
         })
@@ -70,12 +82,15 @@ impl WorkerThreads {
     /// Ends all tasks and waits for the threads.
     pub fn stop(&self) {
         self.stopping.send_replace(true);
-        let threads = std::mem::take(
+        let mut threads = std::mem::take(
             &mut *self
                 .threads
                 .lock()
                 .unwrap_or_else(|poisoned| poisoned.into_inner()),
         );
+        let helpers = [&self.reading, &self.computing, &self.compacting];
+        threads.extend(helpers.into_iter().filter_map(Helpers::stop));
+
         for thread in threads {
             let _ = thread.join();
         }
@@ -109,6 +124,15 @@ impl Executors for WorkerThreads {
         drop(self.blocking.spawn_blocking(work));
     }
 
+    fn run_helping(&self, help: Help, work: Box<dyn FnOnce() + Send>) {
+        let helpers = match help {
+            Help::Read => &self.reading,
+            Help::Compute => &self.computing,
+            Help::Compact => &self.compacting,
+        };
+        drop(helpers.handle.spawn_blocking(work));
+    }
+
     fn run_at_low_priority(&self, work: &mut (dyn FnMut() + Send)) {
         // A thread cannot raise its priority again, so the work gets one of its own.
         let has_run = std::thread::scope(|scope| {
@@ -129,6 +153,51 @@ impl Executors for WorkerThreads {
 
     fn run_watching(&self, work: Box<dyn FnOnce() + Send>) {
         drop(self.watching.spawn_blocking(work));
+    }
+}
+
+/// Threads that start on demand, and end when they are idle. They belong to a runtime that runs no tasks.
+struct Helpers {
+    handle: Handle,
+    /// `None` after the stop. It must not be dropped plainly, since a thread that runs tasks may not wait for it.
+    runtime: parking_lot::Mutex<Option<Runtime>>,
+}
+
+impl Helpers {
+    fn new(name: &str, threads_max: usize) -> io::Result<Self> {
+        let runtime = Builder::new_current_thread()
+            .max_blocking_threads(threads_max)
+            .thread_keep_alive(Duration::from_millis(BLOCKING_THREAD_IDLE_MS))
+            .thread_name(name)
+            .on_thread_start(klamm_invariants::watch_this_thread)
+            .build()?;
+        Ok(Self {
+            handle: runtime.handle().clone(),
+            runtime: parking_lot::Mutex::new(Some(runtime)),
+        })
+    }
+
+    /// Returns a thread that waits a short time for the running work. `None` if there is none to wait for.
+    fn stop(&self) -> Option<JoinHandle<()>> {
+        let stopping = Self {
+            handle: self.handle.clone(),
+            runtime: parking_lot::Mutex::new(Some(self.runtime.lock().take()?)),
+        };
+        let wait = move || stopping.shut_down(Duration::from_millis(STOP_MS_MAX));
+        std::thread::Builder::new().spawn(wait).ok()
+    }
+
+    fn shut_down(&self, wait: Duration) {
+        let runtime = self.runtime.lock().take();
+        if let Some(runtime) = runtime {
+            runtime.shutdown_timeout(wait);
+        }
+    }
+}
+
+impl Drop for Helpers {
+    fn drop(&mut self) {
+        self.shut_down(Duration::ZERO);
     }
 }
 

@@ -174,7 +174,7 @@ fn a_server_properties_file_works_as_it_is() {
 
 #[test]
 fn what_has_no_effect_is_told() {
-    let text = "num.io.threads=9\nnum.network.threads=3\nlog.cleaner.threads=2\nsuper.users=User:a\n\
+    let text = "num.io.threads=9\nnum.network.threads=3\nlog.preallocate=true\nsuper.users=User:a\n\
                 zookeeper.session.timeout.ms=1\nlistener.name.a.max.connections=5\nnum.partitions=2\nnum.partitions=3\n";
     let loaded = load_file(text, Options::default()).unwrap();
     let warnings: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
@@ -187,7 +187,7 @@ fn what_has_no_effect_is_told() {
         [
             ":7: num.partitions is set again further on, and this value does not count",
             ":6: listener.name.a.max.connections is not implemented yet and has no effect",
-            ":3: log.cleaner.threads is not implemented yet and has no effect",
+            ":3: log.preallocate is not implemented yet and has no effect",
             ":1: num.io.threads has no effect: Klamm has nothing that it would tune",
             ":5: zookeeper.session.timeout.ms no longer exists since Kafka 4.0 and has no effect",
         ]

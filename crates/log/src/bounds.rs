@@ -50,6 +50,12 @@ pub const PRODUCER_BATCHES_KEPT: usize = 5;
 /// Bytes of compacted batches that wait in memory before they are written in one go.
 pub const COMPACTION_WRITE_BYTES: usize = 1 << 20;
 
+/// Bytes that a round of compaction reads and writes before it asks its throttle.
+pub(crate) const COMPACTION_PACE_BYTES: u64 = 64 << 10;
+
+/// Keys that compaction hashes before it looks their slots up together.
+pub(crate) const COMPACTION_KEYS_AT_A_TIME: usize = 64;
+
 /// Bytes that a truncation of committed records copies at a time.
 pub(crate) const SHORTENING_COPY_BYTES: u64 = 1 << 20;
 
@@ -89,6 +95,16 @@ pub(crate) const JOURNAL_READ_BYTES_MAX: u64 = 16 * JOURNAL_FILE_BYTES;
 
 /// The stretches of a segment that are remembered as checked. Each reader of a backlog makes one grow.
 pub(crate) const CHECKED_RANGES_MAX: usize = 32;
+
+/// The bytes that a thread which must not wait checks for one request. So few take less time than a hand-over to
+/// another thread, and readers at the tail meet them whenever a segment is closed.
+pub(crate) const CHECKED_WITHOUT_WAITING_BYTES_MAX: u64 = 256 << 10;
+
+/// The bytes that the device is asked to read ahead at a time. A kernel may ignore what a larger hint adds.
+pub(crate) const PREFETCH_STEP_BYTES: usize = 128 << 10;
+
+/// The bytes that a stored batch may decompress to on any thread. A larger one waits for its turn.
+pub(crate) const UNPACKED_FREELY_BYTES_MAX: usize = 8 << 20;
 
 /// How often a block is read again before its records count as missing.
 pub(crate) const UNREADABLE_ATTEMPTS: u32 = 3;

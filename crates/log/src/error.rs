@@ -8,6 +8,8 @@ use klamm_layout::names::{FileKind, parse_file_name};
 use rustix::io::Errno;
 use thiserror::Error;
 
+use crate::disk::waiting;
+
 /// The disk refused something. Says what was tried, on which file, and what the system answered.
 #[derive(Clone, Debug, Error)]
 #[error("cannot {operation} {}: {source}", path.display())]
@@ -73,13 +75,20 @@ impl StorageError {
         self.operation == "read" && self.source.kind() == io::ErrorKind::ResourceBusy
     }
 
+    /// Whether a read was given up because its thread [must not wait](crate::disk::without_waiting). That says
+    /// nothing about the file or the disk.
+    pub fn would_wait(&self) -> bool {
+        waiting::is_refusal(&self.source)
+    }
+
     /// Returns the base offset and the kind of the segment's file that could not be read, or has the wrong content.
     /// That is no evidence against the disk as a whole.
     pub(crate) fn unreadable_file(&self) -> Option<(i64, FileKind)> {
         let name = self.path.file_name()?.to_str()?;
         let (base_offset, kind, suffix) = parse_file_name(name)?;
-        let is_of_read =
-            ["read", READ_FOR_TRUNCATION].contains(&self.operation) && !self.is_shortage();
+        let is_of_read = ["read", READ_FOR_TRUNCATION].contains(&self.operation)
+            && !self.is_shortage()
+            && !self.would_wait();
         let is_evidence = is_of_read || self.is_damage() || self.is_not_found();
         (suffix.is_empty() && is_evidence).then_some((base_offset, kind))
     }
@@ -107,6 +116,7 @@ impl StorageError {
             || self.is_damage()
             || self.is_not_found()
             || self.awaits_repair()
+            || self.would_wait()
             || is_of_race)
     }
 

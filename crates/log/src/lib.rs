@@ -26,6 +26,7 @@ mod published;
 pub mod remote;
 mod scan;
 mod segment;
+mod unpacking;
 mod verify;
 mod volume;
 
@@ -55,9 +56,10 @@ pub use klamm_layout::names::{
     parse_folder_name,
 };
 pub use log::{
-    AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice,
-    Filled, Flaw, FlawKind, FlushDue, Flushed, Hole, Inspected, LeaderAppend, Log, LogOpening,
-    Offer, ReadError, ReadHint, RecoveryReport, ScrubPosition, Scrubbed, Slice, Truncation,
+    AppendError, Appended, Cleanable, CleanerLimits, Compacted, CompactionError, DeletedSegments,
+    FileSlice, Filled, Flaw, FlawKind, FlushDue, Flushed, Hole, Inspected, LeaderAppend, Log,
+    LogOpening, Offer, Pace, ReadError, ReadHint, RecoveryReport, ScrubPosition, Scrubbed, Slice,
+    Truncation,
 };
 pub use log::{
     ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart, flush_together,
@@ -66,4 +68,5 @@ pub use producers::{
     AppendOrigin, BatchMetadata, ProducerError, ProducerState, VerificationGuard, read_snapshot,
 };
 pub use segment::RecordPosition;
+pub use unpacking::{large_batch_turn, unpack};
 pub use verify::{Finding, verify};

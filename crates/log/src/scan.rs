@@ -6,7 +6,7 @@
 use klamm_records::{AnyBatch, BatchHeader};
 use thiserror::Error;
 
-use crate::bounds::{BATCH_BYTES_MAX, SCAN_BYTES};
+use crate::bounds::{BATCH_BYTES_MAX, RECOVERY_READ_BYTES, SCAN_BYTES};
 use crate::disk::{self, File};
 
 /// What the log needs to know of a batch: where it is in the log, and its header if it is of the current
@@ -214,8 +214,11 @@ pub struct Batches<'a> {
     file: &'a dyn File,
     position: u64,
     end: u64,
+    read_bytes: u64,
+    /// It never shrinks, so that its bytes are zeroed only once.
     buffer: Vec<u8>,
     buffered_at: u64,
+    buffered: usize,
 }
 
 impl<'a> Batches<'a> {
@@ -225,8 +228,18 @@ impl<'a> Batches<'a> {
             file,
             position,
             end,
+            read_bytes: RECOVERY_READ_BYTES,
             buffer: Vec::new(),
             buffered_at: position,
+            buffered: 0,
+        }
+    }
+
+    /// Sets the bytes that are read at a time, unless a batch is larger.
+    pub(crate) fn reading_at_a_time(self, bytes: usize) -> Self {
+        Self {
+            read_bytes: bytes.max(SCAN_BYTES) as u64,
+            ..self
         }
     }
 
@@ -270,26 +283,28 @@ impl<'a> Batches<'a> {
     /// ahead.
     fn fill(&mut self, length: u64) -> std::io::Result<()> {
         let at = (self.position - self.buffered_at) as usize;
-        if at + length as usize <= self.buffer.len() {
+        if at + length as usize <= self.buffered {
             return Ok(());
         }
 
-        self.buffer.drain(..at);
+        self.buffer.copy_within(at..self.buffered, 0);
+        self.buffered -= at;
         self.buffered_at = self.position;
-        let kept = self.buffer.len();
-        let size = length
-            .max(crate::bounds::RECOVERY_READ_BYTES)
-            .min(self.end - self.position);
-        self.buffer.resize(size as usize, 0);
 
-        let result = disk::read_exact_at(
-            self.file,
-            &mut self.buffer[kept..],
-            self.position + kept as u64,
-        );
-        if result.is_err() {
-            self.buffer.truncate(kept);
+        // Behind a large batch only the next header is read, since a part of another batch would have to be moved.
+        let wanted = if length > self.read_bytes / 4 {
+            length + BatchHeader::SIZE as u64
+        } else {
+            self.read_bytes
+        };
+        let size = wanted.min(self.end - self.position) as usize;
+        if self.buffer.len() < size {
+            self.buffer.resize(size, 0);
         }
-        result
+
+        let position = self.position + self.buffered as u64;
+        disk::read_exact_at(self.file, &mut self.buffer[self.buffered..size], position)?;
+        self.buffered = size;
+        Ok(())
     }
 }

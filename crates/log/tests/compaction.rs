@@ -1,5 +1,6 @@
 //! Compaction: what stays, what goes, and that a stop at any moment loses nothing.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,11 +10,11 @@ use crate::support::interposed::{InterposedDisk, Moment};
 use crate::support::{
     DIR, batch, marker, open_on, open_simulated, opening, read_all, simulated, sync_folders,
 };
-use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
 use klamm_log::{
-    AbortedTransaction, Compacted, CompactionError, LeaderAppend, Log, LogConfig, LogDirs,
-    LogOpening, OpenFiles, verify,
+    AbortedTransaction, CleanerLimits, Compacted, CompactionError, LeaderAppend, Log, LogConfig,
+    LogDirs, LogOpening, OpenFiles, Pace, verify,
 };
 use klamm_random::Random;
 use klamm_records::{AcceptedBatch, BatchBuilder, Compression, NewRecord};
@@ -742,4 +743,90 @@ fn a_log_that_was_compacted_during_its_move_is_compacted_again() {
     roll(&moved);
     compact_at(&moved, 20_000);
     assert_eq!(kept(&moved), []);
+}
+
+#[test]
+fn a_segment_is_written_only_from_its_first_change_on() {
+    let (disk, log) = new_log(config());
+    put(&log, &[("a", Some("1"))]);
+    put(&log, &[("b", Some("1"))]);
+    put(&log, &[("c", Some(&"x".repeat(300)))]);
+    put(&log, &[("d", Some(&"x".repeat(300)))]);
+    let refusal = std::io::ErrorKind::Other;
+    disk.inject(Fault::always(Operation::Write, ".cleaned", refusal));
+    let compacted = compact_at(&log, 0);
+    assert_eq!(compacted.segments, 2);
+    assert_eq!(compacted.bytes_after, compacted.bytes_before);
+
+    disk.heal();
+    put(&log, &[("b", Some("2"))]);
+    roll(&log);
+    compact_at(&log, 0);
+    let offsets: Vec<i64> = kept(&log).iter().map(|(offset, ..)| *offset).collect();
+    assert_eq!(offsets, [0, 2, 3, 4]);
+    assert_verified(&disk, &log);
+}
+
+fn compact_throttled(
+    log: &Log,
+    throttle: &dyn Fn(u64) -> Pace,
+) -> Result<Compacted, CompactionError> {
+    let limits = CleanerLimits {
+        throttle,
+        ..CleanerLimits::unthrottled(MAP_BYTES)
+    };
+    log.compact_within(&log.cleanable(0).unwrap(), limits, 0)
+}
+
+#[test]
+fn the_throttle_is_told_of_all_that_is_read_and_written() {
+    let (_, log) = new_log(config());
+    put(&log, &[("a", Some("1")), ("a", Some("2"))]);
+    put(&log, &[("b", Some(&"x".repeat(300)))]);
+
+    let told = Cell::new(0);
+    let count = |bytes: u64| {
+        told.set(told.get() + bytes);
+        Pace::GoOn
+    };
+    let compacted = compact_throttled(&log, &count).unwrap();
+    assert!(compacted.bytes_after < compacted.bytes_before);
+    assert_eq!(
+        told.get(),
+        2 * compacted.bytes_before + compacted.bytes_after
+    );
+}
+
+/// A repair and a stop would otherwise wait for as long as the throttle holds the round.
+#[test]
+fn a_throttled_round_ends_when_its_log_is_doubted_or_closed() {
+    let interruptions: [fn(&Log); 2] = [
+        |log| log.doubt(0, "a test"),
+        |log| _ = log.close(true).unwrap(),
+    ];
+    for interrupt in interruptions {
+        let (_, log) = new_log(LogConfig {
+            segment_bytes: 100_000,
+            ..config()
+        });
+        for _ in 0..2 {
+            put(&log, &[("a", Some(&"x".repeat(70_000)))]);
+        }
+
+        let asked = Cell::new(0);
+        let hold = |_: u64| {
+            asked.set(asked.get() + 1);
+            assert!(asked.get() <= 3, "the round goes on waiting");
+            if asked.get() == 3 {
+                interrupt(&log);
+            }
+            Pace::Wait
+        };
+        let round = compact_throttled(&log, &hold);
+        assert!(
+            matches!(round, Err(CompactionError::Interrupted)),
+            "{round:?}"
+        );
+        assert_eq!(asked.get(), 3);
+    }
 }

@@ -27,7 +27,8 @@ pub use buffer_pool::BufferPool;
 pub use file_slice::{FileSlice, FileSource};
 pub use inbound::{FrameError, Inbound};
 pub use network::{
-    Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, limit_blocked_writes,
+    Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, fix_send_buffer,
+    limit_blocked_writes,
 };
 pub use outbound::Outbound;
 pub use resolver::resolve;

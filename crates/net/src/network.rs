@@ -148,6 +148,16 @@ impl SocketBuffers {
     }
 }
 
+/// Fixes the size of a socket's send buffer. The kernel then no longer adapts it to the connection.
+///
+/// # Errors
+/// Those of the socket.
+pub fn fix_send_buffer(socket: &TcpStream, bytes: usize) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_socket_send_buffer_size(
+        socket, bytes,
+    )?)
+}
+
 /// Makes the kernel end a connection whose peer takes none of the sent bytes for `limit`. Only Linux can.
 ///
 /// # Errors

@@ -43,7 +43,7 @@ pub use produce::{
     validate_produce,
 };
 pub use record::{Header, Headers, Record, RecordError, RecordIter};
-pub use stream::Records;
+pub use stream::{Records, Summary};
 
 /// Producer id of a batch whose producer is neither idempotent nor transactional.
 pub const NO_PRODUCER_ID: i64 = -1;

@@ -95,13 +95,24 @@ impl<'a> Records<'a> {
             RecordSource::Wrapped(set) => set.next_record(),
         }
     }
+
+    /// Returns what [`Records::next_record`] does, without key, value and headers. A large record of a compressed
+    /// v2 batch then takes no memory.
+    pub fn next_summary(&mut self) -> Result<Option<Summary>, RecordError> {
+        if let RecordSource::Compressed(scan) = &mut self.source {
+            return scan.next_summary();
+        }
+        Ok(self.next_record()?.as_ref().map(Summary::of))
+    }
 }
 
-/// The fields of a record that validation needs.
+/// The fields of a record that validation and a search by time need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Summary {
-    pub(crate) offset: i64,
-    pub(crate) timestamp: i64,
+pub struct Summary {
+    /// The record's offset.
+    pub offset: i64,
+    /// Its timestamp in milliseconds.
+    pub timestamp: i64,
     pub(crate) has_key: bool,
 }
 

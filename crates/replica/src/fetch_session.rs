@@ -29,7 +29,7 @@ const CONSUMER_PARTITIONS_MAX: usize = 500_000;
 const NAME_BYTES_MAX: usize = 249;
 
 /// How a request names a topic: by id from version 13 on, before that by name.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopicKey {
     /// By id.
     Id(Uuid),
@@ -38,7 +38,7 @@ pub enum TopicKey {
 }
 
 /// A partition as requests name it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionKey {
     /// The topic.
     pub topic: TopicKey,

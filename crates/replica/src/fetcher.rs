@@ -4,6 +4,10 @@
 //! name what changed, as long as both sides agree on the session. A partition that waits after an error is
 //! taken out of the session until its time has come. Within a session, a request costs what changed.
 //!
+//! A leader may let the fetcher keep several requests in flight; see [`Pipeline`](crate::Pipeline). A *run* is then the
+//! series of answers in which each continues the one before it. Anything but a whole append begins a new run, which voids
+//! the answers that are in flight.
+//!
 //! Invariants, checked by [`Fetcher::check_invariants`]: without a session no partition counts as sent. The
 //! partitions that count as sent equal the leader's session once it has answered the latest request.
 
@@ -33,6 +37,17 @@ pub struct Position {
     pub log_start_offset: i64,
 }
 
+/// The position from which a leader has read its answer for a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RunPosition {
+    /// The run that the answer belongs to.
+    pub run: i32,
+    /// The offset from which the leader has read.
+    pub fetch_offset: i64,
+    /// The epoch of the record before that offset, −1 where there is none.
+    pub last_fetched_epoch: i32,
+}
+
 /// The content of a Fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetcherRequest {
@@ -51,9 +66,14 @@ pub struct FetcherRequest {
 pub struct Fetcher {
     partitions: BTreeMap<FetchKey, Followed>,
     session_id: i32,
+    /// The epoch of the next request.
     session_epoch: i32,
+    /// Whether the session has several requests in flight.
+    is_pipelined: bool,
+    /// The number of the latest run of any partition. 0 stands for no run.
+    last_run: i32,
     /// What the leader has in the session.
-    sent: BTreeMap<FetchKey, Position>,
+    sent: BTreeMap<FetchKey, Progress>,
     /// The partitions that may differ from `sent`, as long as the session lasts.
     changed: BTreeSet<FetchKey>,
     /// The partitions that wait, by the time at which they are due.
@@ -62,8 +82,15 @@ pub struct Fetcher {
 
 #[derive(Debug, Clone, Copy)]
 struct Followed {
-    position: Position,
+    progress: Progress,
     not_before_ms: i64,
+}
+
+/// What a request says of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Progress {
+    position: Position,
+    run: i32,
 }
 
 impl Default for Fetcher {
@@ -72,6 +99,8 @@ impl Default for Fetcher {
             partitions: BTreeMap::new(),
             session_id: NO_SESSION,
             session_epoch: INITIAL_EPOCH,
+            is_pipelined: false,
+            last_run: 0,
             sent: BTreeMap::new(),
             changed: BTreeSet::new(),
             delayed: BTreeSet::new(),
@@ -102,19 +131,75 @@ impl Fetcher {
 
     /// Returns a partition's position; `None` if it is not followed.
     pub fn position(&self, key: FetchKey) -> Option<Position> {
-        self.partitions.get(&key).map(|followed| followed.position)
+        Some(self.partitions.get(&key)?.progress.position)
     }
 
-    /// Follows a partition from `position` on. If it is followed already, its position is replaced.
+    /// Returns the number of a partition's run; `None` if it is not followed.
+    pub fn run(&self, key: FetchKey) -> Option<i32> {
+        Some(self.partitions.get(&key)?.progress.run)
+    }
+
+    /// Whether the session may have several requests in flight.
+    pub fn is_pipelined(&self) -> bool {
+        self.is_pipelined
+    }
+
+    /// Accepts the leader's offer of several requests in flight, for as long as the session lasts. Returns false if
+    /// there is no session.
+    pub fn begin_pipeline(&mut self) -> bool {
+        self.is_pipelined = self.session_epoch != INITIAL_EPOCH;
+        self.is_pipelined
+    }
+
+    /// Follows a partition from `position` on, in a new run. If it is followed already, its position is replaced.
     pub fn follow(&mut self, key: FetchKey, position: Position) {
-        let old = self.partitions.insert(
-            key,
-            Followed {
+        self.last_run = self.last_run.checked_add(1).unwrap_or(1);
+        let followed = Followed {
+            progress: Progress {
                 position,
-                not_before_ms: i64::MIN,
+                run: self.last_run,
             },
-        );
+            not_before_ms: i64::MIN,
+        };
+
+        let old = self.partitions.insert(key, followed);
         self.note_change(key, old);
+    }
+
+    /// Returns the position for which a partition's answer counts; `None` if the answer is void.
+    ///
+    /// An answer of the present run that was read from another position ends the run.
+    pub fn asked(&mut self, key: FetchKey, read_from: RunPosition) -> Option<Position> {
+        let Progress { position, run } = self.partitions.get(&key)?.progress;
+        if !self.is_pipelined {
+            return Some(position);
+        }
+        if read_from.run != run {
+            return None;
+        }
+
+        let continues = read_from.fetch_offset == position.fetch_offset
+            && read_from.last_fetched_epoch == position.last_fetched_epoch;
+        if !continues {
+            self.follow(key, position);
+        }
+        continues.then_some(position)
+    }
+
+    /// Notes a partition's position after an answer was appended. `next_offset` is where the leader goes on, if it has
+    /// said so. The run lasts only if the log ends there, in the same leader epoch.
+    pub fn advance(&mut self, key: FetchKey, position: Position, next_offset: Option<i64>) {
+        let Some(followed) = self.partitions.get_mut(&key) else {
+            return;
+        };
+        let before = std::mem::replace(&mut followed.progress.position, position);
+        let is_whole = next_offset.is_none_or(|offset| offset == position.fetch_offset);
+
+        if !is_whole || before.leader_epoch != position.leader_epoch {
+            self.follow(key, position);
+        } else if before != position {
+            self.note_change(key, None);
+        }
     }
 
     /// Stops following a partition.
@@ -146,23 +231,34 @@ impl Fetcher {
             .find(|due_ms| *due_ms > now_ms)
     }
 
+    /// Whether the next request may tell the leader something new.
+    pub fn has_news(&mut self, now_ms: i64) -> bool {
+        self.find_changes(now_ms);
+        !self.changed.is_empty()
+    }
+
+    /// Returns the positions that a request at `now_ms` may name, and so acknowledge.
+    pub fn unsent(&mut self, now_ms: i64) -> impl Iterator<Item = (FetchKey, Position)> + '_ {
+        self.find_changes(now_ms);
+        let partitions = &self.partitions;
+        self.changed.iter().filter_map(move |key| {
+            let followed = partitions.get(key)?;
+            (followed.not_before_ms <= now_ms).then_some((*key, followed.progress.position))
+        })
+    }
+
     /// Returns the next request; `None` if there is nothing to fetch now.
     pub fn next_request(&mut self, now_ms: i64) -> Option<FetcherRequest> {
-        while let Some(&(_, key)) = self.delayed.first().filter(|(due_ms, _)| *due_ms <= now_ms) {
-            self.delayed.pop_first();
-            self.changed.insert(key);
-        }
+        self.find_changes(now_ms);
         if self.delayed.len() == self.partitions.len() {
             return None;
         }
 
-        // Without a session, the request names all partitions.
-        if self.sent.is_empty() {
-            self.changed = self.keys().collect();
-        }
-
         let session_id = self.session_id;
         let session_epoch = self.session_epoch;
+        if session_epoch != INITIAL_EPOCH {
+            self.session_epoch = session_epoch.checked_add(1).unwrap_or(1);
+        }
         let mut request = FetcherRequest {
             session_id,
             session_epoch,
@@ -175,20 +271,20 @@ impl Fetcher {
                 .partitions
                 .get(&key)
                 .filter(|followed| followed.not_before_ms <= now_ms);
-            let Some(&Followed { position, .. }) = due else {
+            let Some(&Followed { progress, .. }) = due else {
                 if self.sent.remove(&key).is_some() {
                     request.forgotten.push(key);
                 }
                 continue;
             };
-            if self.sent.insert(key, position) != Some(position) {
-                request.partitions.push((key, position));
+            if self.sent.insert(key, progress) != Some(progress) {
+                request.partitions.push((key, progress.position));
             }
         }
         Some(request)
     }
 
-    /// Handles the leader's answer to the latest request. Returns false if the answer is unusable;
+    /// Handles the leader's answer to the oldest request in flight. Returns false if the answer is unusable;
     /// the next request then asks for a new session.
     ///
     /// `answered` are the partitions in the answer. The answer to a request for a new session must
@@ -201,7 +297,8 @@ impl Fetcher {
     ) -> bool {
         let is_full = self.session_epoch == INITIAL_EPOCH;
         let is_whole = !is_full || self.sent.keys().all(|key| answered.contains(key));
-        let is_ours = answered.iter().all(|key| self.sent.contains_key(key));
+        // A later request may have taken a partition out of the session.
+        let is_ours = self.is_pipelined || answered.iter().all(|key| self.sent.contains_key(key));
         let is_in_session = is_full || session_id == self.session_id;
         if error_code.is_error() || !is_whole || !is_ours || !is_in_session {
             self.renew(error_code == ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
@@ -211,9 +308,9 @@ impl Fetcher {
         if session_id == NO_SESSION {
             // The leader has no room for a session, so each request names all partitions.
             self.renew(true);
-        } else {
+        } else if is_full {
             self.session_id = session_id;
-            self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
+            self.session_epoch = INITIAL_EPOCH + 1;
         }
         true
     }
@@ -231,6 +328,22 @@ impl Fetcher {
             "{self:?}"
         );
         assert!(self.session_epoch >= INITIAL_EPOCH, "{self:?}");
+        assert!(
+            !self.is_pipelined || self.session_epoch != INITIAL_EPOCH,
+            "{self:?}"
+        );
+    }
+
+    /// Counts the partitions that have become due as changed. Without a session, that holds for all.
+    fn find_changes(&mut self, now_ms: i64) {
+        while let Some(&(_, key)) = self.delayed.first().filter(|(due_ms, _)| *due_ms <= now_ms) {
+            self.delayed.pop_first();
+            self.changed.insert(key);
+        }
+
+        if self.sent.is_empty() {
+            self.changed = self.keys().collect();
+        }
     }
 
     fn note_change(&mut self, key: FetchKey, old: Option<Followed>) {
@@ -249,6 +362,7 @@ impl Fetcher {
             self.session_id = NO_SESSION;
         }
         self.session_epoch = INITIAL_EPOCH;
+        self.is_pipelined = false;
         self.sent.clear();
         self.changed.clear();
     }
@@ -373,6 +487,100 @@ mod tests {
             !fetcher.answered(ErrorCode::NONE, 77, &keys(&[])),
             "a full answer has to be full"
         );
+    }
+
+    /// A fetcher at these offsets whose leader has offered a pipeline.
+    fn pipelined(offsets: &[i64]) -> Fetcher {
+        let mut fetcher = fetcher(offsets);
+        sent(&mut fetcher, 0);
+        let all = fetcher.keys().collect();
+        assert!(fetcher.answered(ErrorCode::NONE, 77, &all));
+        assert!(fetcher.begin_pipeline());
+        fetcher
+    }
+
+    /// An answer of partition 0 in its present run.
+    fn read_from(fetcher: &Fetcher, fetch_offset: i64) -> RunPosition {
+        RunPosition {
+            run: fetcher.run(key(0)).unwrap(),
+            fetch_offset,
+            last_fetched_epoch: 4,
+        }
+    }
+
+    #[test]
+    fn requests_in_flight_have_consecutive_epochs_and_name_only_what_was_appended() {
+        let mut fetcher = pipelined(&[10]);
+        let answers = [read_from(&fetcher, 10), read_from(&fetcher, 15)];
+        assert_eq!(sent(&mut fetcher, 0), (77, 1, vec![], vec![]));
+        assert_eq!(sent(&mut fetcher, 0), (77, 2, vec![], vec![]));
+        assert!(!fetcher.has_news(0));
+
+        assert!(fetcher.answered(ErrorCode::NONE, 77, &keys(&[0])));
+        assert_eq!(fetcher.asked(key(0), answers[0]), Some(at(10)));
+        fetcher.advance(key(0), at(15), Some(15));
+        assert_eq!(Vec::from_iter(fetcher.unsent(0)), [(key(0), at(15))]);
+        assert_eq!(sent(&mut fetcher, 0), (77, 3, vec![(0, 15)], vec![]));
+        assert_eq!(fetcher.asked(key(0), answers[1]), Some(at(15)));
+    }
+
+    #[test]
+    fn anything_but_a_whole_append_voids_the_answers_in_flight() {
+        let changes: [fn(&mut Fetcher); 4] = [
+            // A truncation, after which the log may end at the same offset.
+            |fetcher| fetcher.follow(key(0), at(10)),
+            |fetcher| {
+                let in_new_epoch = Position {
+                    leader_epoch: 6,
+                    ..at(10)
+                };
+                fetcher.advance(key(0), in_new_epoch, Some(10));
+            },
+            // The log has not taken the records of an answer.
+            |fetcher| fetcher.advance(key(0), at(10), Some(15)),
+            // An answer would leave a hole.
+            |fetcher| {
+                let beyond = read_from(fetcher, 15);
+                assert_eq!(fetcher.asked(key(0), beyond), None);
+            },
+        ];
+
+        for change in changes {
+            let mut fetcher = pipelined(&[10]);
+            let in_flight = read_from(&fetcher, 10);
+            change(&mut fetcher);
+
+            assert_eq!(fetcher.asked(key(0), in_flight), None);
+            assert_eq!(sent(&mut fetcher, 0), (77, 1, vec![(0, 10)], vec![]));
+            let in_new_run = read_from(&fetcher, 10);
+            assert!(fetcher.asked(key(0), in_new_run).is_some());
+        }
+    }
+
+    #[test]
+    fn an_answer_that_continues_another_epoch_is_void() {
+        let mut fetcher = pipelined(&[10]);
+        let of_other_history = RunPosition {
+            last_fetched_epoch: 3,
+            ..read_from(&fetcher, 10)
+        };
+        assert_eq!(fetcher.asked(key(0), of_other_history), None);
+    }
+
+    #[test]
+    fn a_late_answer_for_a_partition_that_has_left_keeps_the_pipeline() {
+        let mut fetcher = pipelined(&[10, 20]);
+        let in_flight = read_from(&fetcher, 10);
+        fetcher.leave(key(0));
+        assert_eq!(sent(&mut fetcher, 0), (77, 1, vec![], vec![0]));
+
+        assert!(fetcher.answered(ErrorCode::NONE, 77, &keys(&[0])));
+        assert_eq!(fetcher.asked(key(0), in_flight), None);
+        assert!(fetcher.is_pipelined());
+
+        fetcher.unanswered();
+        assert!(!fetcher.is_pipelined());
+        assert!(!fetcher.begin_pipeline(), "there is no session");
     }
 
     #[test]

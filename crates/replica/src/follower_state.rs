@@ -31,6 +31,8 @@ pub struct FollowerFetch {
     pub log_start_offset: i64,
     /// The end of the records that it can have so far, if later ones are on their way through the store.
     pub offered_end_offset: Option<i64>,
+    /// The end of the records that answers to its earlier fetches are still bringing, if there are any.
+    pub sent_end_offset: Option<i64>,
 }
 
 /// An offset of a follower that has not fetched yet.
@@ -55,9 +57,10 @@ pub struct FollowerState {
     /// Its broker's epoch in the metadata. `None` while the broker may not be in the ISR.
     pub(crate) registered_epoch: Option<i64>,
     last_fetch_ms: i64,
-    /// The leader's log end at the latest fetch. A follower that fetches from here next time was
-    /// caught up at `last_fetch_ms`.
+    /// The leader's log end at `leader_end_ms`. A follower that fetches from here was caught up then.
     leader_end_offset: i64,
+    /// The time of the latest fetch, or of an earlier one whose records are still on their way.
+    leader_end_ms: i64,
     /// Its latest fetch asked again for records that it was offered before, as that of a full disk does.
     is_stalled: bool,
 }
@@ -72,6 +75,7 @@ impl FollowerState {
             registered_epoch: None,
             last_fetch_ms: NEVER_MS,
             leader_end_offset: UNKNOWN_OFFSET,
+            leader_end_ms: NEVER_MS,
             is_stalled: false,
         }
     }
@@ -82,6 +86,7 @@ impl FollowerState {
         let since_ms = if is_in_sync { moment.now_ms } else { NEVER_MS };
         self.caught_up_ms = since_ms;
         self.last_fetch_ms = since_ms;
+        self.leader_end_ms = since_ms;
         self.leader_end_offset = moment.end_offset;
     }
 
@@ -103,16 +108,26 @@ impl FollowerState {
         if fetch.fetch_offset >= end_offset {
             self.caught_up_ms = self.caught_up_ms.max(moment.now_ms);
         } else if fetch.fetch_offset >= self.leader_end_offset {
-            self.caught_up_ms = self.caught_up_ms.max(self.last_fetch_ms);
+            self.caught_up_ms = self.caught_up_ms.max(self.leader_end_ms);
         }
 
+        let is_behind = fetch.fetch_offset < self.leader_end_offset;
         self.is_stalled =
-            fetch.fetch_offset == self.end_offset && fetch.fetch_offset < self.leader_end_offset;
+            is_behind && fetch.fetch_offset == self.end_offset && fetch.sent_end_offset.is_none();
         self.end_offset = fetch.fetch_offset;
         self.log_start_offset = fetch.log_start_offset;
         self.fetched_epoch = Some(fetch.broker_epoch);
         self.last_fetch_ms = moment.now_ms;
-        self.leader_end_offset = self.leader_end_offset.max(end_offset);
+
+        // With several fetches in flight, the next one comes before the records of this one have arrived. A mark that
+        // moved with each fetch would never be reached, so it stays while all records below it are on their way.
+        let is_all_sent = fetch
+            .sent_end_offset
+            .is_some_and(|sent| sent >= self.leader_end_offset);
+        if !(is_behind && is_all_sent) {
+            self.leader_end_offset = self.leader_end_offset.max(end_offset);
+            self.leader_end_ms = moment.now_ms;
+        }
     }
 
     /// Whether the follower is at the log end, or was caught up within `replica.lag.time.max.ms`.

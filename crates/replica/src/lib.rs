@@ -5,6 +5,8 @@
 //! - [`Fetcher`]: what a follower's broker asks a leader's broker for, in one session.
 //! - [`FetchSessions`]: what each client fetches (KIP-227), so that a request names only what changed and an answer holds only what is
 //!   new.
+//! - [`Pipeline`]: what a leader has sent to a follower that keeps several fetches in flight.
+//! - [`Window`]: how many fetches and bytes such a follower keeps in flight.
 //! - [`relay`]: which records a leader sends through the object store, and which directly.
 //! - [`share`]: the delivery state and the sessions of share groups (KIP-932).
 //! - [`tier`]: the segments in tiered storage, and what is copied, evicted and removed next (KIP-405).
@@ -20,17 +22,21 @@ mod fetcher;
 pub mod follower;
 mod follower_state;
 mod leader;
+mod pipeline;
 pub mod relay;
 pub mod share;
 mod throttle;
 pub mod tier;
+mod window;
 
 pub use epoch_end::EpochEnd;
 pub use fetch_session::{
     CachedPartition, FetchPlan, FetchSessions, PartitionAnswer, PartitionKey, SessionRequest,
     TopicKey, Wanted,
 };
-pub use fetcher::{FetchKey, Fetcher, FetcherRequest, Position};
+pub use fetcher::{FetchKey, Fetcher, FetcherRequest, Position, RunPosition};
 pub use follower_state::{FollowerFetch, FollowerState, LogPosition};
 pub use leader::{FetchRefused, IsrProposal, Leader, LeaderStep, ProposalAnswer};
+pub use pipeline::{Named, Pipeline, SessionChanges};
 pub use throttle::Throttle;
+pub use window::Window;

@@ -47,6 +47,17 @@ pub fn is_page_cached(file: &File, position: u64) -> bool {
     }
 }
 
+/// Reads from the page cache alone. Fails with `WouldBlock` if the first page is not there, and with another error
+/// if the file system cannot tell.
+pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    let parts = &mut [IoSliceMut::new(buffer)];
+    match rustix::io::preadv2(file, parts, position, ReadWriteFlags::NOWAIT)? {
+        // Linux 5.9 and 5.10 may return 0 bytes in place of the error.
+        0 if position < file.metadata()?.len() => Err(io::ErrorKind::WouldBlock.into()),
+        count => Ok(count),
+    }
+}
+
 /// Begins to read a range into the page cache. It is only a hint.
 pub fn prefetch(file: &File, position: u64, length: u64) {
     let _ = rustix::fs::fadvise(file, position, NonZeroU64::new(length), Advice::WillNeed);

@@ -29,6 +29,11 @@ pub fn is_page_cached(_file: &File, _position: u64) -> bool {
     true
 }
 
+/// Fails, since the system cannot tell what is cached.
+pub fn read_cached(_file: &File, _buffer: &mut [u8], _position: u64) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Drops the hint.
 pub fn prefetch(_file: &File, _position: u64, _length: u64) {}
 

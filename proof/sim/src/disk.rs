@@ -15,7 +15,8 @@ use parking_lot::Mutex;
 
 use crate::check::journal::Journals;
 use crate::journal::{self, is_journal};
-use crate::plants::{Forgery, Plants};
+use crate::page_cache::{PROBES_BETWEEN_DROPS, SegmentReads};
+use crate::plants::{Forgery, Plant, Plants};
 use crate::process::Process;
 use crate::sickness::Health;
 use crate::trace::Trace;
@@ -117,6 +118,7 @@ impl Disk for ProcessDisk {
             file,
             view: self.clone(),
             path: path.to_owned(),
+            reads: SegmentReads::of(path).map(Mutex::new),
         }))
     }
 
@@ -201,9 +203,37 @@ struct ProcessFile {
     file: Box<dyn File>,
     view: ProcessDisk,
     path: PathBuf,
+    /// `None` unless it is a file of a partition's segment.
+    reads: Option<Mutex<SegmentReads>>,
 }
 
 impl ProcessFile {
+    /// Fails the run if this read would make a worker wait for the device.
+    fn check_read(&self, position: u64, length: usize) {
+        let Some(reads) = &self.reads else { return };
+        let is_fine = !self.view.process.is_on_worker()
+            || self.file.is_cached(position, length)
+            || reads
+                .lock()
+                .excuses(&self.view.disk, &self.path, position, length);
+        if !is_fine {
+            self.view.trace.violation(format_args!(
+                "a worker of node {} waits for the disk to read {length} bytes at {position} of {}",
+                self.view.node,
+                self.path.display()
+            ));
+        }
+    }
+
+    fn note_append(&self, position: u64, length: usize) {
+        let Some(reads) = &self.reads else { return };
+        let mut reads = reads.lock();
+        reads.is_appended = !self.view.process.is_starting();
+        if reads.has_readers {
+            reads.promise(position, length);
+        }
+    }
+
     fn write_to_journal(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
         self.view.plants.forge_entries(
@@ -224,9 +254,10 @@ impl ProcessFile {
 
 impl File for ProcessFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let read = self
-            .view
-            .run("read", &self.path, || self.file.read_at(buffer, position))?;
+        let read = self.view.run("read", &self.path, || {
+            self.check_read(position, buffer.len());
+            self.file.read_at(buffer, position)
+        })?;
         self.view.plants.after_read(&self.path, &mut buffer[..read]);
         Ok(read)
     }
@@ -255,6 +286,7 @@ impl File for ProcessFile {
             if is_journal(&self.path) {
                 return self.write_to_journal(parts, position);
             }
+            self.note_append(position, length);
             self.file.write_vectored_at(parts, position)
         })
     }
@@ -266,6 +298,9 @@ impl File for ProcessFile {
     fn set_size(&self, size: u64) -> io::Result<()> {
         self.view.run(&format!("cut to {size}"), &self.path, || {
             self.view.check_cut(&self.path, size);
+            if let Some(reads) = &self.reads {
+                reads.lock().is_appended = false;
+            }
             if self.view.plants.swallows_truncation(&self.path) {
                 Ok(())
             } else {
@@ -282,6 +317,36 @@ impl File for ProcessFile {
             self.view.journals.lock().synced(&self.path);
             Ok(())
         })
+    }
+
+    fn is_cached(&self, position: u64, length: usize) -> bool {
+        let Some(reads) = &self.reads else {
+            return true;
+        };
+        if self
+            .view
+            .process
+            .count_probe()
+            .is_multiple_of(PROBES_BETWEEN_DROPS)
+        {
+            self.view.disk.drop_caches();
+        }
+        if self.view.plants.is(Plant::ColdReadOnWorker) {
+            return true;
+        }
+
+        // A thread that may wait asks only about what it is going to load.
+        let is_cached = self.file.is_cached(position, length);
+        if is_cached || !self.view.process.is_on_worker() {
+            reads.lock().promise(position, length);
+        }
+        is_cached
+    }
+
+    fn expect_reads(&self) {
+        if let Some(reads) = &self.reads {
+            reads.lock().has_readers = true;
+        }
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

@@ -13,6 +13,10 @@ pub enum Focus {
     Unflushed,
     /// Leaders change on a slow network: kills, pauses and partitions.
     Failover,
+    /// The same between nodes that are far apart, so that followers have many small answers in flight.
+    Distant,
+    /// The same with a replication throttle that lets hardly anything through.
+    Throttled,
     /// One node is cut off from the others for long, and goes on answering clients from what it knew.
     Deposed,
     /// One node is cut off and nothing else fails. The clients must be served before it is back.
@@ -51,6 +55,11 @@ impl Focus {
         matches!(self, Self::Swarm | Self::Long | Self::Damage)
     }
 
+    /// Whether the nodes are always far apart. Those of a swarm are in some runs.
+    pub(crate) fn is_distant(self) -> bool {
+        matches!(self, Self::Distant | Self::Throttled)
+    }
+
     /// Returns by how much misfortunes and clients are slowed down.
     pub(crate) fn stretch(self) -> u64 {
         if self == Self::Long { 600 } else { 1 }
@@ -61,6 +70,7 @@ impl Focus {
         match self {
             Self::Mixed | Self::Failover | Self::Deposed | Self::Stranded | Self::Sick => 60,
             Self::Swarm | Self::Long | Self::Storm | Self::Calm | Self::Damage => 60,
+            Self::Distant | Self::Throttled => 60,
             Self::Dwindling => 30,
             Self::Power => 100,
             Self::Unflushed => 0,
@@ -97,7 +107,7 @@ impl Focus {
             Self::Dwindling => &[Cut, SlowDisk, Clock],
             Self::Power => &[Power, Power, Fall, SlowDisk],
             Self::Unflushed => &[Power, Power, Fall, Weather, Block],
-            Self::Failover => &[
+            Self::Failover | Self::Distant | Self::Throttled => &[
                 Kill, Kill, Restart, Pause, Block, Block, Weather, Weather, Heal,
             ],
         }

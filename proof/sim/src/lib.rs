@@ -23,6 +23,7 @@ mod mirrors;
 mod names;
 mod network;
 mod overload;
+mod page_cache;
 mod panics;
 pub mod plants;
 mod process;

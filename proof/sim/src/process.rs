@@ -8,7 +8,7 @@
 //! an order that nobody can seed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use klamm_broker::Bounds;
-use klamm_broker::environment::{Executors, LocalTask, Place, TaskMaker};
+use klamm_broker::environment::{Executors, Help, LocalTask, Place, TaskMaker};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, spawn_local};
@@ -35,6 +35,10 @@ pub(crate) struct Process {
     is_dead: AtomicBool,
     is_paused: AtomicBool,
     has_started: AtomicBool,
+    /// Whether the step that runs now is one of a worker.
+    is_on_worker: AtomicBool,
+    /// How often it has asked whether bytes are cached.
+    probes: AtomicU64,
     died: Notify,
     queue: Mutex<Queue>,
     threads: Mutex<Option<JoinHandle<()>>>,
@@ -84,6 +88,24 @@ impl Process {
     /// Notes that its node is up.
     pub(crate) fn note_start(&self) {
         self.has_started.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the step that runs now is one of a worker, which must not wait for the disk.
+    pub(crate) fn is_on_worker(&self) -> bool {
+        self.is_on_worker.load(Ordering::Relaxed)
+    }
+
+    /// Counts a question about the page cache, and returns how many came before it.
+    pub(crate) fn count_probe(&self) -> u64 {
+        self.probes.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Runs a step as one of a worker, or as one of another thread.
+    fn step<T>(&self, is_on_worker: bool, step: impl FnOnce() -> T) -> T {
+        let before = self.is_on_worker.swap(is_on_worker, Ordering::Relaxed);
+        let outcome = step();
+        self.is_on_worker.store(before, Ordering::Relaxed);
+        outcome
     }
 
     /// Ends it, in the middle of whatever it does.
@@ -272,6 +294,30 @@ pub(crate) struct OneThread {
     pub(crate) overload: Overload,
 }
 
+impl OneThread {
+    fn spawn_gated(&self, place: Place, task: TaskMaker) {
+        let task = self.overload.gate(place, task);
+        let never_writes = matches!(place, Place::Watch | Place::Spare);
+        self.process.spawn(if never_writes {
+            task
+        } else {
+            self.health.gate(task)
+        });
+    }
+
+    fn run_after(&self, delay_ms: u64, place: Place, work: Box<dyn FnOnce() + Send>) {
+        self.spawn(
+            place,
+            Box::new(move || {
+                Box::pin(async move {
+                    tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+                    work();
+                })
+            }),
+        );
+    }
+}
+
 impl Executors for OneThread {
     fn workers(&self) -> usize {
         WORKERS
@@ -283,13 +329,23 @@ impl Executors for OneThread {
     }
 
     fn spawn(&self, place: Place, task: TaskMaker) {
-        let task = self.overload.gate(place, task);
-        let never_writes = matches!(place, Place::Watch | Place::Spare);
-        self.process.spawn(if never_writes {
-            task
-        } else {
-            self.health.gate(task)
-        });
+        if !matches!(place, Place::Worker(_)) {
+            return self.spawn_gated(place, task);
+        }
+
+        let process = self.process.clone();
+        let marked = move || -> LocalTask {
+            let mut task = task();
+            Box::pin(poll_fn(move |cx| {
+                process.step(true, || task.as_mut().poll(cx))
+            }))
+        };
+        self.spawn_gated(place, Box::new(marked));
+    }
+
+    /// It takes its turns with the first worker, but may wait for the disk.
+    fn spawn_heavy(&self, task: TaskMaker) {
+        self.spawn_gated(Place::Worker(0), task);
     }
 
     fn disk_threads(&self, _: usize) -> usize {
@@ -305,22 +361,22 @@ impl Executors for OneThread {
     }
 
     fn run_computing(&self, work: Box<dyn FnOnce() + Send>) {
-        work();
+        self.process.step(false, work);
+    }
+
+    fn run_helping(&self, help: Help, work: Box<dyn FnOnce() + Send>) {
+        match help {
+            // The simulation drops far more of the cache than a kernel does. So a sick disk does not hold reads up,
+            // which would keep followers from records that a real leader has in memory.
+            Help::Read => self.run_after(self.dice.below(DISK_DELAY_MS_MAX), Place::Spare, work),
+            Help::Compute | Help::Compact => self.run_blocking(work),
+        }
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         let delay_ms = self
             .dice
             .below(self.disk_delay_ms_max.load(Ordering::Relaxed));
-        let delay = Duration::from_millis(delay_ms + self.health.delay_ms());
-        self.spawn(
-            Place::Control,
-            Box::new(move || {
-                Box::pin(async move {
-                    tokio::time::sleep(delay).await;
-                    work();
-                })
-            }),
-        );
+        self.run_after(delay_ms + self.health.delay_ms(), Place::Control, work);
     }
 }

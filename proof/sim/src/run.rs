@@ -46,6 +46,9 @@ const TRIGGER_LOOK_EVERY: Duration = Duration::from_millis(2);
 /// So many of a hundred clusters relay their topics, whatever their suite.
 const RELAYED_PERCENT: u64 = 25;
 
+/// In so many of a hundred swarms the nodes are far apart.
+const DISTANT_PERCENT: u64 = 30;
+
 /// The descriptors of a node in a run with a storm. They are enough for all other clients.
 const STORM_DESCRIPTORS_MAX: u64 = 400;
 
@@ -112,6 +115,13 @@ impl Run {
         let plants = Plants::new(plant, Dice::new(seed, "plants"));
         let tap = Tap::new(checks.clone(), plants.clone());
         let net = Net::new(Dice::new(seed, "network"), trace.clone(), tap);
+        let lines = Dice::new(seed, "lines");
+        if focus.is_distant() || (focus == Focus::Swarm && lines.percent(DISTANT_PERCENT)) {
+            net.lay_long_lines(shape.nodes(), &lines);
+        }
+        if is_durable {
+            checks.expect_flushes();
+        }
         let schedule = Schedule::draw(&dice, scenario, is_durable);
         let has_dynamic_voters = shape != Shape::One && Dice::new(seed, "quorum").percent(50);
         let layout = Layout {
@@ -156,7 +166,12 @@ impl Run {
             if focus == Focus::Damage {
                 machine.settings.extend(damage::settings(seed));
             }
-            machine.bounds = settings::bounds(seed, focus.is_swarm(), machine.is_crowded);
+            if focus.is_distant() {
+                let small = settings::SMALL_FETCHES.iter();
+                machine.settings.extend(small.map(ToString::to_string));
+            }
+            let draws_bounds = focus.is_swarm() || focus.is_distant();
+            machine.bounds = settings::bounds(seed, draws_bounds, machine.is_crowded);
             machine.name_server = schedule.has_look_ups().then(NameServer::default);
             machine.descriptors_max = schedule.has_storm().then_some(STORM_DESCRIPTORS_MAX);
             machine
@@ -238,6 +253,9 @@ impl Run {
         }
         self.cluster.start_all().await?;
         self.workload.prepare().await?;
+        if self.focus == Focus::Throttled {
+            self.workload.throttle_replication().await?;
+        }
         let clients = self.workload.start(&self.without.clients);
         self.cluster.set_fair(false);
         self.cluster
@@ -273,6 +291,9 @@ impl Run {
                 .for_each(|machine| machine.clock.set_ahead(self.schedule.clock_jumps_ms()));
         }
         self.cluster.calm_down().await?;
+        if self.focus == Focus::Throttled {
+            self.workload.lift_throttle().await?;
+        }
         self.workload.stop();
         self.end_of(clients).await?;
         self.workload.catch_up().await?;

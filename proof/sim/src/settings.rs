@@ -4,6 +4,12 @@ use klamm_broker::Bounds;
 
 use crate::random::Dice;
 
+/// With these, a follower needs many answers for a second's records.
+pub(crate) const SMALL_FETCHES: &[&str] = &[
+    "replica.fetch.max.bytes=2000",
+    "replica.fetch.response.max.bytes=4000",
+];
+
 /// Each entry is drawn on its own, and all nodes get the same.
 const CHOICES: &[&[&[&str]]] = &[
     &[
@@ -22,13 +28,7 @@ const CHOICES: &[&[&[&str]]] = &[
         &["replica.lag.time.max.ms=1000"],
     ],
     &[&["num.replica.fetchers=1"], &["num.replica.fetchers=3"]],
-    &[
-        &[],
-        &[
-            "replica.fetch.max.bytes=2000",
-            "replica.fetch.response.max.bytes=4000",
-        ],
-    ],
+    &[&[], SMALL_FETCHES],
     &[&[], &["replica.fetch.wait.max.ms=200"]],
     &[&[], &["max.incremental.fetch.session.cache.slots=2"]],
     &[&[], &["leader.imbalance.check.interval.seconds=2"]],
@@ -84,5 +84,9 @@ pub(crate) fn bounds(seed: u64, is_swarm: bool, is_crowded: bool) -> Bounds {
         relay_object_bytes_min: draw(1, [300, 1000]),
         relay_object_bytes_max: draw(real.relay_object_bytes_max, [200, 2000]),
         relay_slot_ms: 2500,
+        fetches_in_flight_max: draw(real.fetches_in_flight_max, [1, 5]),
+        fetch_window_bytes_min: draw(real.fetch_window_bytes_min, [1, 1000]),
+        fetch_budget_bytes: draw(real.fetch_budget_bytes, [0, 4000]),
+        light_compressed_bytes_max: draw(real.light_compressed_bytes_max, [0, 200]),
     }
 }

@@ -230,6 +230,10 @@ impl File for ReserveFile {
         self.0.is_cached(position, length)
     }
 
+    fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.0.read_cached_at(buffer, position)
+    }
+
     fn prefetch(&self, position: u64, length: usize) {
         self.0.prefetch(position, length);
     }

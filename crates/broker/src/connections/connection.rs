@@ -17,6 +17,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use klamm_net::{FrameError, Inbound, Outbound, Stream};
+use klamm_protocol::ApiKey;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
@@ -168,12 +169,14 @@ struct Connection {
     login_deadline: Option<Instant>,
     /// The throttle time that the client has to wait out.
     muted: Option<Pin<Box<Sleep>>>,
-    /// Whether an unanswered request holds later requests back.
+    /// Whether the last unanswered request holds later ones back, because they must see its effect.
     is_held: bool,
     /// The bytes of the ready answers in `unanswered`.
     ready_bytes: usize,
     requests_in_flight_max: usize,
     unsent_bytes_max: usize,
+    /// `socket.send.buffer.bytes`, if it is set and has not been dealt with yet.
+    send_buffer_bytes: Option<usize>,
     idle: Pin<Box<Sleep>>,
     idle_limit: Duration,
     last_active: Instant,
@@ -184,8 +187,6 @@ struct Connection {
 enum Answer {
     Ready(Response),
     Waiting(LaterResponse),
-    /// The same for a request whose effect later ones must see: until it is answered none is handled.
-    Holding(LaterResponse),
 }
 
 impl Connection {
@@ -225,6 +226,7 @@ impl Connection {
             ready_bytes: 0,
             requests_in_flight_max: bounds.requests_in_flight_max,
             unsent_bytes_max: bounds.unsent_bytes_max,
+            send_buffer_bytes: broker.socket_buffers().send,
             last_active: Instant::now(),
             last_read: Instant::now(),
             broker,
@@ -284,6 +286,10 @@ impl Connection {
                 self.last_active = self.last_read;
                 if self.login_deadline.is_none() {
                     self.moving_to = self.seat.better_place(&self.broker, self.last_read);
+                }
+                // A follower's acknowledgements are not read until the move, so its fetches must not wait.
+                if let Some(queue) = self.moving_to.and(self.peer.fetch_queue.get()) {
+                    queue.hurry();
                 }
                 Ok(Poll::Ready(()))
             }
@@ -356,7 +362,7 @@ impl Connection {
             Outcome::Later(waiting) => self.unanswered.push_back(Answer::Waiting(waiting)),
             Outcome::BlocksConnection(waiting) => {
                 self.is_held = true;
-                self.unanswered.push_back(Answer::Holding(waiting));
+                self.unanswered.push_back(Answer::Waiting(waiting));
             }
             Outcome::Last(response) => {
                 self.ready_bytes += response.bytes.len();
@@ -386,11 +392,18 @@ impl Connection {
     /// Polls what waits and queues the answers that are ready, up to the first that is not.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
         for at in 0..self.unanswered.len() {
+            let is_holding = self.is_held && at + 1 == self.unanswered.len();
             let answer = &mut self.unanswered[at];
-            let (Answer::Waiting(waiting) | Answer::Holding(waiting)) = answer else {
+            let Answer::Waiting(waiting) = answer else {
                 continue;
             };
-            let Poll::Ready(response) = waiting.as_mut().poll(cx) else {
+            let polled = waiting.as_mut().poll(cx);
+            // The release is taken in any case, so that it cannot count for the next request.
+            if is_holding && (self.peer.take_release() || polled.is_ready()) {
+                self.is_held = false;
+            }
+
+            let Poll::Ready(response) = polled else {
                 continue;
             };
             let response = match response {
@@ -403,7 +416,6 @@ impl Connection {
                 }
             };
 
-            self.is_held &= !matches!(answer, Answer::Holding(_));
             self.ready_bytes += response.bytes.len();
             *answer = Answer::Ready(response);
         }
@@ -424,6 +436,7 @@ impl Connection {
             received_at,
             error_codes,
         } = response;
+        self.set_send_buffer(api);
 
         self.broker
             .metrics()
@@ -445,6 +458,23 @@ impl Connection {
             sent = at;
         }
         self.outbound.push_bytes(&bytes[sent..]);
+    }
+
+    /// Applies `socket.send.buffer.bytes` at the first answer behind the login, but not to a follower. A fixed buffer
+    /// lets only so many bytes through in a round trip, and cannot be given back to the kernel's tuning.
+    fn set_send_buffer(&mut self, answered: ApiKey) {
+        let is_set_up = !matches!(
+            answered,
+            ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+        );
+        if let Some(bytes) = self.send_buffer_bytes.take_if(|_| is_set_up)
+            && !self.peer.meter.is_follower()
+            && let Some(socket) = self.stream.socket()
+            && let Err(error) = klamm_net::fix_send_buffer(socket, bytes)
+        {
+            let peer = self.peer.address;
+            tracing::warn!("cannot set the send buffer of the connection from {peer}: {error}");
+        }
     }
 
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {

@@ -118,9 +118,11 @@ fn hand_over(
         is_on_spare_thread,
         session: Session::begin(security.as_deref(), Principal::anonymous()),
         muted_until: Default::default(),
+        is_hold_released: Default::default(),
         software: Default::default(),
         heartbeats_of: Default::default(),
         refused_first_batches: Default::default(),
+        fetch_queue: Default::default(),
         meter: Default::default(),
     };
 
@@ -150,7 +152,11 @@ fn hand_over(
                 number,
                 place,
             };
-            let sizes = broker.socket_buffers();
+            // The send buffer is set once it is known that the peer is no follower.
+            let sizes = klamm_net::SocketBuffers {
+                send: None,
+                ..broker.socket_buffers()
+            };
             match accepted.attach(sizes) {
                 Ok(stream) => {
                     note(&broker, &peer, stream.cutter().or(cutter));

@@ -67,9 +67,11 @@ fn unwrap_client(broker: &Peer, envelope: &EnvelopeRequest<'_>) -> Result<Peer, 
         is_on_spare_thread: false,
         session,
         muted_until: Default::default(),
+        is_hold_released: Default::default(),
         software: Default::default(),
         heartbeats_of: Default::default(),
         refused_first_batches: Default::default(),
+        fetch_queue: Default::default(),
         meter: Default::default(),
     })
 }

@@ -8,28 +8,35 @@
 //! the page cache. The first partition that has records yields at least one whole batch, however small the
 //! limits are (KIP-74). Every partition yields whole batches or nothing. An answer that a limit cut does not
 //! wait for `fetch.min.bytes`.
+//!
+//! The worker reads only what is cached. From the first partition that needs more, a helper thread goes on.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_log::disk::without_waiting;
 use klamm_metadata::cluster::{BrokerRegistration, Endpoint};
 use klamm_net::FileSlice;
 use klamm_protocol::messages::fetch_request::FetchRequest;
 use klamm_protocol::messages::fetch_response::{
-    FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    FetchResponse, FetchableTopicResponse, KlammOffer, LeaderIdAndEpoch, NodeEndpoint,
+    PartitionData,
 };
 use klamm_protocol::{ErrorCode, Reader as BytesReader, Records};
 use klamm_replica::relay::NO_BEAT;
-use klamm_replica::{FetchPlan, PartitionAnswer, PartitionKey, TopicKey, Wanted};
+use klamm_replica::{FetchPlan, PartitionAnswer, PartitionKey, SessionRequest, TopicKey, Wanted};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::handlers::fetch_plan::{Found, find_all, plan, reader};
+use crate::environment::Help;
+use crate::handlers::fetch_pipeline;
+use crate::handlers::fetch_plan::{Found, find_all, plan, reader, session_request};
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::limits::TIER_READS_PER_FETCH_MAX;
 use crate::node::Distance;
+use crate::replicas::fetch_queue::Turn;
 use crate::replicas::parking::SessionFetch;
 use crate::replicas::partition::{FetchedPartition, Partition, Reader, Waiting};
 use crate::replicas::replication::Nearby;
@@ -47,7 +54,6 @@ const EPOCHS_SINCE: i16 = 12;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) -> HandlerResult {
     let request: FetchRequest<'_> = context.decode(&mut body)?;
     let reader = reader(&request, context.version);
-    let is_follower = matches!(reader, Reader::Follower { .. });
     if let Reader::Follower { replica_id, .. } = reader {
         context.note_follower(
             replica_id,
@@ -55,15 +61,31 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         );
     }
 
+    let session = session_request(context, &request, reader);
+    if fetch_pipeline::is_meant(context, &request, &session) {
+        return fetch_pipeline::handle(context, &request, reader, session);
+    }
+    serve(context, &request, reader, session, None)
+}
+
+/// Serves the partitions of `session` within the limits of `request`. A pipelined fetch comes with its turn.
+pub(super) fn serve(
+    context: &RequestContext<'_>,
+    request: &FetchRequest<'_>,
+    reader: Reader,
+    session: SessionRequest,
+    mut turn: Option<Turn>,
+) -> HandlerResult {
+    let is_follower = matches!(reader, Reader::Follower { .. });
     let account = if is_follower {
         None
     } else {
         context.account(Quota::Fetch)
     };
-    let mut limits = Limits::new(context.broker, &request, account.as_ref());
+    let mut limits = Limits::new(context.broker, request, account.as_ref());
     let nearby = Nearby::of(context.broker.replicas(), reader, &request.rack_id);
 
-    let (plan, session) = match plan(context, &request, reader) {
+    let (mut plan, session) = match plan(context, session, reader) {
         Ok(planned) => planned,
         Err(error_code) => {
             return context.respond(&FetchResponse {
@@ -76,6 +98,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         limits.deadline = limits
             .deadline
             .min(Instant::now() + Duration::from_millis(wait_ms));
+    }
+
+    if let Some(turn) = &mut turn {
+        turn.continue_runs(&mut plan.partitions, session.as_ref());
     }
 
     let fetch = Fetch {
@@ -101,21 +127,21 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         // A request that waits would not be woken by the end of a beat.
         finished_beat: Some(request.klamm_relayed_beat)
             .filter(|beat| *beat != NO_BEAT && request.max_wait_ms == 0),
+        turn,
     };
+    if let Some(turn) = &fetch.turn {
+        turn.count_unnamed(context.broker.replicas(), reader, fetch.served());
+    }
 
     let is_refused = |found: &Found| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     context
         .is_exempt
         .set(is_follower && !fetch.found.iter().any(is_refused));
 
-    // The worker must not wait for the disk. So the bytes are loaded on a helper thread before the
-    // log is read.
-    let cold = fetch.cold_parts();
-    if !cold.is_empty() {
-        return Ok(Outcome::Later(Box::pin(fetch.read_cold(cold))));
-    }
-
     let fetched = fetch.read(Pass::First);
+    if fetched.is_cold {
+        return Ok(Outcome::Later(Box::pin(fetch.answer_cold(fetched))));
+    }
     if fetch.is_complete(&fetched) {
         Ok(Outcome::Respond(fetch.answer(fetched)?))
     } else {
@@ -172,6 +198,8 @@ struct Fetch {
     distance: Distance,
     /// A follower that reads the relay's objects has finished the beats up to this one.
     finished_beat: Option<i64>,
+    /// The turn of a pipelined fetch. Its plan has the offsets to read from, which the follower may not have reached.
+    turn: Option<Turn>,
 }
 
 /// Which read of the partitions this is. A request that waits reads them several times.
@@ -195,60 +223,39 @@ struct Fetched {
     is_cut: bool,
     /// How many partitions wait for tiered storage.
     awaiting_remote: usize,
-}
-
-/// Loads slices into the page cache on a helper thread, so that a consumer of old data does not
-/// stall the other connections of its worker.
-pub(super) async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), RequestError> {
-    if cold.is_empty() {
-        return Ok(());
-    }
-    let warmed = broker
-        .environment()
-        .blocking(move || cold.iter().try_for_each(FileSlice::warm))
-        .await;
-
-    if let Err(error) = warmed.map_err(|_| RequestError::Stopping)? {
-        // The connection meets the same error when it sends, and ends.
-        tracing::error!("a log cannot be read: {error}");
-    }
-    Ok(())
+    /// Whether `partitions` ends before one that has to wait for the disk. [`Fetch::read_cold`] adds the rest.
+    is_cold: bool,
 }
 
 impl Fetch {
-    /// Returns the file ranges that the read needs and the page cache lacks, up to the size of the
-    /// response.
-    fn cold_parts(&self) -> Vec<FileSlice> {
-        let mut room = self.limits.max_bytes;
-        let mut cold = Vec::new();
-        for (_, wanted, partition) in self.served() {
-            if self
-                .offered_end(partition)
-                .is_some_and(|end| end <= wanted.fetch_offset)
-            {
-                continue;
-            }
-            let bytes_max = room.min(wanted.max_bytes.max(0) as usize);
-            let part = partition.cold_part(wanted.fetch_offset, bytes_max);
-            room -= part.as_ref().map_or(0, |part| part.length.min(room));
-            cold.extend(part);
-        }
-        cold
-    }
-
-    /// Loads the cold ranges into the page cache, and then reads and answers.
-    async fn read_cold(self, cold: Vec<FileSlice>) -> Result<Response, RequestError> {
-        warm(&self.broker, cold).await?;
-        let fetched = self.read(Pass::First);
-        if self.is_complete(&fetched) {
-            self.answer(fetched)
+    /// Finishes a first read that has met cold data, and answers.
+    async fn answer_cold(self, fetched: Fetched) -> Result<Response, RequestError> {
+        let (fetch, fetched) = self.read_cold(fetched, Arc::default()).await?;
+        if fetch.is_complete(&fetched) {
+            fetch.answer(fetched)
         } else {
-            self.wait().await
+            fetch.wait().await
         }
     }
 
-    /// Reads each partition once. The order matters: earlier partitions use up the room of later
-    /// ones.
+    /// Has a helper thread read the partitions that `fetched` lacks. The result is that of a read which had waited.
+    async fn read_cold(
+        self,
+        mut fetched: Fetched,
+        woken: Arc<Notify>,
+    ) -> Result<(Self, Fetched), RequestError> {
+        let broker = self.broker.clone();
+        let read = move || {
+            fetched.is_cold = false;
+            self.read_rest(&mut fetched, Pass::Again(&woken));
+            (self, fetched)
+        };
+
+        let helped = broker.environment().helped(Help::Read, read).await;
+        helped.map_err(|_| RequestError::Stopping)
+    }
+
+    /// Reads each partition once, as far as that needs no wait for the disk.
     fn read(&self, pass: Pass<'_>) -> Fetched {
         let mut fetched = Fetched {
             partitions: Vec::with_capacity(self.plan.partitions.len()),
@@ -256,9 +263,28 @@ impl Fetch {
             is_urgent: false,
             is_cut: false,
             awaiting_remote: 0,
+            is_cold: false,
         };
+        without_waiting(|| self.read_rest(&mut fetched, pass));
+        fetched
+    }
 
-        for ((key, wanted), found) in self.plan.partitions.iter().zip(&self.found) {
+    /// Reads the partitions that `fetched` lacks. The order matters: earlier partitions use up the room of later
+    /// ones.
+    fn read_rest(&self, fetched: &mut Fetched, pass: Pass<'_>) {
+        let planned = self.plan.partitions.iter().zip(&self.found);
+        for ((key, wanted), found) in planned.skip(fetched.partitions.len()) {
+            // The partitions behind a cold one are read again later. A follower's offsets in them count now, so
+            // that their producers do not wait for the disk.
+            if fetched.is_cold {
+                if let (Ok(partition), Pass::First, Reader::Follower { .. }) =
+                    (found, pass, self.reader)
+                {
+                    self.read_one(partition, wanted, 0, false, pass);
+                }
+                continue;
+            }
+
             let room = self.limits.max_bytes.saturating_sub(fetched.bytes);
             let max_bytes = room.min(wanted.max_bytes.max(0) as usize);
             // The first records of a response may exceed the limits. Otherwise a large batch would block its consumer.
@@ -275,13 +301,17 @@ impl Fetch {
                 Err(error_code) => self.not_here(key, *error_code),
             };
 
+            if partition.is_cold {
+                fetched.is_cold = true;
+                continue;
+            }
+
             fetched.bytes += partition.record_bytes();
             fetched.is_urgent |= partition.is_urgent();
             fetched.is_cut |= partition.has_more;
             fetched.awaiting_remote += usize::from(partition.is_remote);
             fetched.partitions.push(partition);
         }
-        fetched
     }
 
     fn remote_wish<'a>(
@@ -333,7 +363,7 @@ impl Fetch {
             Reader::Follower {
                 replica_id,
                 broker_epoch,
-            } if matches!(pass, Pass::First) => {
+            } if matches!(pass, Pass::First) && self.turn.is_none() => {
                 // This comes after the read, which has checked that the follower's log does not diverge.
                 if let Some(proposal) = partition.count_follower(
                     replica_id,
@@ -508,7 +538,11 @@ impl Fetch {
         let mut places = self.register(&woken);
         let mut is_registered = true;
         loop {
-            let fetched = self.read(Pass::Again(&woken));
+            let mut fetched = self.read(Pass::Again(&woken));
+            if fetched.is_cold {
+                (self, fetched) = self.read_cold(fetched, woken.clone()).await?;
+            }
+
             let deadline = if fetched.awaiting_remote > 0 {
                 remote_deadline
             } else {
@@ -544,8 +578,22 @@ impl Fetch {
             .collect()
     }
 
+    /// Tells the pipeline what the answer holds, and has each partition name the position that it was read from.
+    fn note_in_pipeline(&self, fetched: &mut Fetched) -> KlammOffer {
+        let Some(turn) = &self.turn else {
+            return KlammOffer::default();
+        };
+
+        let planned = self.plan.partitions.iter().zip(&self.found);
+        for (((key, wanted), found), answer) in planned.zip(&mut fetched.partitions) {
+            answer.run = turn.note_partition(key, wanted, found.as_ref().ok(), answer);
+        }
+        turn.note_answer(self.broker.replicas(), fetched.bytes)
+    }
+
     /// Encodes the response. In a session it has only the partitions that have changed.
-    fn answer(&self, fetched: Fetched) -> Result<Response, RequestError> {
+    fn answer(&self, mut fetched: Fetched) -> Result<Response, RequestError> {
+        let klamm_offer = self.note_in_pipeline(&mut fetched);
         let bytes = fetched.bytes;
         let notes: Vec<PartitionAnswer> = fetched
             .partitions
@@ -644,6 +692,7 @@ impl Fetch {
             responses,
             node_endpoints,
             throttle_time_ms,
+            klamm_offer,
             ..FetchResponse::default()
         };
         self.responder.encode_with_slices(&response, slices)
@@ -702,6 +751,7 @@ fn partition_data(
         records: Some(Records::External(length)),
         klamm_replicated_offset: fetched.replicated_offset,
         klamm_purged_offset: fetched.purged_offset,
+        klamm_run: fetched.run,
         ..PartitionData::default()
     }
 }

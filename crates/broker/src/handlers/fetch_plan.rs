@@ -50,12 +50,12 @@ pub(super) fn reader(request: &FetchRequest<'_>, version: i16) -> Reader {
     }
 }
 
-/// Lets the session cache decide which partitions are served.
-pub(super) fn plan(
+/// Returns what the request asks of its session.
+pub(super) fn session_request(
     context: &RequestContext<'_>,
     request: &FetchRequest<'_>,
     reader: Reader,
-) -> Result<(FetchPlan, Option<SessionFetch>), ErrorCode> {
+) -> SessionRequest {
     let by_id = context.version >= TOPIC_IDS_SINCE;
     let key = |id, name: &str| {
         if by_id {
@@ -105,7 +105,7 @@ pub(super) fn plan(
         .collect();
 
     let has_session = context.version >= SESSIONS_SINCE;
-    let request = SessionRequest {
+    SessionRequest {
         session_id: if has_session { request.session_id } else { 0 },
         session_epoch: if has_session {
             request.session_epoch
@@ -121,8 +121,15 @@ pub(super) fn plan(
         by_id,
         partitions,
         forgotten,
-    };
+    }
+}
 
+/// Lets the session cache decide which partitions are served.
+pub(super) fn plan(
+    context: &RequestContext<'_>,
+    request: SessionRequest,
+    reader: Reader,
+) -> Result<(FetchPlan, Option<SessionFetch>), ErrorCode> {
     // Only a request that begins a session needs a random number.
     let new_id = if request.session_epoch == 0 {
         context.broker.random_u32()

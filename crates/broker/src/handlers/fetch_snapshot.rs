@@ -15,7 +15,6 @@ use klamm_protocol::{ErrorCode, Reader};
 use klamm_quorum::message::EpochInfo;
 use klamm_quorum::wire::{SnapshotPiece, SnapshotRequest, check_cluster_id};
 
-use super::fetch::warm;
 use crate::broker::Broker;
 use crate::controller::{Doubt, MetadataLog, ReplicaRequest, SnapshotFile, Told};
 use crate::requests::RequestContext;
@@ -103,6 +102,23 @@ async fn run(
         .collect();
     warm(&broker, cold).await?;
     responder.encode_with_slices(&piece.to_wire(leader.on(&listener).as_ref()), slices)
+}
+
+/// Loads slices into the page cache on a helper thread, so that the worker does not wait for the disk.
+async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), RequestError> {
+    if cold.is_empty() {
+        return Ok(());
+    }
+    let warmed = broker
+        .environment()
+        .blocking(move || cold.iter().try_for_each(FileSlice::warm))
+        .await;
+
+    if let Err(error) = warmed.map_err(|_| RequestError::Stopping)? {
+        // The connection meets the same error when it sends, and ends.
+        tracing::error!("a snapshot cannot be read: {error}");
+    }
+    Ok(())
 }
 
 /// Returns the size of the snapshot's file, and the piece of it that is wanted.

@@ -5,6 +5,8 @@
 //! offset could go backwards.
 //!
 //! A timestamp far below the special ones asks the other way round, for the time at an offset (`metrics/lag.rs`).
+//!
+//! Every question that reads the log is answered on a helper thread, one partition after the other.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -21,9 +23,11 @@ use klamm_protocol::messages::list_offsets_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
+use crate::broker::Broker;
+use crate::environment::Help;
 use crate::replicas::partition::{Isolation, Partition};
 use crate::requests::RequestContext;
-use crate::response::HandlerResult;
+use crate::response::{HandlerResult, RequestError};
 use crate::tier::{Tier, TierError};
 
 /// From this version on answers tell the leader epoch.
@@ -103,13 +107,6 @@ impl Found {
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ListOffsetsRequest<'_> = context.decode(&mut body)?;
-    let mut times = request
-        .topics
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-        .map(|asked| asked.timestamp);
-    context.leave_worker_if(times.any(|timestamp| offset_in_question(timestamp).is_some()))?;
-
     let asker = Asker {
         view: (request.replica_id == CONSUMER)
             .then(|| Isolation::from_wire(request.isolation_level)),
@@ -119,7 +116,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let duplicates = duplicates(&request);
 
     let mut response = ListOffsetsResponse::default();
-    let mut searches = Vec::new();
+    let mut questions = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
@@ -129,26 +126,20 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 context.partition(Operation::Describe, &topic.name, asked.partition_index)
             };
             let found = partition.and_then(|partition| {
-                let found = find(&partition, asked, &asker)?;
-                let timestamp = asked.timestamp;
-                let may_be_remote = match timestamp {
-                    // A follower's other partitions would wait behind its question.
-                    EARLIEST => {
-                        asker.view.is_some()
-                            && context.broker.tier().is_some()
-                            && partition.log().is_remote(found.offset)
-                    }
-                    0.. | MAX_TIMESTAMP | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => true,
-                    _ => false,
+                let question = Question {
+                    place: (response.topics.len(), partitions.len()),
+                    partition,
+                    asked: asked.clone(),
+                    asker,
                 };
-                if may_be_remote && partition.config().remote_storage_enable {
-                    let place = (response.topics.len(), partitions.len());
-                    searches.push(TierSearch {
-                        place,
-                        partition,
-                        timestamp,
-                        view: asker.view,
-                    });
+                // A question that reads the log gets its answer later.
+                let found = if question.reads_log() {
+                    Found::NONE
+                } else {
+                    question.find_locally()?
+                };
+                if question.reads_log() || question.may_be_remote(context.broker.tier(), &found) {
+                    questions.push(question);
                 }
                 Ok(found)
             });
@@ -160,39 +151,101 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         });
     }
 
-    if searches.is_empty() {
+    if questions.is_empty() {
         return context.respond(&response);
     }
 
-    let broker = context.broker.clone();
-    let timeout_ms = request.timeout_ms;
-    context.respond_later(async move {
-        let found = join_all(
-            searches
-                .iter()
-                .map(|search| search.run(broker.tier().cloned(), timeout_ms)),
-        )
-        .await;
-        for (search, found) in searches.iter().zip(found) {
-            let (topic_at, partition_at) = search.place;
-            response.topics[topic_at].partitions[partition_at] =
-                answer(search.partition.index(), found, asker.version);
-        }
-        Ok(response)
-    })
+    let reads_logs = questions.iter().any(Question::reads_log);
+    let answered = search(
+        context.broker.clone(),
+        questions,
+        response,
+        request.timeout_ms,
+    );
+    // A search must not find the records that its connection produces after it.
+    if reads_logs {
+        context.respond_after(answered)
+    } else {
+        context.respond_later(answered)
+    }
 }
 
-/// A question about a tiered partition that the local log cannot answer alone (KIP-1075).
-struct TierSearch {
+/// Puts the answers that take a search into the response: first those of the local logs, then those of the tier.
+async fn search(
+    broker: Arc<Broker>,
+    questions: Vec<Question>,
+    mut response: ListOffsetsResponse<'static>,
+    timeout_ms: i32,
+) -> Result<ListOffsetsResponse<'static>, RequestError> {
+    let mut remote = Vec::new();
+    for question in questions {
+        if !question.reads_log() {
+            remote.push(question);
+            continue;
+        }
+
+        let searched = question.clone();
+        let find = move || searched.find_locally();
+        let found = broker.environment().helped(Help::Read, find).await;
+        match found.map_err(|_| RequestError::Stopping)? {
+            Ok(found) if question.may_be_remote(broker.tier(), &found) => remote.push(question),
+            found => question.answer(found, &mut response),
+        }
+    }
+
+    let searches = remote
+        .iter()
+        .map(|question| question.ask_tier(broker.tier().cloned(), timeout_ms));
+    let found = join_all(searches).await;
+    for (question, found) in remote.iter().zip(found) {
+        question.answer(found, &mut response);
+    }
+    Ok(response)
+}
+
+/// What a request asks about one partition.
+#[derive(Clone)]
+struct Question {
     /// The numbers of the topic and the partition in the response.
     place: (usize, usize),
     partition: Arc<Partition>,
-    timestamp: i64,
-    view: View,
+    asked: ListOffsetsPartition,
+    asker: Asker,
 }
 
-impl TierSearch {
-    async fn run(&self, tier: Option<Tier>, timeout_ms: i32) -> Result<Found, ErrorCode> {
+impl Question {
+    /// Whether the answer is in the log's files, and so may take a wait for the disk.
+    fn reads_log(&self) -> bool {
+        let timestamp = self.asked.timestamp;
+        matches!(timestamp, 0.. | MAX_TIMESTAMP) || offset_in_question(timestamp).is_some()
+    }
+
+    fn find_locally(&self) -> Result<Found, ErrorCode> {
+        find(&self.partition, &self.asked, &self.asker)
+    }
+
+    /// Whether the local log, which has found this, cannot answer alone (KIP-1075).
+    fn may_be_remote(&self, tier: Option<&Tier>, found: &Found) -> bool {
+        let concerns_tier = match self.asked.timestamp {
+            // A follower's other partitions would wait behind its question.
+            EARLIEST => {
+                self.asker.view.is_some()
+                    && tier.is_some()
+                    && self.partition.log().is_remote(found.offset)
+            }
+            0.. | MAX_TIMESTAMP | LATEST_TIERED | EARLIEST_PENDING_UPLOAD => true,
+            _ => false,
+        };
+        concerns_tier && self.partition.config().remote_storage_enable
+    }
+
+    fn answer(&self, found: Result<Found, ErrorCode>, response: &mut ListOffsetsResponse<'_>) {
+        let (topic_at, partition_at) = self.place;
+        response.topics[topic_at].partitions[partition_at] =
+            answer(self.asked.partition_index, found, self.asker.version);
+    }
+
+    async fn ask_tier(&self, tier: Option<Tier>, timeout_ms: i32) -> Result<Found, ErrorCode> {
         let tier = tier.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
         let timeout_ms = if timeout_ms > 0 {
             timeout_ms.into()
@@ -200,8 +253,11 @@ impl TierSearch {
             tier.config().list_offsets_timeout_ms
         };
 
-        let found =
-            tokio::time::timeout(Duration::from_millis(timeout_ms as u64), self.find(&tier)).await;
+        let found = tokio::time::timeout(
+            Duration::from_millis(timeout_ms as u64),
+            self.find_in_tier(&tier),
+        )
+        .await;
         found
             .map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?
             .unwrap_or_else(|error| {
@@ -213,22 +269,22 @@ impl TierSearch {
             })
     }
 
-    async fn find(&self, tier: &Tier) -> Result<Result<Found, ErrorCode>, TierError> {
+    async fn find_in_tier(&self, tier: &Tier) -> Result<Result<Found, ErrorCode>, TierError> {
         let partition = &self.partition;
         let log = Arc::clone(&self.partition.log());
-        Ok(match self.timestamp {
+        Ok(match self.asked.timestamp {
             EARLIEST => Ok(at_offset(&log, tier.log_start_offset(partition).await?)),
             EARLIEST_PENDING_UPLOAD => Ok(at_offset(&log, tier.copied_to(partition).await?)),
             LATEST_TIERED => Ok(at_offset(&log, tier.last_copied(partition).await?)),
             MAX_TIMESTAMP => visible(
                 &log,
                 Ok(tier.max_timestamp_record(partition).await?),
-                self.view,
+                self.asker.view,
             ),
             time => visible(
                 &log,
                 Ok(tier.offset_for_timestamp(partition, time).await?),
-                self.view,
+                self.asker.view,
             ),
         })
     }
@@ -250,6 +306,7 @@ fn duplicates<'r>(request: &'r ListOffsetsRequest<'_>) -> HashSet<(&'r str, i32)
 }
 
 /// The sender of a request: what it may see, whether it needs the leader, and its version.
+#[derive(Clone, Copy)]
 struct Asker {
     view: View,
     needs_leader: bool,

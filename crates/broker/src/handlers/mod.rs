@@ -51,6 +51,7 @@ pub(crate) mod end_quorum_epoch;
 pub(crate) mod end_txn;
 pub(crate) mod envelope;
 pub(crate) mod fetch;
+mod fetch_pipeline;
 mod fetch_plan;
 mod fetch_range;
 pub(crate) mod fetch_snapshot;

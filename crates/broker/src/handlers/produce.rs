@@ -1,8 +1,8 @@
 //! Produce v3–13: appends record batches. v3 is the first with batches of format v2; v13 names topics by id.
 //!
 //! The first records of a transaction wait until its coordinator knows their partition, see
-//! `produce_in_transaction`. An exact mirror's requests go to `produce_from_mirror`. Records with a schema
-//! that is not known here wait for the registry, see `produce_later`.
+//! `produce_in_transaction`. An exact mirror's requests go to `produce_from_mirror`. A request that needs
+//! the schema registry, the disk or a long compression waits for that, see `produce_later`.
 //!
 //! Partitions are answered in the order in which they are asked for; one that fails does not keep the others
 //! from being appended. With acks=0 there is no answer, and a failure closes the connection, because nothing
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::TopicConfig;
+use klamm_log::Log;
 use klamm_metadata::topic_name::NAME_LEN_MAX;
 use klamm_protocol::extensions::old_spellings::mirror_write;
 use klamm_protocol::messages::produce_request::{
@@ -24,8 +25,8 @@ use klamm_protocol::messages::produce_response::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_records::{
-    AcceptedBatch, BatchHeader, ProduceError, ProduceRules, RecordError, RefusedRecord,
-    validate_and_inspect, validate_produce,
+    AcceptedBatch, BatchHeader, Compression, ProduceError, ProduceRules, RecordError,
+    RefusedRecord, validate_and_inspect, validate_produce,
 };
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
@@ -37,7 +38,8 @@ use crate::condition::hand_over::HandOver;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::internal_topics;
 use crate::limits::{
-    FULL_DISK_ANSWER_MS, LIGHT_INFLATED_BYTES_MAX, SCHEMA_LOOKUPS_MAX, SCHEMA_RECORD_BYTES_MAX,
+    FULL_DISK_ANSWER_MS, HELPED_INFLATED_BYTES_MAX, INFLATION_EXPECTED, LIGHT_INFLATED_BYTES_MAX,
+    SCHEMA_LOOKUPS_MAX, SCHEMA_RECORD_BYTES_MAX,
 };
 use crate::refused_batches::Sequence;
 use crate::replicas::partition::{
@@ -73,11 +75,16 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
     }
 
-    match append(context, &request, may_transact, &Verified::default(), None)? {
+    match append(
+        context,
+        &request,
+        may_transact,
+        &Verified::default(),
+        None,
+        Thread::of(context),
+    )? {
         Appending::Done(produced) => produced.answer(context, &request),
-        Appending::NeedsSchemas(questions) => {
-            Ok(Waiting::new(context, request, may_transact).after_lookups(questions))
-        }
+        Appending::Needs(need) => Ok(Waiting::new(context, request, may_transact).after(need)),
     }
 }
 
@@ -181,17 +188,46 @@ impl Produced {
     }
 }
 
-/// Whether a request was appended, or has to wait for the schema registry first.
+/// Whether a request was appended, or has to wait first.
 pub(super) enum Appending {
     Done(Produced),
-    /// Nothing was appended, because the registry has to be asked first.
-    NeedsSchemas(Vec<Question>),
+    /// Nothing was appended.
+    Needs(Need),
+}
+
+/// What a request needs before it can be appended.
+pub(super) enum Need {
+    /// The schema registry's answers.
+    Schemas(Vec<Question>),
+    /// The indexes of these logs, which may have to come from the disk.
+    Indexes(Vec<Arc<Log>>),
+    /// A helper thread, because its compression or decompression would hold the worker for long.
+    Helper,
+}
+
+/// Where a request is checked. That decides how much it may decompress and compress.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Thread {
+    Worker,
+    Helper,
+    Heavy,
+}
+
+impl Thread {
+    /// Returns the thread of the request's own task.
+    pub(super) fn of(context: &RequestContext<'_>) -> Self {
+        if context.is_on_worker() {
+            Self::Worker
+        } else {
+            Self::Heavy
+        }
+    }
 }
 
 /// Appends all records of a request, if the client may.
 ///
 /// All batches are checked before the first is appended. A check may send the request to another
-/// thread, or make it wait for the schema registry. It then starts from the beginning, so nothing
+/// thread, or make it wait. It then starts from the beginning, so nothing
 /// may be in a log yet.
 pub(super) fn append(
     context: &RequestContext<'_>,
@@ -199,6 +235,7 @@ pub(super) fn append(
     right: Result<(), ErrorCode>,
     verified: &Verified,
     answers: Option<&Answers>,
+    thread: Thread,
 ) -> Result<Appending, RequestError> {
     // The topics are only borrowed. Cloning their `Arc`s would make the workers contend for the
     // reference counts.
@@ -210,6 +247,8 @@ pub(super) fn append(
         verified,
         answers,
         questions: Vec::new(),
+        thread,
+        needs_helper: false,
         began_ms: None,
         waits: Vec::new(),
         due_flushes: DueFlushes::default(),
@@ -230,10 +269,23 @@ pub(super) fn append(
                 Ok(topic) => produce.check(topic, data, partition_data)?,
                 Err(error_code) => Err(Refusal::from(error_code)),
             });
+            if produce.needs_helper {
+                return Ok(Appending::Needs(Need::Helper));
+            }
         }
     }
     if !produce.questions.is_empty() {
-        return Ok(Appending::NeedsSchemas(produce.questions));
+        return Ok(Appending::Needs(Need::Schemas(produce.questions)));
+    }
+
+    let unprepared: Vec<Arc<Log>> = checked
+        .iter()
+        .flatten()
+        .filter(|(partition, _)| !partition.log().is_ready_for_appends())
+        .map(|(partition, _)| Arc::clone(&partition.log()))
+        .collect();
+    if !unprepared.is_empty() {
+        return Ok(Appending::Needs(Need::Indexes(unprepared)));
     }
 
     // Second pass: append. From here on the request cannot start again.
@@ -342,6 +394,9 @@ struct Produce<'p> {
     answers: Option<&'p Answers>,
     /// The schemas to look up before the request can be appended.
     questions: Vec<Question>,
+    thread: Thread,
+    /// Whether a batch is too much work for the worker.
+    needs_helper: bool,
     /// When the first batch was validated against schemas, on the monotonic clock.
     began_ms: Option<i64>,
     waits: Vec<CommitWait>,
@@ -353,6 +408,40 @@ struct Produce<'p> {
     /// The size of all batches of the request.
     bytes: usize,
     batch_count: usize,
+}
+
+/// What the check of a batch has to do beside reading it.
+struct Work {
+    /// The batch's size as it came.
+    bytes: usize,
+    decompresses: bool,
+    /// Whether its topic wants another codec.
+    compresses: bool,
+}
+
+impl Work {
+    fn of(records: &[u8], rules: &ProduceRules) -> Self {
+        let header = BatchHeader::parse(records).ok();
+        let source = header.and_then(|header| header.attributes.compression());
+        let source = source.unwrap_or(Compression::None);
+        let target = rules.codec.map_or(source, |codec| codec.compression());
+        Self {
+            bytes: records.len(),
+            decompresses: source != Compression::None,
+            compresses: target != source && target != Compression::None,
+        }
+    }
+
+    /// Returns about how many uncompressed bytes pass through a codec.
+    fn expected_bytes(&self) -> usize {
+        if self.decompresses {
+            self.bytes.saturating_mul(INFLATION_EXPECTED)
+        } else if self.compresses {
+            self.bytes
+        } else {
+            0
+        }
+    }
 }
 
 /// A batch that is ready for its partition.
@@ -512,8 +601,7 @@ impl<'p> Produce<'p> {
         self.context.version >= TOPIC_IDS_SINCE
     }
 
-    /// Validates one partition's batch. On a worker thread it may decompress only to its share of
-    /// `LIGHT_INFLATED_BYTES_MAX`; a larger one moves the request off the worker.
+    /// Validates one partition's batch. One that is too much for this thread moves the request to another.
     fn check<'r>(
         &mut self,
         topic: Option<&'p HostedTopic>,
@@ -529,30 +617,37 @@ impl<'p> Produce<'p> {
 
         let (mut rules, validating) = partition.rules_and_validation(self.context.now_ms);
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
-        if self.context.is_on_worker() {
-            // The even share keeps a small batch that compresses well from making the request heavy.
-            let by_size = records
-                .len()
-                .saturating_mul(LIGHT_INFLATED_BYTES_MAX / self.bytes.max(1));
-            let share = by_size.max(LIGHT_INFLATED_BYTES_MAX / self.batch_count.max(1));
+        // Even a small record can take long to match with its schema.
+        let validates_content = validating
+            .as_ref()
+            .is_some_and(|config| config.validates_content);
+        self.context.leave_worker_if(validates_content)?;
+
+        let work = Work::of(records, &rules);
+        if let Some(share) = self.share(&work) {
+            if self.thread == Thread::Worker && work.expected_bytes() > share {
+                return self.move_on();
+            }
             rules.limits.batch_bytes_max = rules.limits.batch_bytes_max.min(share);
         }
 
+        // The other threads have small shares, so only this one draws on the memory for large batches.
+        let may_be_large = self.thread == Thread::Heavy && work.decompresses;
+        let turn = may_be_large.then(klamm_log::large_batch_turn);
         let (batch, verdict) = match validating {
             None => (validate_produce(records, &rules), Verdict::Passed),
-            Some(config) => {
-                // Even a small record can take long to match with its schema.
-                self.context.leave_worker_if(config.validates_content)?;
-                self.inspect(partition, &config, records, rules)
-            }
+            Some(config) => self.inspect(partition, &config, records, rules),
         };
+        drop(turn);
 
-        // On a worker the batch may only have exceeded its share, so it is checked again with the
-        // full limit.
-        self.context.leave_worker_if(matches!(
+        // The batch may only have exceeded its share, so it is checked again where that is larger.
+        let is_too_large = matches!(
             batch,
             Err(ProduceError::Records(RecordError::BatchTooLarge { .. }))
-        ))?;
+        );
+        if is_too_large && self.thread != Thread::Heavy {
+            return self.move_on();
+        }
 
         let batch = batch
             .map_err(Refusal::invalid)
@@ -560,6 +655,34 @@ impl<'p> Produce<'p> {
         Ok(batch
             .map(|batch| (partition, batch))
             .map_err(|refusal| refusal.by(partition)))
+    }
+
+    /// Returns the bytes that a batch may have uncompressed on this thread. `None` if only its topic limits them.
+    fn share(&self, work: &Work) -> Option<usize> {
+        let bytes_max = match self.thread {
+            Thread::Worker if work.compresses => {
+                let bounds = self.context.broker.environment().bounds();
+                bounds.light_compressed_bytes_max
+            }
+            Thread::Worker => LIGHT_INFLATED_BYTES_MAX,
+            Thread::Helper => HELPED_INFLATED_BYTES_MAX,
+            Thread::Heavy => return None,
+        };
+
+        // The even share keeps a small batch that compresses well from moving the request.
+        let by_size = work.bytes.saturating_mul(bytes_max) / self.bytes.max(1);
+        Some(by_size.max(bytes_max / self.batch_count.max(1)))
+    }
+
+    /// Has the request begin again on the next thread: a helper after the worker, and then that for heavy requests.
+    fn move_on<'r>(&mut self) -> Result<Checked<'p, 'r>, RequestError> {
+        if self.thread == Thread::Helper {
+            return Err(RequestError::Heavy);
+        }
+
+        // The client does not see this error: `append` returns at once.
+        self.needs_helper = true;
+        Ok(Err(ErrorCode::NOT_ENOUGH_REPLICAS.into()))
     }
 
     /// Validates a batch of a topic whose records have to name a schema.

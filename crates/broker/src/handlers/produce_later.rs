@@ -1,20 +1,22 @@
-//! Produce, where the request has to wait before it is appended: for a transaction's coordinator, or for the
-//! schema registry.
+//! Produce, where the request has to wait before it is appended: for a transaction's coordinator, for the schema
+//! registry, for indexes from the disk, or for a thread that may compress for long.
 //!
-//! The request is copied, and later requests of its connection wait, because their records come behind these.
+//! The request is copied, and later requests of its connection wait, because their records come behind these. They
+//! wait only for the append, so that several requests are replicated at a time.
 
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::produce_request::ProduceRequest;
+use tokio::time::Instant;
 
 use super::heavy;
-use super::produce::{self, Appending};
+use super::produce::{self, Appending, Need, Thread};
 use super::produce_in_transaction::Verified;
 use crate::broker::Broker;
-use crate::requests::RequestContext;
+use crate::environment::Help;
+use crate::requests::{RequestContext, request_quota};
 use crate::response::{HandlerResult, LaterResponse, Outcome, RequestError, Responder};
-use crate::schemas::Question;
 use crate::security::peer::Peer;
 use crate::validation::Answers;
 
@@ -50,11 +52,13 @@ impl Waiting {
         }
     }
 
-    /// Asks the registry, then appends.
-    pub(super) fn after_lookups(mut self, questions: Vec<Question>) -> Outcome {
+    /// Gets what the request needs, then appends.
+    pub(super) fn after(self, need: Need) -> Outcome {
+        let Responder {
+            api, received_at, ..
+        } = self.responder;
         Outcome::BlocksConnection(Box::pin(async move {
-            self.answers = Some(self.broker.validation().look_up(questions).await);
-            self.append().await
+            self.meet(need).await?.response(api, received_at).await
         }))
     }
 
@@ -66,28 +70,89 @@ impl Waiting {
         Box::pin(async move { self.attempt()?.response(api, received_at).await })
     }
 
-    fn attempt(mut self) -> HandlerResult {
+    async fn meet(mut self, need: Need) -> HandlerResult {
         let broker = self.broker.clone();
-        let now_ms = self.broker.environment().clock.now_ms();
-        let context =
-            RequestContext::resume(&broker, &self.peer, &self.client_id, self.responder, now_ms);
-        let context = if self.is_on_worker {
-            context.on_worker()
-        } else {
-            context
-        };
+        let environment = broker.environment();
+        match need {
+            Need::Schemas(questions) => {
+                self.answers = Some(broker.validation().look_up(questions).await);
+                self.attempt()
+            }
+            Need::Indexes(logs) => {
+                let prepare = move || logs.iter().for_each(|log| log.prepare_appends());
+                let prepared = environment.helped(Help::Read, prepare).await;
+                prepared.map_err(|_| RequestError::Stopping)?;
+                self.attempt()
+            }
+            Need::Helper => {
+                let append = move || {
+                    let appending = self.append_on_helper();
+                    (self, appending)
+                };
+                let helped = environment.helped(Help::Compute, append).await;
+                let (waiting, appending) = helped.map_err(|_| RequestError::Stopping)?;
+                waiting.go_on(appending)
+            }
+        }
+    }
 
-        match produce::append(
-            &context,
+    fn attempt(self) -> HandlerResult {
+        let context = self.context();
+        let appending = self.append_on(&context, Thread::of(&context));
+        self.go_on(appending)
+    }
+
+    fn append_on_helper(&self) -> Result<Appending, RequestError> {
+        let context = self.context();
+        let began = Instant::now();
+        let appending = self.append_on(&context, Thread::Helper);
+        request_quota::charge(&context, began.elapsed());
+        appending
+    }
+
+    fn append_on(
+        &self,
+        context: &RequestContext<'_>,
+        thread: Thread,
+    ) -> Result<Appending, RequestError> {
+        produce::append(
+            context,
             &self.request,
             self.right,
             &self.verified,
             self.answers.as_ref(),
-        ) {
-            Ok(Appending::Done(produced)) => produced.answer(&context, &self.request),
-            Ok(Appending::NeedsSchemas(questions)) => Ok(self.after_lookups(questions)),
+            thread,
+        )
+    }
+
+    fn context(&self) -> RequestContext<'_> {
+        let now_ms = self.broker.environment().clock.now_ms();
+        let context = RequestContext::resume(
+            &self.broker,
+            &self.peer,
+            &self.client_id,
+            self.responder,
+            now_ms,
+        );
+        if self.is_on_worker {
+            context.on_worker()
+        } else {
+            context
+        }
+    }
+
+    /// Answers after an attempt that has appended, or prepares the next attempt.
+    fn go_on(mut self, appending: Result<Appending, RequestError>) -> HandlerResult {
+        match appending {
+            Ok(Appending::Done(produced)) => {
+                let outcome = produced.answer(&self.context(), &self.request)?;
+                self.peer.release_hold();
+                Ok(outcome)
+            }
+            Ok(Appending::Needs(need)) => Ok(self.after(need)),
             Err(RequestError::Heavy) => {
                 self.is_on_worker = false;
+                let broker = self.broker.clone();
                 let Responder {
                     api, received_at, ..
                 } = self.responder;

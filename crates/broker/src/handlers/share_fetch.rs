@@ -22,7 +22,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::handlers::fetch::warm;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{
     Acknowledged, Acknowledgements, check_member, leader_hint,
@@ -33,7 +32,7 @@ use crate::replicas::partition::{Reader, Waiting};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::{Account, Quota};
-use crate::share::{ShareSettings, SharedPartition, Taken, Wish};
+use crate::share::{Available, ShareSettings, SharedPartition, Taken, Wish};
 
 /// The epoch of a request that closes its session.
 const FINAL_EPOCH: i32 = -1;
@@ -241,23 +240,18 @@ impl ShareFetch {
                 .map(|at| (*at, self.find(*at)))
                 .collect();
             let known = || shared.iter().filter_map(|(_, shared)| shared.as_ref().ok());
-            warm(
-                &self.broker,
-                known()
-                    .filter_map(|shared| shared.cold_part(self.max_bytes))
-                    .collect(),
-            )
-            .await?;
 
+            // Registering comes before the read, so that an append in between is read or wakes this task.
             let places: Vec<Waiting> = known()
                 .flat_map(|shared| shared.wake(self.reader(), &woken))
                 .collect();
-
             let is_last = Instant::now() >= self.deadline;
-            let available =
-                || known().map(|shared| shared.available_bytes(&self.settings, self.max_bytes));
-            if is_last || self.min_bytes <= 1 || available().sum::<usize>() >= self.min_bytes {
-                let taken = self.take(&shared, &woken);
+            let available = self.available(&shared).await?;
+
+            let sizes = available.iter().flatten();
+            let bytes: usize = sizes.map(|available| available.bytes(self.max_bytes)).sum();
+            if is_last || self.min_bytes <= 1 || bytes >= self.min_bytes {
+                let taken = self.take(&shared, available, &woken);
                 if is_last || taken.iter().any(|(_, taken)| taken.is_urgent()) {
                     return Ok(taken);
                 }
@@ -266,6 +260,22 @@ impl ShareFetch {
             let _ = timeout_at(self.deadline, woken.notified()).await;
             drop(places);
         }
+    }
+
+    /// Returns what can be acquired of each partition, in their order.
+    async fn available(
+        &self,
+        shared: &[(SessionPartition, Result<Arc<SharedPartition>, ErrorCode>)],
+    ) -> Result<Vec<Option<Available>>, RequestError> {
+        let mut all = Vec::with_capacity(shared.len());
+        for (_, shared) in shared {
+            let available = match shared {
+                Ok(shared) => shared.available(&self.settings, self.max_bytes).await,
+                Err(_) => Ok(None),
+            };
+            all.push(available.map_err(|_| RequestError::Stopping)?);
+        }
+        Ok(all)
     }
 
     fn find(&self, at: SessionPartition) -> Result<Arc<SharedPartition>, ErrorCode> {
@@ -288,13 +298,14 @@ impl ShareFetch {
     fn take(
         &self,
         shared: &[(SessionPartition, Result<Arc<SharedPartition>, ErrorCode>)],
+        available: Vec<Option<Available>>,
         woken: &Arc<Notify>,
     ) -> Vec<(SessionPartition, Taken)> {
         let now_ms = self.broker.environment().clock.monotonic_ms();
         let mut records = 0;
         let mut bytes = 0;
         let mut all = Vec::with_capacity(shared.len());
-        for (at, shared) in shared {
+        for ((at, shared), available) in shared.iter().zip(available) {
             let acquisition = Acquisition {
                 member_id: &self.session.member_id,
                 mode: self.mode,
@@ -312,7 +323,7 @@ impl ShareFetch {
 
             let taken = match shared {
                 Ok(_) if records >= self.records_max => Taken::default(),
-                Ok(shared) => shared.take(&wish, &self.settings, now_ms),
+                Ok(shared) => shared.take(&wish, available, &self.settings, now_ms),
                 Err(error_code) => Taken::failed(*error_code),
             };
             records += taken.record_count();

@@ -10,7 +10,9 @@ use klamm_records::{DecompressLimits, batches};
 use serde_json::Value;
 
 use super::exposition::{Kind, Page, shortened};
-use crate::limits::{METRICS_BACKUP_READ_BYTES, METRICS_BACKUPS_MAX};
+use crate::limits::{
+    METRICS_BACKUP_BATCH_BYTES_MAX, METRICS_BACKUP_READ_BYTES, METRICS_BACKUPS_MAX,
+};
 use crate::metrics::Metrics;
 use crate::replicas::partition::Partition;
 
@@ -84,7 +86,11 @@ impl Reports {
                 .take_while(|batch| batch.header().base_offset < end_offset)
             {
                 self.next_offset = batch.header().next_offset();
-                let Ok(mut records) = batch.records(DecompressLimits::default()) else {
+                let limits = DecompressLimits {
+                    batch_bytes_max: METRICS_BACKUP_BATCH_BYTES_MAX,
+                    ..DecompressLimits::default()
+                };
+                let Ok(mut records) = batch.records(limits) else {
                     continue;
                 };
                 while let Ok(Some(record)) = records.next_record() {

@@ -499,6 +499,10 @@ impl MetadataPublisher {
                 self.replicas
                     .fetchers()
                     .follow(&self.replicas, image, local.clone(), state.leader);
+            } else {
+                self.replicas
+                    .fetchers()
+                    .follow_isr(&self.replicas, image, local);
             }
 
             // Images were skipped, and another broker may have led in one of them. So the

@@ -1,4 +1,4 @@
-//! Periodic work on logs: retention, compaction, flushes by time, checkpoints, expiry of producers, removal
+//! Periodic work on logs: retention, flushes by time, checkpoints, expiry of producers, removal
 //! and closing of files.
 //!
 //! All of it waits on the disk, and so runs on helper threads, one piece of work at a time.
@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use klamm_log::{Cleanable, CompactionError, Log, LogDirs, StorageError};
+use klamm_log::{Log, LogDirs, StorageError};
 use klamm_replica::FetchKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -17,7 +16,7 @@ use tokio::sync::Notify;
 use crate::environment::Place;
 use crate::replicas::partition::Partition;
 use crate::replicas::replication::key_of;
-use crate::replicas::{Replicas, trash};
+use crate::replicas::{Replicas, cleaner, trash};
 
 /// How often files whose deletion is due are looked for.
 const SWEEP_MS: i64 = 1000;
@@ -56,12 +55,6 @@ const TASKS: &[PeriodicTask] = &[
         interval_ms: |replicas| replicas.node().config().log_retention_check_interval_ms,
         first_delay_ms: |replicas| replicas.node().config().log_initial_task_delay_ms,
         work: delete_old_segments,
-    },
-    PeriodicTask {
-        name: "compaction",
-        interval_ms: |replicas| replicas.node().config().log_cleaner_backoff_ms,
-        first_delay_ms: |replicas| replicas.node().config().log_cleaner_backoff_ms,
-        work: compact,
     },
     PeriodicTask {
         name: "checkpoint of recovery points and log starts",
@@ -143,7 +136,7 @@ const TASKS: &[PeriodicTask] = &[
     },
 ];
 
-/// Starts all tasks.
+/// Starts all tasks, and compaction.
 pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>>) {
     for task in TASKS {
         let context = MaintenanceContext {
@@ -155,6 +148,8 @@ pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>
             .environment()
             .spawn(Place::Control, move || run(context, task));
     }
+
+    cleaner::start(replicas);
 
     let storing = replicas.clone();
     replicas
@@ -259,121 +254,6 @@ fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext)
     }
 }
 
-/// Compacts partition after partition, the one with the most to gain first, until none is due.
-fn compact(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
-    if !replicas.node().config().log_cleaner_enable {
-        return;
-    }
-
-    let now_ms = replicas.node().environment().clock.now_ms();
-    let mut due: Vec<_> = replicas
-        .hosted()
-        .partitions_of_topics(|partition| partition.log().config().compact)
-        .filter_map(|partition| due_compaction(replicas, partition, now_ms))
-        .collect();
-    due.sort_by(|(_, one), (_, other)| other.dirty_ratio().total_cmp(&one.dirty_ratio()));
-
-    let dirty_percent = due
-        .first()
-        .map_or(0.0, |(_, cleanable)| cleanable.dirty_ratio() * 100.0);
-    replicas
-        .counts()
-        .dirty_percent_max
-        .store(dirty_percent as u64, Relaxed);
-    replicas
-        .counts()
-        .cleaner_ran_ms
-        .store(replicas.node().environment().clock.monotonic_ms(), Relaxed);
-
-    for (partition, cleanable) in due {
-        compact_partition(replicas, &partition, &cleanable);
-    }
-}
-
-fn due_compaction(
-    replicas: &Replicas,
-    partition: &Arc<Partition>,
-    now_ms: i64,
-) -> Option<(Arc<Partition>, Cleanable)> {
-    let log = partition.log();
-    let config = log.config();
-    if !config.compact || log.has_left() || log.awaits_repair(now_ms) {
-        return None;
-    }
-
-    match log.cleanable(now_ms) {
-        Ok(cleanable) => {
-            // A tombstone that is not copied yet must not go as long as what it deletes is in the copy.
-            let is_due = cleanable.is_due(config.min_cleanable_dirty_ratio)
-                && replicas.log_dirs().move_of(&partition.name()).is_none();
-            is_due.then(|| (partition.clone(), cleanable))
-        }
-        Err(error) => {
-            note_error_of(replicas, &log, &error);
-            None
-        }
-    }
-}
-
-fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cleanable) {
-    let topic = partition.topic();
-    let index = partition.index();
-    let map_bytes = replicas
-        .node()
-        .config()
-        .log_cleaner_dedupe_buffer_size
-        .max(0) as u64;
-    let now_ms = replicas.node().environment().clock.now_ms();
-    let cleanable = cleanable.replicated_below(replicated_offset(replicas, partition));
-
-    match partition.log().compact(&cleanable, map_bytes, now_ms) {
-        Ok(compacted) => {
-            tracing::info!(
-                "{topic}-{index}: {} segments compacted from {} to {} bytes, up to offset {}",
-                compacted.segments,
-                compacted.bytes_before,
-                compacted.bytes_after,
-                compacted.end_offset,
-            );
-            if let Err(error) = replicas.log_dirs().checkpoint_compaction() {
-                replicas.note_storage_error(&error);
-            }
-        }
-        Err(CompactionError::Storage(error)) => replicas.note_storage_error(&error),
-        Err(CompactionError::Interrupted) => {
-            tracing::debug!("{topic}-{index} is compacted another time")
-        }
-        Err(error) => {
-            if let CompactionError::Scan { base_offset, .. } = &error {
-                replicas
-                    .log_dirs()
-                    .doubt(&partition.log(), *base_offset, &error.to_string());
-            }
-            tracing::error!(
-                "{topic}-{index} cannot be compacted, and is tried again later: {error}"
-            );
-        }
-    }
-    partition.check_log();
-}
-
-/// Returns the offset below which compaction may remove tombstones and transaction markers.
-fn replicated_offset(replicas: &Replicas, partition: &Partition) -> i64 {
-    let node = replicas.node();
-    if !node.config().klamm_log_cleaner_wait_for_replicas {
-        return i64::MAX;
-    }
-    // The partition may have a new replica that this broker cannot know of.
-    if node.is_cut_off() {
-        return 0;
-    }
-    partition.replicated_offset(|| {
-        let image = node.image();
-        let state = image.topics.partition(key_of(partition));
-        state.is_some_and(|state| state.isr.len() == state.replicas.len())
-    })
-}
-
 fn checkpoint_offsets(
     MaintenanceContext {
         replicas,
@@ -448,7 +328,7 @@ fn delete_files(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
 }
 
 /// Reports an error of work on a log, unless the log has gone to the trash meanwhile.
-fn note_error_of(replicas: &Replicas, log: &Log, error: &StorageError) {
+pub(super) fn note_error_of(replicas: &Replicas, log: &Log, error: &StorageError) {
     if log.has_left() {
         tracing::debug!("{error}");
     } else {

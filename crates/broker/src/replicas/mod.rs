@@ -2,7 +2,9 @@
 
 pub(crate) mod apply_metadata;
 pub(crate) mod catching_up;
+mod cleaner;
 pub(crate) mod directory_assignments;
+pub(crate) mod fetch_queue;
 mod find_partition;
 pub(crate) mod log_maintenance;
 pub(crate) mod offline_directories;

@@ -85,6 +85,15 @@ pub(crate) struct SessionFetch {
     must_be_short: bool,
 }
 
+/// Ends the wait of a session's latest fetch.
+pub(crate) struct WaitEnder(Arc<Mutex<Changes>>);
+
+impl WaitEnder {
+    pub(crate) fn end_wait(&self) {
+        self.0.lock().end_wait();
+    }
+}
+
 impl Parking {
     /// Plans a fetch. `new_id` is a random number from which a new session takes its id.
     ///
@@ -267,6 +276,11 @@ impl SessionFetch {
     /// Whether the next fetch would have another plan, so that this one should not wait.
     pub(crate) fn is_outdated(&self) -> bool {
         self.session.changes.lock().is_outdated
+    }
+
+    /// Returns the means to make this fetch outdated. It must be dropped before the next one begins.
+    pub(crate) fn wait_ender(&self) -> WaitEnder {
+        WaitEnder(self.session.changes.clone())
     }
 
     /// A client that gave up on a fetch may have sent the next one, to which the session then belongs.

@@ -43,6 +43,13 @@ pub(crate) fn metered(
     })
 }
 
+/// Charges the client for the time that its request has taken on a helper thread.
+pub(crate) fn charge(context: &RequestContext<'_>, used: Duration) {
+    if let Some(account) = context.account(Quota::Request) {
+        account.charge(used.as_secs_f64() * 100.0);
+    }
+}
+
 fn is_exempt(context: &RequestContext<'_>) -> bool {
     context.responder().api == ApiKey::SaslHandshake
         || context.peer.session.awaits_login()

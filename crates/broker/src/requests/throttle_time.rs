@@ -19,7 +19,8 @@ pub(crate) fn raise(response: &mut Response, version: i16, wait_ms: i32) -> Opti
         return None;
     }
 
-    let mut reader = Reader::new(&response.bytes[frame::PREFIX_LEN..]);
+    // A Produce with acks=0 that has had to wait ends with an empty response.
+    let mut reader = Reader::new(response.bytes.get(frame::PREFIX_LEN..)?);
     header::decode_response(&mut reader, api, version).ok()?;
     let start = frame::PREFIX_LEN + reader.position();
     let body = &mut response.bytes[start..];

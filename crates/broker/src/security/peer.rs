@@ -1,6 +1,7 @@
 //! The peer at the other end of a connection.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 use crate::controller::dead_brokers::Incarnation;
 use crate::open_connections::Meter;
 use crate::refused_batches::RefusedFirstBatches;
+use crate::replicas::fetch_queue::FetchQueue;
 use crate::security::authentication::Session;
 
 /// The other end of a connection.
@@ -31,12 +33,16 @@ pub(crate) struct Peer {
     pub(crate) session: Session,
     /// Until when a quota keeps the connection from being read.
     pub(crate) muted_until: Mutex<Option<Instant>>,
+    /// Whether the request that holds the connection's later ones back has had its effect.
+    pub(crate) is_hold_released: AtomicBool,
     /// The client library, once ApiVersions has named it.
     pub(crate) software: OnceLock<Software>,
     /// The broker whose heartbeats come from there.
     pub(crate) heartbeats_of: Mutex<Option<Incarnation>>,
     /// The producers whose later batches must wait for their first one.
     pub(crate) refused_first_batches: RefusedFirstBatches,
+    /// The fetches in flight, once a follower has asked for a pipeline.
+    pub(crate) fetch_queue: OnceLock<Arc<FetchQueue>>,
     /// The connection's traffic.
     pub(crate) meter: Arc<Meter>,
 }
@@ -66,6 +72,17 @@ impl Peer {
     /// Whether requests of this client come by way of a broker, this one or another.
     pub(crate) fn is_through_broker(&self) -> bool {
         self.is_enveloped || self.role == ListenerRole::Broker
+    }
+
+    /// Lets the connection handle later requests while the one that holds them back still waits for its answer. Only
+    /// that request may call it.
+    pub(crate) fn release_hold(&self) {
+        self.is_hold_released.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the hold was released since the last call.
+    pub(crate) fn take_release(&self) -> bool {
+        self.is_hold_released.swap(false, Ordering::AcqRel)
     }
 
     /// Stops reading the connection for so many milliseconds, since its client has exceeded a

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klamm_log::disk::without_waiting;
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
 use klamm_replica::Wanted;
@@ -14,7 +15,8 @@ use super::SharedPartitions;
 use super::log_batches::{Reach, log_batches, narrow};
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition};
-use crate::replicas::partition::Reader;
+use crate::environment::Stopped;
+use crate::replicas::partition::{FetchedPartition, Reader};
 use crate::replicas::traffic::Traffic;
 use crate::tier::RemoteWish;
 
@@ -29,6 +31,30 @@ pub(crate) struct Wish<'w> {
     pub(crate) woken: &'w Arc<Notify>,
     /// The request's limit, which is the size of reads from tiered storage.
     pub(crate) request_bytes_max: usize,
+}
+
+/// The log from the next offset to acquire on. It is read before the share partition is locked, since that may take
+/// a wait for the disk.
+pub(crate) struct Available {
+    offset: i64,
+    fetched: FetchedPartition,
+}
+
+impl Available {
+    /// Returns how many bytes there are to acquire, up to `bytes_max`.
+    pub(crate) fn bytes(&self, bytes_max: usize) -> usize {
+        if self.fetched.is_remote {
+            bytes_max
+        } else {
+            self.fetched.record_bytes()
+        }
+    }
+
+    /// Whether a read from `offset` for this wish would find the same.
+    fn serves(&self, offset: i64, wish: &Wish<'_>) -> bool {
+        let fits = wish.min_one_batch || self.fetched.record_bytes() <= wish.bytes_max;
+        self.offset == offset && fits
+    }
 }
 
 /// What a member gets of a partition.
@@ -70,8 +96,31 @@ impl Taken {
 }
 
 impl SharedPartition {
+    /// Reads up to `bytes_max` of what can be acquired next. `None` if there is nothing.
+    pub(crate) async fn available(
+        &self,
+        settings: &ShareSettings,
+        bytes_max: usize,
+    ) -> Stopped<Option<Available>> {
+        let next = self.next_fetch_offset();
+        let Some(offset) = next.filter(|offset| !self.is_at_end(*offset)) else {
+            return Ok(None);
+        };
+
+        let wanted = self.wanted(offset, bytes_max);
+        let reading = self.partition.fetch_with_help(wanted, reader(settings));
+        let fetched = reading.await?;
+        Ok(Some(Available { offset, fetched }))
+    }
+
     /// Lets a member acquire what it may. Nothing while the state is being loaded.
-    pub(crate) fn take(&self, wish: &Wish<'_>, settings: &ShareSettings, now_ms: i64) -> Taken {
+    pub(crate) fn take(
+        &self,
+        wish: &Wish<'_>,
+        mut available: Option<Available>,
+        settings: &ShareSettings,
+        now_ms: i64,
+    ) -> Taken {
         let mut phase = self.phase.lock();
         let machine = match &mut *phase {
             Phase::Loading => return Taken::default(),
@@ -84,7 +133,17 @@ impl SharedPartition {
             let Some(offset) = machine.next_fetch_offset() else {
                 break Taken::default();
             };
-            let taken = self.take_from(offset, machine, wish, settings, now_ms);
+            if self.is_at_end(offset) {
+                break Taken::default();
+            }
+
+            let fetched = without_waiting(|| self.read(offset, available.take(), wish, settings));
+            if fetched.is_cold {
+                // Another member has moved the offset, or aborted records have. The request reads again.
+                wish.woken.notify_one();
+                break Taken::default();
+            }
+            let taken = self.take_from(offset, fetched, machine, wish, settings, now_ms);
             // If everything that was read belongs to aborted transactions, there may be more after
             // it.
             if taken.is_urgent() || machine.next_fetch_offset() == Some(offset) {
@@ -95,27 +154,28 @@ impl SharedPartition {
         taken
     }
 
-    fn take_from(
+    fn is_at_end(&self, offset: i64) -> bool {
+        offset >= self.partition.high_watermark() && offset >= self.partition.log_start_offset()
+    }
+
+    /// Returns the batches from `fetch_offset` on, from the local log or from tiered storage.
+    fn read(
         &self,
         fetch_offset: i64,
-        machine: &mut SharePartition,
+        available: Option<Available>,
         wish: &Wish<'_>,
         settings: &ShareSettings,
-        now_ms: i64,
-    ) -> Taken {
-        let high_watermark = self.partition.high_watermark();
-        if fetch_offset >= high_watermark && fetch_offset >= self.partition.log_start_offset() {
-            return Taken::default();
-        }
-
-        let wanted = self.wanted(fetch_offset, wish.bytes_max);
-        let reader = Reader::Consumer {
-            isolation: settings.isolation,
-            from_follower: false,
+    ) -> FetchedPartition {
+        let reader = reader(settings);
+        let mut fetched = match available.filter(|available| available.serves(fetch_offset, wish)) {
+            Some(available) => available.fetched,
+            None => {
+                let wanted = self.wanted(fetch_offset, wish.bytes_max);
+                self.partition
+                    .fetch(&wanted, wish.bytes_max, wish.min_one_batch, reader)
+            }
         };
-        let mut fetched = self
-            .partition
-            .fetch(&wanted, wish.bytes_max, wish.min_one_batch, reader);
+
         if fetched.is_remote {
             let wanted = self.wanted(fetch_offset, wish.request_bytes_max);
             let room = (!wish.min_one_batch).then_some(wish.bytes_max);
@@ -129,7 +189,18 @@ impl SharedPartition {
             }
             .serve(&self.partition, &mut fetched);
         }
+        fetched
+    }
 
+    fn take_from(
+        &self,
+        fetch_offset: i64,
+        fetched: FetchedPartition,
+        machine: &mut SharePartition,
+        wish: &Wish<'_>,
+        settings: &ShareSettings,
+        now_ms: i64,
+    ) -> Taken {
         match fetched.error_code {
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => {
@@ -191,37 +262,6 @@ impl SharedPartition {
         }
     }
 
-    /// How many bytes there are to acquire, up to `bytes_max`.
-    pub(crate) fn available_bytes(&self, settings: &ShareSettings, bytes_max: usize) -> usize {
-        let mut phase = self.phase.lock();
-        let Phase::Active(machine) = &mut *phase else {
-            return 0;
-        };
-        let Some(offset) = machine.next_fetch_offset() else {
-            return 0;
-        };
-
-        let reader = Reader::Consumer {
-            isolation: settings.isolation,
-            from_follower: false,
-        };
-        let fetched =
-            self.partition
-                .fetch(&self.wanted(offset, bytes_max), bytes_max, true, reader);
-        if fetched.is_remote {
-            bytes_max
-        } else {
-            fetched.record_bytes()
-        }
-    }
-
-    /// Returns the slice that has to be read from the device before the next records can be
-    /// acquired.
-    pub(crate) fn cold_part(&self, bytes_max: usize) -> Option<FileSlice> {
-        let offset = self.next_fetch_offset()?;
-        self.partition.cold_part(offset, bytes_max)
-    }
-
     pub(super) fn wanted(&self, fetch_offset: i64, bytes_max: usize) -> Wanted {
         Wanted {
             fetch_offset,
@@ -231,5 +271,12 @@ impl SharedPartition {
             log_start_offset: -1,
             high_watermark: i64::MAX,
         }
+    }
+}
+
+fn reader(settings: &ShareSettings) -> Reader {
+    Reader::Consumer {
+        isolation: settings.isolation,
+        from_follower: false,
     }
 }

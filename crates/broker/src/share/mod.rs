@@ -23,7 +23,7 @@ use klamm_replica::share::{SessionPartition, ShareSessionKey, ShareSessions};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-pub(crate) use fetch::{Taken, Wish};
+pub(crate) use fetch::{Available, Taken, Wish};
 pub(crate) use settings::ShareSettings;
 pub(crate) use shared_partition::{SharedPartition, Stored};
 

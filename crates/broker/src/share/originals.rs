@@ -1,17 +1,21 @@
 //! Reads the records that a share group has given up, so that their dead letters can carry them.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_log::disk::without_waiting;
+use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
-use klamm_records::{BatchHeader, DecompressLimits, Record, RecordError, any_batches};
+use klamm_records::{AnyBatch, BatchHeader, DecompressLimits, Record, RecordError, any_batches};
 use tokio::sync::Notify;
 
 use super::SharedPartitions;
 use super::log_batches::read_part;
 use super::shared_partition::SharedPartition;
-use crate::limits::DEAD_LETTER_RETRY_MS;
+use crate::environment::{ExecutorStopped, Help};
+use crate::limits::{DEAD_LETTER_COPY_BYTES_MAX, DEAD_LETTER_RETRY_MS};
 use crate::replicas::partition::{Isolation, Reader};
 use crate::tier::RemoteWish;
 
@@ -52,6 +56,8 @@ pub(super) enum OriginalsError {
     Record(#[from] RecordError),
     #[error("the log has no whole batch there")]
     NoBatch,
+    #[error(transparent)]
+    Stopped(#[from] ExecutorStopped),
 }
 
 impl SharedPartition {
@@ -72,37 +78,16 @@ impl SharedPartition {
             });
         }
 
-        let bytes = self.read_batches(shares, first_offset).await?;
-        let mut records = Vec::new();
-        let mut read_up_to = None;
-        for batch in any_batches(&bytes).map_while(Result::ok) {
-            let is_marker = BatchHeader::parse(batch.bytes())
-                .is_ok_and(|header| header.attributes.is_control());
-            let mut of_batch = batch.records(DecompressLimits::default())?;
-            while let Some(record) = of_batch.next_record()? {
-                if !is_marker && (first_offset..=last_offset).contains(&record.offset) {
-                    records.push(Original::of(&record));
-                }
-            }
-            read_up_to = Some(batch.last_offset().clamp(first_offset, last_offset));
-            if read_up_to == Some(last_offset) {
-                break;
-            }
-        }
-
-        let last_offset = read_up_to.ok_or(OriginalsError::NoBatch)?;
-        Ok(Originals {
-            records,
-            last_offset,
-            are_deleted: false,
-        })
+        let slice = self.read_batches(shares, first_offset).await?;
+        let copy = move || Originals::of(&slice, first_offset..=last_offset);
+        shares.node().environment().helped(Help::Read, copy).await?
     }
 
     async fn read_batches(
         &self,
         shares: &SharedPartitions,
         offset: i64,
-    ) -> Result<Vec<u8>, OriginalsError> {
+    ) -> Result<FileSlice, OriginalsError> {
         let reader = Reader::Consumer {
             isolation: Isolation::ReadUncommitted,
             from_follower: false,
@@ -111,18 +96,18 @@ impl SharedPartition {
         let woken = Arc::new(Notify::new());
 
         let fetched = loop {
-            let mut fetched = self.partition.fetch(&wanted, READ_BYTES, true, reader);
+            let mut fetched = self.partition.fetch_with_help(wanted, reader).await?;
             if fetched.is_remote {
-                RemoteWish {
+                let wish = RemoteWish {
                     wanted,
                     reader,
                     room: None,
                     tier: shares.tier.as_ref(),
                     woken: Some(&woken),
-                }
-                .serve(&self.partition, &mut fetched);
+                };
+                without_waiting(|| wish.serve(&self.partition, &mut fetched));
             }
-            if !fetched.is_remote || fetched.error_code != ErrorCode::NONE {
+            if !(fetched.is_remote || fetched.is_cold) || fetched.error_code != ErrorCode::NONE {
                 break fetched;
             }
             // While too many reads are running, the tier starts none and sends no wake-up. So the
@@ -134,17 +119,80 @@ impl SharedPartition {
             .await;
         };
 
-        match fetched.slice {
-            _ if fetched.error_code != ErrorCode::NONE => {
-                Err(OriginalsError::Refused(fetched.error_code))
-            }
-            Some(slice) => Ok(read_part(&slice, 0, slice.length)?),
-            None => Ok(Vec::new()),
+        if fetched.error_code != ErrorCode::NONE {
+            return Err(OriginalsError::Refused(fetched.error_code));
         }
+        fetched.slice.ok_or(OriginalsError::NoBatch)
     }
 }
 
+impl Originals {
+    /// Copies the records with these offsets out of a slice, or the first of them if they are large.
+    fn of(slice: &FileSlice, offsets: RangeInclusive<i64>) -> Result<Self, OriginalsError> {
+        let bytes = read_part(slice, 0, slice.length)?;
+        let mut records = Vec::new();
+        let mut room = DEAD_LETTER_COPY_BYTES_MAX;
+        let mut read_up_to = None;
+
+        for batch in any_batches(&bytes).map_while(Result::ok) {
+            let copies = klamm_log::unpack(|limits| copy_records(&batch, &offsets, room, limits))?;
+            room = room.saturating_sub(copies.iter().map(Original::size).sum());
+            let last_offset = match copies.last() {
+                Some(last) if room == 0 => last.offset,
+                _ => batch.last_offset().clamp(*offsets.start(), *offsets.end()),
+            };
+            records.extend(copies);
+
+            read_up_to = Some(last_offset);
+            if room == 0 || last_offset == *offsets.end() {
+                break;
+            }
+        }
+
+        Ok(Self {
+            records,
+            last_offset: read_up_to.ok_or(OriginalsError::NoBatch)?,
+            are_deleted: false,
+        })
+    }
+}
+
+/// Copies a batch's records with these offsets, up to the one that fills `room`. A marker has none.
+fn copy_records(
+    batch: &AnyBatch<'_>,
+    offsets: &RangeInclusive<i64>,
+    mut room: usize,
+    limits: DecompressLimits,
+) -> Result<Vec<Original>, RecordError> {
+    let mut copies = Vec::new();
+    if BatchHeader::parse(batch.bytes()).is_ok_and(|header| header.attributes.is_control()) {
+        return Ok(copies);
+    }
+
+    let mut records = batch.records(limits)?;
+    while room > 0
+        && let Some(record) = records.next_record()?
+    {
+        if offsets.contains(&record.offset) {
+            let copy = Original::of(&record);
+            room = room.saturating_sub(copy.size());
+            copies.push(copy);
+        }
+    }
+    Ok(copies)
+}
+
 impl Original {
+    /// Returns about how much memory it takes.
+    fn size(&self) -> usize {
+        let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers = self
+            .headers
+            .iter()
+            .map(|header| size_of::<OriginalHeader>() + header.key.len() + length(&header.value));
+        length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+
     fn of(record: &Record<'_>) -> Self {
         let copy = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
         let headers = record.headers.map(|header| OriginalHeader {

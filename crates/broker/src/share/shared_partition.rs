@@ -17,7 +17,7 @@ use tokio::sync::{Notify, oneshot};
 use super::SharedPartitions;
 use super::settings::ShareSettings;
 use crate::coordinators::share_state::ShareStateRequest;
-use crate::environment::Place;
+use crate::environment::{Help, Place};
 use crate::replicas::partition::{OffsetWaiters, Partition, Reader, Waiting};
 
 /// A partition that is led here, as one share group sees it.
@@ -220,7 +220,13 @@ impl SharedPartition {
                     .saturating_sub(ms);
                 let found = match &shares.tier {
                     Some(tier) => tier.offset_for_timestamp(&self.partition, timestamp).await,
-                    None => log.offset_for_timestamp(timestamp).map_err(Into::into),
+                    None => {
+                        let searched = Arc::clone(&log);
+                        let search = move || searched.offset_for_timestamp(timestamp);
+                        let found = shares.node().environment().helped(Help::Read, search).await;
+                        let found = found.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+                        found.map_err(Into::into)
+                    }
                 };
                 found.map_err(|error| {
                     tracing::error!("cannot look up an offset by timestamp: {error}");

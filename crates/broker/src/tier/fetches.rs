@@ -193,6 +193,23 @@ impl Tier {
             }
         };
 
+        // The request goes on in the local log, and would lose this outcome if it had to wait for the disk there.
+        if let Outcome::NothingBelow(fetch_offset) = outcome {
+            let wanted = Wanted {
+                fetch_offset,
+                max_bytes: key.bytes_max,
+                current_leader_epoch: key.leader_epoch,
+                last_fetched_epoch: -1,
+                log_start_offset: -1,
+                high_watermark: i64::MAX,
+            };
+            let reader = Reader::Consumer {
+                isolation: Isolation::from_wire(key.is_read_committed.into()),
+                from_follower: true,
+            };
+            drop(partition.fetch_with_help(wanted, reader).await);
+        }
+
         // The next blocks are reserved now, but loaded only after the waiting requests are woken.
         let ahead: Vec<_> = ahead
             .into_iter()

@@ -2,16 +2,18 @@
 //!
 //! An offset that no segment holds is an error. A reader is never moved past it silently.
 
+use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use klamm_log::remote::{Block, RemoteBatches, RemoteFile, SegmentReader, blocks};
+use klamm_log::remote::{BatchSearch, Block, RemoteBatches, RemoteFile, SegmentReader, blocks};
 use klamm_log::{AbortedTransaction, RecordPosition};
 use klamm_protocol::ErrorCode;
 use klamm_replica::tier::{Lineage, RemoteLog, Span};
 use tokio::time::{sleep, timeout};
 
 use super::{Tier, TierError, epochs_of, id_of};
+use crate::environment::Help;
 use crate::limits::{TIER_READ_AHEAD_BLOCKS, TIER_RETRY_MS};
 use crate::replicas::partition::Partition;
 
@@ -115,7 +117,9 @@ impl Tier {
             let _slot = self.state.reads.take().await;
             let objects = self.objects(partition, &span.segment);
             let found = SegmentReader::new(&objects, &self.state.cache)
-                .find_timestamp(timestamp, span.offsets.start)
+                .find_timestamp(timestamp, span.offsets.start, |search| {
+                    self.search_batch(search)
+                })
                 .await?;
             offset = span.offsets.end;
             if found.is_some_and(|found| found.offset < offset) {
@@ -123,6 +127,15 @@ impl Tier {
             }
         }
         Ok(local)
+    }
+
+    async fn search_batch(&self, search: BatchSearch) -> io::Result<Option<RecordPosition>> {
+        let environment = self.replicas.node().environment();
+        match environment.helped(Help::Read, move || search.run()).await {
+            Ok(found) => found,
+            // An error would report the segment as damaged. This task ends with the broker.
+            Err(_) => std::future::pending().await,
+        }
     }
 
     /// Returns the first record with the largest timestamp of both tiers.

@@ -8,6 +8,7 @@ mod envelopes;
 mod franz_go;
 mod hanging_fetchers;
 mod membership;
+mod pipelines;
 mod producers;
 mod replicated;
 mod replication;

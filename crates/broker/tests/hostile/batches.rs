@@ -2,10 +2,13 @@
 
 use klamm_harness::in_process::Client;
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
 use klamm_random::Random;
-use klamm_records::{DecompressLimits, batches};
+use klamm_records::{BatchBuilder, Compression, DecompressLimits, NewRecord, batches};
 
-use crate::running::{Running, fetch, golden_batches, seal};
+use crate::running::{Running, fetch, golden_batches, peak_growth, seal};
 
 /// The header's fields behind the CRC, and those in front that it does not cover.
 const FIELDS: [(usize, usize); 13] = [
@@ -162,9 +165,46 @@ fn a_batch_that_would_decompress_without_end_is_bounded() {
     running.serves_others();
 }
 
+#[test]
+fn a_search_by_time_takes_no_memory_for_a_large_record() {
+    let running = Running::start_alone(&["log.retention.ms=-1"]);
+    let mut client = running.node.client();
+    let mut builder = BatchBuilder::new(0).codec(Compression::Zstd);
+    for (timestamp, size) in [(1000, 200 << 20), (2000, 1)] {
+        builder.append(&NewRecord {
+            timestamp,
+            value: Some(&vec![0; size]),
+            ..NewRecord::default()
+        });
+    }
+    assert_eq!(client.produce("t", 0, &builder.build()), Ok(0));
+
+    // The time −3 asks for the record with the largest timestamp.
+    for (timestamp, offset) in [(1, 0), (1001, 1), (-3, 1)] {
+        let partition = ListOffsetsPartition {
+            timestamp,
+            ..Default::default()
+        };
+        let search = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![ListOffsetsTopic {
+                name: "t".into(),
+                partitions: vec![partition],
+            }],
+            ..Default::default()
+        };
+        let grown = peak_growth(|| {
+            assert_eq!(
+                client.ask(&search, 7).topics[0].partitions[0].offset,
+                offset
+            );
+        });
+        assert!(grown < 64 << 20, "{grown} bytes for the time {timestamp}");
+    }
+}
+
 /// Small batches whose one record announces, and decompresses to, hundreds of megabytes.
 fn bombs() -> Vec<Vec<u8>> {
-    use klamm_records::{BatchBuilder, Compression, NewRecord};
     let codecs = [
         Compression::Gzip,
         Compression::Snappy,

@@ -165,15 +165,25 @@ fn crc32c(bytes: &[u8]) -> u32 {
 
 /// The memory of this process, in which the broker runs: only of use while it runs alone.
 pub(crate) fn resident_bytes() -> usize {
+    status_bytes("VmRSS:")
+}
+
+fn status_bytes(name: &str) -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status
-        .lines()
-        .find(|line| line.starts_with("VmRSS:"))
-        .unwrap();
+    let line = status.lines().find(|line| line.starts_with(name)).unwrap();
     line.split_whitespace()
         .nth(1)
         .unwrap()
         .parse::<usize>()
         .unwrap()
         * 1024
+}
+
+/// Returns by how many bytes the memory of this process has at most grown while `work` ran.
+pub(crate) fn peak_growth(work: impl FnOnce()) -> usize {
+    // This sets the recorded peak to the present size.
+    std::fs::write("/proc/self/clear_refs", "5").unwrap();
+    let before = status_bytes("VmHWM:");
+    work();
+    status_bytes("VmHWM:").saturating_sub(before)
 }

@@ -4,6 +4,7 @@
 mod fetches;
 mod formatting;
 mod idle_partitions;
+mod isolation;
 mod replicas;
 mod starts;
 mod tiered;

@@ -90,16 +90,16 @@ settings! { pub(super) RETENTION:
 }
 
 settings! { pub(super) CLEANER:
-    int "log.cleaner.threads" = "1", at_least(0), cluster_wide, later, run_time_min(1):
-        "Compactions at a time.";
-    double "log.cleaner.io.max.bytes.per.second" = "1.7976931348623157E308", any, cluster_wide, later:
-        "Most bytes a second that compaction reads and writes.";
+    int "log.cleaner.threads" = "1", at_least(0), cluster_wide, done, run_time_min(1):
+        "Compactions of users' topics at a time; the internal topics have one more thread.";
+    double "log.cleaner.io.max.bytes.per.second" = "1.7976931348623157E308", any, cluster_wide, done:
+        "Most bytes a second that all compactions together read and write; 0 or less is no limit.";
     long "log.cleaner.dedupe.buffer.size" = "134217728", any, cluster_wide, done:
-        "Memory for the keys of all compactions.";
-    int "log.cleaner.io.buffer.size" = "524288", at_least(0), cluster_wide, later:
+        "Memory for the keys of all compactions, divided among `log.cleaner.threads`; the thread of the internal topics may take one more share.";
+    int "log.cleaner.io.buffer.size" = "524288", at_least(0), cluster_wide, done:
         "Memory for reading and writing of all compactions.";
-    double "log.cleaner.io.buffer.load.factor" = "0.9", any, cluster_wide, later:
-        "How full the key table may get; fuller compacts more at a time with more collisions.";
+    double "log.cleaner.io.buffer.load.factor" = "0.9", any, cluster_wide, done:
+        "How full the key table may get, between 0.1 and 0.99; fuller compacts more at a time with more collisions.";
     long "log.cleaner.backoff.ms" = "15000", at_least(0), cluster_wide, done:
         "Wait when there is nothing to compact.";
     double "log.cleaner.min.cleanable.ratio" = "0.5", fraction(0.0, 1.0), cluster_wide, done:

@@ -142,13 +142,12 @@ fn settings_change_while_the_broker_runs() {
         "config",
         "set",
         "--cluster",
-        "log.cleaner.threads=2",
+        "log.preallocate=true",
         "log.retention.ms=1000",
     ]);
     assert_eq!(idle.code, 0, "{}", idle.err);
     assert!(
-        idle.err
-            .contains("log.cleaner.threads is not implemented yet"),
+        idle.err.contains("log.preallocate is not implemented yet"),
         "{}",
         idle.err
     );

@@ -12,6 +12,7 @@
 
 mod real;
 pub mod simulated;
+pub(crate) mod waiting;
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -19,6 +20,7 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 
 pub use real::RealDisk;
+pub use waiting::without_waiting;
 
 /// A file system.
 pub trait Disk: Send + Sync + fmt::Debug {
@@ -103,6 +105,16 @@ pub trait Disk: Send + Sync + fmt::Debug {
 pub trait File: Send + Sync + fmt::Debug {
     /// Reads at `position` up to the length of `buffer`; 0 at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
+
+    /// Does what [`read_at`](Self::read_at) does, but fails with [`io::ErrorKind::WouldBlock`] in place of waiting
+    /// for the device.
+    fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        if self.is_cached(position, buffer.len()) {
+            self.read_at(buffer, position)
+        } else {
+            Err(io::ErrorKind::WouldBlock.into())
+        }
+    }
 
     /// Writes the parts one behind the other at `position`; may write fewer bytes than given.
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
@@ -196,13 +208,23 @@ pub fn read_exact_at(file: &dyn File, buffer: &mut [u8], position: u64) -> io::R
     Ok(())
 }
 
-/// Reads at `position` until `buffer` is full or the file ends; returns the bytes read.
+/// Reads at `position` until `buffer` is full or the file ends; returns the bytes read. Obeys
+/// [`without_waiting`].
 pub fn read_up_to_at(file: &dyn File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     let mut done = 0;
     while done < buffer.len() {
-        match file.read_at(&mut buffer[done..], position + done as u64) {
+        let rest = &mut buffer[done..];
+        let read = if waiting::may_wait() {
+            file.read_at(rest, position + done as u64)
+        } else {
+            file.read_cached_at(rest, position + done as u64)
+        };
+        match read {
             Ok(0) => break,
             Ok(n) => done += n,
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock && !waiting::may_wait() => {
+                return Err(waiting::refusal());
+            }
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             Err(e) => return Err(e),
         }

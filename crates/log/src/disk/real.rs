@@ -190,6 +190,16 @@ impl File for RealFile {
         self.0.read_at(buffer, position)
     }
 
+    fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        match klamm_system::read_cached(&self.0, buffer, position) {
+            // The file system cannot tell what is cached, or has an error that a plain read meets too.
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
+                self.read_at(buffer, position)
+            }
+            read => read,
+        }
+    }
+
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut gathered = [0; GATHERED_BYTES_MAX];
         match gather(parts, &mut gathered) {

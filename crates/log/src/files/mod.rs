@@ -18,7 +18,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 
 use crate::checkpoint::PARTITION_METADATA_FILE;
-use crate::disk::{Access, Disk, File};
+use crate::disk::{Access, Disk, File, waiting};
 use crate::error::{SYNC, StorageError};
 use crate::files::open_files::OpenFiles;
 use crate::journal::Journal;
@@ -28,6 +28,13 @@ use klamm_layout::names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX,
 /// A file that is kept open while this lives.
 #[derive(Clone, Debug)]
 pub struct FileHandle(Arc<Box<dyn File>>);
+
+impl FileHandle {
+    /// Whether both are of the same opening of a file.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
 
 impl Deref for FileHandle {
     type Target = dyn File;
@@ -323,6 +330,9 @@ impl SegmentFile {
         operation: &'static str,
         act: impl Fn(&dyn Disk, &Path) -> std::io::Result<T>,
     ) -> Result<T, StorageError> {
+        // The file system may have to read the folder and the inode, and cannot be asked whether it would.
+        waiting::allow_wait().map_err(|e| self.error(operation, e))?;
+
         let mut path = self.path_on_disk();
         loop {
             let outcome = self.home.on(operation, &path, |disk| act(disk, &path));

@@ -175,13 +175,31 @@ impl Window {
     }
 }
 
+impl TailedFile {
+    /// Fills the buffer if the tail has all its bytes, and returns whether it did.
+    fn read_tail(&self, buffer: &mut [u8], position: u64) -> bool {
+        let window = self.tail.window.lock();
+        let Some(bytes) = window.get(position, buffer.len()) else {
+            return false;
+        };
+        buffer.copy_from_slice(bytes);
+        true
+    }
+}
+
 impl File for TailedFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        if let Some(bytes) = self.tail.window.lock().get(position, buffer.len()) {
-            buffer.copy_from_slice(bytes);
-            return Ok(bytes.len());
+        if self.read_tail(buffer, position) {
+            return Ok(buffer.len());
         }
         self.file.read_at(buffer, position)
+    }
+
+    fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        if self.read_tail(buffer, position) {
+            return Ok(buffer.len());
+        }
+        self.file.read_cached_at(buffer, position)
     }
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
@@ -213,6 +231,7 @@ impl File for TailedFile {
     fn expect_reads(&self) {
         if !self.tail.has_readers.load(Relaxed) {
             self.tail.has_readers.store(true, Relaxed);
+            self.file.expect_reads();
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct TimeIndex {
     state: Mutex<Option<Loaded>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Loaded {
     /// Entries in the file.
     written: u32,
@@ -77,14 +77,13 @@ impl TimeIndex {
 
     /// The last entry whose timestamp is at most `timestamp`.
     pub(crate) fn lookup(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
-        self.with(|loaded| {
-            let low = partition_point(loaded.len(), |n| {
-                Ok(self.entry(loaded, n)?.timestamp <= timestamp)
-            })?;
-            low.checked_sub(1)
-                .map(|n| self.entry(loaded, n))
-                .transpose()
-        })
+        // The file is searched without the lock, because every append takes it.
+        let seen = self.with(|loaded| Ok(loaded.clone()))?;
+        let low = partition_point(seen.len(), |n| {
+            self.entry(&seen, n)
+                .map(|entry| entry.timestamp <= timestamp)
+        })?;
+        low.checked_sub(1).map(|n| self.entry(&seen, n)).transpose()
     }
 
     /// Whether the entries in the file ascend, as they were written. A power loss may leave holes among the

@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::bounds::{INDEX_READ_BYTES, TRANSACTIONS_READ_MAX};
 use crate::disk::{self, File};
@@ -310,8 +310,13 @@ impl TransactionIndex {
         act: impl FnOnce(&mut Vec<u32>) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         let mut content = self.content.lock();
-        if let Content::Unread(seal) = *content {
-            *content = self.load(seal)?;
+        while let Content::Unread(seal) = *content {
+            // The file is read without the lock, because a fetch that must not wait takes it.
+            let loaded = MutexGuard::unlocked(&mut content, || self.load(seal));
+            // Whatever changes the file ends this state first.
+            if matches!(*content, Content::Unread(present) if present == seal) {
+                *content = loaded?;
+            }
         }
         match &mut *content {
             Content::Read(checksums) => act(checksums),

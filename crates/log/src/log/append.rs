@@ -225,6 +225,18 @@ impl Log {
         self.append_copied(&mut state, copied, now_ms)
     }
 
+    /// Whether the next append has no need of [`prepare_appends`](Self::prepare_appends).
+    pub fn is_ready_for_appends(&self) -> bool {
+        let segments = self.segments.load();
+        segments[segments.len() - 1].is_ready_for_appends()
+    }
+
+    /// Loads the indexes that the first append after a start or a truncation needs. Waits for the disk, but not under
+    /// the log's lock, as that append would.
+    pub fn prepare_appends(&self) {
+        self.active().prepare_appends();
+    }
+
     fn append_copied(
         &self,
         state: &mut LockedState,

@@ -34,6 +34,7 @@ mod repair;
 mod rescue;
 mod retention;
 mod scrub;
+mod sending;
 mod snapshots;
 mod summary;
 mod tier;
@@ -48,7 +49,7 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 pub use append::{AppendError, Appended, FlushDue, LeaderAppend};
-pub use compaction::{Cleanable, Compacted, CompactionError};
+pub use compaction::{Cleanable, CleanerLimits, Compacted, CompactionError, Pace};
 pub use flaws::{Flaw, FlawKind};
 pub use flush::Flushed;
 pub use inspect::Inspected;

@@ -145,9 +145,8 @@ impl Log {
         }
     }
 
-    /// Returns the range of the log file that a [`read`](Self::read) from `offset` may touch. A
-    /// caller that must not wait for the disk loads it into the page cache first. `None` if there
-    /// is nothing to read.
+    /// Returns the range of the log file that a [`read`](Self::read) from `offset` may touch. `None`
+    /// if there is nothing to read.
     ///
     /// Reads a piece of the index; nothing when the hint is good.
     pub fn bytes_to_read(

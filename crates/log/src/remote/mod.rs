@@ -11,4 +11,4 @@ pub use klamm_layout::objects::{
     relay_folder, segment_folder,
 };
 pub use klamm_layout::store::{Bytes, RemoteStore, StoreError, StoreReply};
-pub use reader::{Block, BlockSource, RemoteBatches, SegmentReader, blocks};
+pub use reader::{BatchSearch, Block, BlockSource, RemoteBatches, SegmentReader, blocks};

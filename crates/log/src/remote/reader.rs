@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
+use std::io;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
@@ -17,6 +18,27 @@ use crate::segment::{RecordPosition, find_in_batch};
 const OFFSET_ENTRY_BYTES: u64 = 8;
 const TIME_ENTRY_BYTES: u64 = 12;
 const TRANSACTION_ENTRY_BYTES: u64 = 34;
+
+/// A search by time within one batch. It may have to decompress much, so its caller chooses the thread.
+#[derive(Debug)]
+pub struct BatchSearch {
+    batch: BatchEntry,
+    bytes: Bytes,
+    timestamp: i64,
+    start_offset: i64,
+}
+
+impl BatchSearch {
+    /// Returns the first record that the search wants.
+    ///
+    /// # Errors
+    /// If the batch is damaged.
+    pub fn run(self) -> io::Result<Option<RecordPosition>> {
+        find_in_batch(&self.batch, &self.bytes, |offset, at| {
+            at >= self.timestamp && offset >= self.start_offset
+        })
+    }
+}
 
 /// A range of an object that is read with one request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -146,11 +168,13 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         }))
     }
 
-    /// Returns the first record from `start_offset` on whose timestamp is at least `timestamp`.
-    pub async fn find_timestamp(
+    /// Returns the first record from `start_offset` on whose timestamp is at least `timestamp`. `run` carries out
+    /// the search within a batch.
+    pub async fn find_timestamp<F: Future<Output = io::Result<Option<RecordPosition>>>>(
         &mut self,
         timestamp: i64,
         start_offset: i64,
+        run: impl Fn(BatchSearch) -> F,
     ) -> Result<Option<RecordPosition>, StoreError> {
         let is_low = |entry: &[u8]| number(&entry[..8]) <= timestamp;
         let (_, entry) = self
@@ -168,9 +192,13 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 let bytes = self
                     .read(RemoteFile::Log, batch.position..batch.end())
                     .await?;
-                let found = find_in_batch(&batch, &bytes, |offset, at| {
-                    at >= timestamp && offset >= start_offset
-                });
+                let search = BatchSearch {
+                    batch,
+                    bytes,
+                    timestamp,
+                    start_offset,
+                };
+                let found = run(search).await;
                 if let Some(found) =
                     found.map_err(|what| self.damaged(RemoteFile::Log, batch.position, what))?
                 {

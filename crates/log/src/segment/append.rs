@@ -1,6 +1,7 @@
 //! Writing to the last segment of a log.
 
 use std::io::IoSlice;
+use std::sync::atomic::Ordering;
 
 use super::{Segment, UNKNOWN_TIMESTAMP};
 use crate::bounds::{RESERVED_BYTES_MAX, RESERVING_SEGMENT_BYTES_MIN};
@@ -83,6 +84,7 @@ impl Segment {
             return Err(self.log.error("append to", e));
         }
         self.log.note_change();
+        self.is_ready_for_appends.store(true, Ordering::Relaxed);
 
         let mut position = start;
         let before = self.max_timestamp_in_memory();
@@ -118,6 +120,25 @@ impl Segment {
             appender.reserve_ahead(&*file, position, position - start, config);
         }
         Ok(())
+    }
+
+    /// Whether the next append reads nothing that may be outside of the page cache.
+    pub(crate) fn is_ready_for_appends(&self) -> bool {
+        self.is_ready_for_appends.load(Ordering::Relaxed)
+    }
+
+    /// Reads what the first append to an existing segment needs.
+    pub(crate) fn prepare_appends(&self) {
+        let load = || {
+            self.offset_index.len()?;
+            self.time_index.len()?;
+            self.max_timestamp()?;
+            self.first_batch()
+        };
+
+        // The append meets the same error, and reports it.
+        drop(load());
+        self.is_ready_for_appends.store(true, Ordering::Relaxed);
     }
 
     /// Segments without timestamps reserve nothing: retention goes by their modification time, which freeing

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::{Segment, SegmentEnd};
 use crate::bounds::CHECKED_RANGES_MAX;
+use crate::disk::waiting;
 use crate::error::StorageError;
 use crate::scan::{BatchEntry, Batches, Headers};
 
@@ -96,6 +97,8 @@ impl Segment {
         let Some(start) = self.checked.first_unchecked(&bytes) else {
             return Ok(());
         };
+        waiting::allow_check(bytes.end - start).map_err(|e| self.log.error("read", e))?;
+
         self.check(start..bytes.end, u64::MAX, epoch_max(), |_| {})?;
         self.checked.note(start..bytes.end);
         Ok(())
@@ -127,13 +130,17 @@ impl Segment {
 
         // Only its successor shows that the last batch claims too high an offset. A successor that cannot be read
         // fails its own check.
-        if let Ok(Some(next)) = Headers::new(&*file, position, end.size).next_batch() {
-            self.check_order(previous.as_ref(), &next, end, epoch_max)?;
+        let next = Headers::new(&*file, position, end.size).next_batch();
+        match next.map_err(|e| self.scan_error(e)) {
+            Ok(Some(next)) => self.check_order(previous.as_ref(), &next, end, epoch_max)?,
+            Err(error) if error.would_wait() => return Err(error),
+            Ok(None) | Err(_) => {}
         }
         Ok(position)
     }
 
-    fn check_order(
+    /// Checks what a batch's CRC leaves out: its offset and its leader epoch.
+    pub(crate) fn check_order(
         &self,
         previous: Option<&BatchEntry>,
         batch: &BatchEntry,

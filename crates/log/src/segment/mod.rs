@@ -14,7 +14,7 @@ mod survey;
 mod truncate;
 mod writer;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 pub(crate) use append::{Appender, NewBatch};
@@ -62,6 +62,8 @@ pub(crate) struct Segment {
     /// The same as a reader has looked it up, while the writer has not stored it.
     found_max_timestamp: OnceLock<TimestampOffset>,
     checked: Checked,
+    /// Whether an append needs no read: the segment was empty, or what it needs of the files has been loaded.
+    is_ready_for_appends: AtomicBool,
 }
 
 impl Segment {
@@ -85,6 +87,7 @@ impl Segment {
             max_timestamp: Published::new(-1, base_offset),
             found_max_timestamp: OnceLock::new(),
             checked: Checked::nothing_of(0),
+            is_ready_for_appends: AtomicBool::new(true),
         }
     }
 
@@ -111,6 +114,7 @@ impl Segment {
             max_timestamp: Published::new(largest.timestamp, largest.offset),
             found_max_timestamp: OnceLock::new(),
             checked: Checked::nothing_of(size),
+            is_ready_for_appends: AtomicBool::new(size == 0),
         }
     }
 

@@ -1,14 +1,16 @@
 //! Finding places in a segment: an offset, a timestamp, the end.
 
+use std::io;
 use std::ops::ControlFlow;
 
-use klamm_records::{AnyBatch, DecompressLimits};
+use klamm_records::AnyBatch;
 
 use super::Segment;
 use crate::disk;
 use crate::error::StorageError;
 use crate::index::TimestampOffset;
 use crate::scan::{BatchEntry, Headers, ScanError};
+use crate::unpacking::unpack;
 
 impl Segment {
     /// The first batch whose last offset is at least `offset`, among the first `size` bytes.
@@ -301,8 +303,7 @@ impl Segment {
         wanted: impl Fn(i64, i64) -> bool,
     ) -> Result<Option<RecordPosition>, StorageError> {
         let bytes = self.read_batch(batch)?;
-        find_in_batch(batch, &bytes, wanted)
-            .map_err(|what| StorageError::damaged("read", &self.log.path(), what))
+        find_in_batch(batch, &bytes, wanted).map_err(|e| self.log.error("read", e))
     }
 }
 
@@ -311,25 +312,24 @@ pub(crate) fn find_in_batch(
     batch: &BatchEntry,
     bytes: &[u8],
     wanted: impl Fn(i64, i64) -> bool,
-) -> Result<Option<RecordPosition>, String> {
-    let parsed = AnyBatch::parse(bytes).map_err(|e| e.to_string())?;
-    let leader_epoch = batch.leader_epoch();
-    let mut records = parsed
-        .records(DecompressLimits::default())
-        .map_err(|e| e.to_string())?;
+) -> io::Result<Option<RecordPosition>> {
+    let parsed =
+        AnyBatch::parse(bytes).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
 
-    while let Some(record) = records.next_record().map_err(|e| e.to_string())? {
-        if wanted(record.offset, record.timestamp) {
-            let offset = record.offset;
-            let timestamp = record.timestamp;
-            return Ok(Some(RecordPosition {
-                offset,
-                timestamp,
-                leader_epoch,
-            }));
+    let found = unpack(|limits| {
+        let mut records = parsed.records(limits)?;
+        while let Some(record) = records.next_summary()? {
+            if wanted(record.offset, record.timestamp) {
+                return Ok(Some(RecordPosition {
+                    offset: record.offset,
+                    timestamp: record.timestamp,
+                    leader_epoch: batch.leader_epoch(),
+                }));
+            }
         }
-    }
-    Ok(None)
+        Ok(None)
+    });
+    found.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
 }
 
 /// A record found by its timestamp.

@@ -14,6 +14,7 @@ pub(crate) struct SegmentWriter<'s> {
     segment: &'s Segment,
     appender: Appender,
     config: Arc<LogConfig>,
+    write_bytes: usize,
     pending: Vec<u8>,
     batches: Vec<NewBatch>,
 }
@@ -30,9 +31,18 @@ impl<'s> SegmentWriter<'s> {
             segment,
             appender: Appender::new(now_ms),
             config,
+            write_bytes: COMPACTION_WRITE_BYTES,
             pending: Vec::new(),
             batches: Vec::new(),
         })
+    }
+
+    /// Sets how many bytes are collected for one write.
+    pub(crate) fn writing_at_a_time(self, write_bytes: usize) -> Self {
+        Self {
+            write_bytes,
+            ..self
+        }
     }
 
     pub(crate) fn push(
@@ -48,7 +58,7 @@ impl<'s> SegmentWriter<'s> {
             max_timestamp,
         });
 
-        if self.pending.len() >= COMPACTION_WRITE_BYTES {
+        if self.pending.len() >= self.write_bytes {
             self.write()?;
         }
         Ok(())

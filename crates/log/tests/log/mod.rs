@@ -6,6 +6,7 @@ mod open_files;
 mod producers;
 mod reads;
 mod truncation;
+mod waiting;
 
 use std::io;
 use std::path::Path;

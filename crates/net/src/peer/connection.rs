@@ -1,4 +1,4 @@
-//! Requests over one connection, one after the other, whose answers stay in its receive buffer.
+//! Requests over one connection, whose answers come in order and stay in its receive buffer.
 
 use std::future::poll_fn;
 use std::io;
@@ -6,7 +6,8 @@ use std::ops::Range;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use klamm_protocol::{IntoStatic, Request};
+use klamm_protocol::{ApiKey, IntoStatic, Request};
+use tokio::time::Instant;
 
 use super::error::{PeerAddress, PeerError};
 use super::link::{Link, decode};
@@ -15,7 +16,16 @@ use crate::{BufferPool, Inbound, Outbound, Stream};
 /// A connection to a node that one task owns.
 pub struct PeerConnection {
     inbound: Inbound,
+    outbound: Outbound,
     link: Link,
+}
+
+/// A request in flight.
+#[derive(Debug, Clone, Copy)]
+pub struct Asked {
+    api: ApiKey,
+    version: i16,
+    correlation_id: i32,
 }
 
 /// An answer that lies in the connection's receive buffer, header included.
@@ -32,8 +42,15 @@ impl PeerConnection {
     pub fn resume(link: Link, buffers: BufferPool, frame_bytes_max: usize) -> Self {
         Self {
             inbound: Inbound::new(buffers, frame_bytes_max),
+            outbound: Outbound::default(),
             link,
         }
+    }
+
+    /// Frees the receive buffer, and takes the next ones from `buffers`. Received bytes are kept.
+    pub fn use_buffers(&mut self, buffers: BufferPool, frame_bytes_max: usize) {
+        let pending = self.inbound.pending().to_vec();
+        self.inbound = Inbound::resume(buffers, frame_bytes_max, pending);
     }
 
     /// Returns the idle connection. `None` if the node has sent bytes that no request asked for.
@@ -64,35 +81,58 @@ impl PeerConnection {
         request: &R,
         timeout: Duration,
     ) -> Result<Answer<'_>, PeerError> {
-        let version = self.link.version_of(R::KEY)?;
+        self.link.version_of(R::KEY)?;
+        self.log_in_if_due(timeout).await?;
+        let asked = self.send(request)?;
+        self.receive(asked, Instant::now(), timeout).await
+    }
+
+    /// Returns whether [`PeerConnection::log_in_if_due`] has to run soon.
+    pub fn is_login_due(&self) -> bool {
+        self.link.is_login_due()
+    }
+
+    /// Renews a login that is about to expire. No request may be in flight.
+    ///
+    /// # Errors
+    /// As [`Link::log_in`].
+    pub async fn log_in_if_due(&mut self, timeout: Duration) -> Result<(), PeerError> {
         if self.link.is_login_due() {
             self.link.log_in(timeout).await?;
         }
-        let range = self.exchange(request, version, timeout).await?;
-        Ok(Answer {
+        Ok(())
+    }
+
+    /// Queues a request behind those in flight. It leaves during [`PeerConnection::receive`].
+    ///
+    /// # Errors
+    /// `Unsupported` and `Encode`.
+    pub fn send<R: Request>(&mut self, request: &R) -> Result<Asked, PeerError> {
+        let version = self.link.version_of(R::KEY)?;
+        let (writer, correlation_id) = self.link.encode(request, version)?;
+        self.outbound.push_bytes(writer.as_bytes());
+        Ok(Asked {
+            api: R::KEY,
             version,
-            frame: self.inbound.frame(range),
-            peer: &self.link.peer,
+            correlation_id,
         })
     }
 
-    /// Sends a request and receives the frame that answers it.
-    async fn exchange<R: Request>(
+    /// Sends the queued requests, and waits until `timeout` after `since` for the answer to the oldest one in flight.
+    /// Cancelling it loses nothing.
+    ///
+    /// # Errors
+    /// The connection is unusable after any error.
+    pub async fn receive(
         &mut self,
-        request: &R,
-        version: i16,
+        oldest: Asked,
+        since: Instant,
         timeout: Duration,
-    ) -> Result<Range<usize>, PeerError> {
-        let (writer, correlation_id) = self.link.encode(request, version)?;
-        let mut outbound = Outbound::default();
-        outbound.push_bytes(writer.as_bytes());
-
-        let answered = tokio::time::timeout(timeout, async {
-            poll_fn(|cx| outbound.poll_send(&mut self.link.stream, cx)).await?;
-            self.inbound.release();
-            poll_fn(|cx| poll_frame(&mut self.inbound, &mut self.link.stream, cx)).await
-        });
-        let range = match answered.await {
+    ) -> Result<Answer<'_>, PeerError> {
+        self.inbound.release();
+        let time_left = timeout.saturating_sub(since.elapsed());
+        let answered = tokio::time::timeout(time_left, poll_fn(|cx| self.poll_answer(cx))).await;
+        let range = match answered {
             Ok(Ok(range)) => range,
             Ok(Err(Broken::Io(source))) => {
                 return Err(PeerError::Disconnected {
@@ -101,14 +141,30 @@ impl PeerConnection {
                 });
             }
             Ok(Err(Broken::Frame(error))) => {
-                return Err(self.link.unreadable(R::KEY, error.into()));
+                return Err(self.link.unreadable(oldest.api, error.into()));
             }
             Err(_) => return Err(PeerError::timed_out(&self.link.peer, timeout)),
         };
 
+        let frame = self.inbound.frame(range);
         self.link
-            .check_answer(R::KEY, self.inbound.frame(range.clone()), correlation_id)?;
-        Ok(range)
+            .check_answer(oldest.api, frame, oldest.correlation_id)?;
+        Ok(Answer {
+            version: oldest.version,
+            frame,
+            peer: &self.link.peer,
+        })
+    }
+
+    /// Reads also while a request cannot be sent, since the node may wait for its answers to be taken.
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<Range<usize>, Broken>> {
+        let stream = &mut self.link.stream;
+        if (!self.outbound.is_empty() || stream.has_unsent())
+            && let Poll::Ready(Err(error)) = self.outbound.poll_send(stream, cx)
+        {
+            return Poll::Ready(Err(Broken::Io(error)));
+        }
+        poll_frame(&mut self.inbound, stream, cx)
     }
 }
 

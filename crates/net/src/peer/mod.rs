@@ -1,12 +1,10 @@
-//! Outgoing connections to Kafka nodes: dialling, TLS, agreeing on versions, logging in, one request at a
-//! time.
+//! Outgoing connections to Kafka nodes: dialling, TLS, agreeing on versions, logging in, and requests.
 //!
-//! [`Link::dial`] gives a connection that is ready for use. Brokers call each other over it one
-//! request at a time ([`PeerConnection`]); a client that has many requests in flight at once uses
-//! [`Link::stream`].
+//! [`Link::dial`] gives a connection that is ready for use. Brokers call each other over it with a
+//! [`PeerConnection`]; a client uses [`Link::stream`].
 //!
 //! Invariants:
-//! - A connection carries one request at a time. After an error it is unusable: a late answer
+//! - Answers come in the order of their requests. After an error a connection is unusable: a late answer
 //!   could be taken for that of the next request.
 //! - Every wait has an end.
 
@@ -18,7 +16,7 @@ mod login;
 mod tests;
 mod versions;
 
-pub use connection::{Answer, PeerConnection};
+pub use connection::{Answer, Asked, PeerConnection};
 pub use error::{PeerAddress, PeerError, Unreadable};
 pub use link::{Link, decode};
 pub use login::{Authenticator, Begun, Exchange, LinkSecurity, LoginError};

@@ -29,6 +29,7 @@ fn fetch(replica_id: i32, fetch_offset: i64) -> FollowerFetch {
         fetch_offset,
         log_start_offset: 0,
         offered_end_offset: None,
+        sent_end_offset: None,
     }
 }
 
@@ -103,6 +104,30 @@ fn records_are_replicated_as_far_as_the_last_replica_is_known_to_have_them() {
         0,
         "it may come back with less"
     );
+}
+
+/// Returns whether replica 2 stays in sync under constant writes of a record a millisecond. It acknowledges each
+/// record 20 ms late, and the leader has sent it all but the last `unsent` ones.
+fn stays_in_sync_with_fetches_in_flight(unsent: i64) -> bool {
+    let mut leader = leader(&[1, 2]);
+    let mut is_in_sync = true;
+    for now_ms in 1..=3 * LAG_MS {
+        let end_offset = 30 + now_ms;
+        let pipelined = FollowerFetch {
+            sent_end_offset: Some(end_offset - unsent),
+            ..fetch(2, end_offset - 20)
+        };
+        let now = moment(now_ms, 10, end_offset);
+        let _ = leader.fetched(pipelined, now).unwrap();
+        is_in_sync &= leader.check_lag(now).proposal.is_none();
+    }
+    is_in_sync
+}
+
+#[test]
+fn a_follower_is_caught_up_while_all_that_it_lacks_is_on_its_way() {
+    assert!(stays_in_sync_with_fetches_in_flight(0));
+    assert!(!stays_in_sync_with_fetches_in_flight(10));
 }
 
 #[test]

@@ -408,6 +408,7 @@ impl Network {
             let last_epoch = broker.log.last().map_or(-1, |(epoch, _)| *epoch);
             let fetch = FollowerFetch {
                 offered_end_offset: None,
+                sent_end_offset: None,
                 replica_id: id,
                 broker_epoch: broker.epoch,
                 fetch_offset: broker.end(),

@@ -21,6 +21,7 @@
 
 mod commits;
 mod compacted;
+mod followers;
 mod groups;
 pub(crate) mod journal;
 mod leaders;
@@ -50,6 +51,7 @@ use crate::shape::{Party, name, node_named};
 use crate::suite::Suite;
 use crate::trace::Trace;
 pub(crate) use compacted::lost_by_compaction;
+use followers::Followers;
 use groups::Groups;
 use leaders::Leaders;
 use nodes::Nodes;
@@ -77,6 +79,7 @@ struct State {
     /// Counts the broker's processes.
     life: u32,
     partitions: BTreeMap<TopicPartition, Partition>,
+    followers: Followers,
     groups: Groups,
     leaders: Leaders,
     nodes: Nodes,
@@ -115,6 +118,7 @@ impl Checks {
             life: 0,
             partitions,
             groups,
+            followers: Followers::default(),
             leaders: Leaders::default(),
             nodes: Nodes::new(min_isr),
             owners: Owners::default(),
@@ -124,6 +128,16 @@ impl Checks {
             acknowledged: 0,
             seen: 0,
         })))
+    }
+
+    /// All nodes are to flush each record before they acknowledge it.
+    pub(crate) fn expect_flushes(&self) {
+        self.0.lock().followers.expects_flushes = true;
+    }
+
+    /// Leaders are to send replicas that lag no more bytes a second than this, from now on.
+    pub(crate) fn expect_throttle(&self, bytes_per_second: Option<u64>) {
+        self.0.lock().followers.throttle = bytes_per_second;
     }
 
     /// The number of losses forgiven so far; what began in an earlier era is not held against the broker.
@@ -349,7 +363,12 @@ impl Checks {
         state.groups.sent(call);
         state.owners.sent(call);
         state.shares.sent(call);
-        let said = state.leaders.sent(call);
+        let State {
+            followers, nodes, ..
+        } = &mut *state;
+        followers.note_window(call);
+        let early = followers.acknowledged_before_flush(call, nodes);
+        let said = early.map_or_else(|| state.leaders.sent(call), Err);
         state.judge(said, || format!("{} asks", call.client));
     }
 
@@ -371,6 +390,7 @@ impl Checks {
             .and_then(|()| leaders.answered(call, response, now))
             .and_then(|()| owners.answered(call, response, nodes, now))
             .and_then(|()| shares.answered(call, response, nodes, groups));
+        let said = state.followers.excess(call, response).map_or(said, Err);
         state.judge(said, || format!("{} was answered", call.client));
     }
 

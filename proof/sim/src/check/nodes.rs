@@ -92,6 +92,11 @@ impl Nodes {
         self.observers.get(&node)?.image()
     }
 
+    /// Returns a node's replica; `None` if it has none, or is not up.
+    pub(super) fn replica(&self, node: usize, id: TopicIdPartition) -> Option<ReplicaStatus> {
+        self.observers.get(&node)?.replica(id)
+    }
+
     /// Whether the server of a call did not know the newest epoch of a group's coordinator when it was asked.
     pub(super) fn is_deposed_coordinator(&self, call: &Call, group: &str) -> bool {
         self.is_behind(call, |image| {

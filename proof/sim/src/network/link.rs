@@ -234,6 +234,7 @@ impl AsyncWrite for End {
         let sent = state
             .tap
             .pass(*id, names, is_server_done, self.side, &bytes[..count]);
+        let latency = state.latency((parties[self.side], parties[1 - self.side]));
         let mut rest = &sent[..];
         while !rest.is_empty() {
             let length = if state.dice.percent(80) {
@@ -243,7 +244,7 @@ impl AsyncWrite for End {
             };
             let at = pipe
                 .last_at
-                .max(state.arrival(&names[0], parties[1], length));
+                .max(state.arrival(&names[0], parties[1], length) + latency);
             pipe.last_at = at;
             pipe.segments.push_back((at, rest[..length].to_vec()));
             pipe.bytes += length;

@@ -5,6 +5,7 @@
 //! virtual time.
 
 mod link;
+mod long_lines;
 mod name_server;
 mod wide_area;
 
@@ -57,6 +58,8 @@ struct State {
     /// Single clients that are blocked in both directions, by name.
     cut_off: BTreeSet<String>,
     wide_area: Option<WideArea>,
+    /// What each segment from one node to another takes, besides the weather.
+    latencies: BTreeMap<(Party, Party), Duration>,
     /// The connections of a storm, on which nothing is ever sent.
     idle: Vec<Stream>,
 }
@@ -118,6 +121,7 @@ impl Net {
             rejected: BTreeSet::new(),
             cut_off: BTreeSet::new(),
             wide_area: None,
+            latencies: BTreeMap::new(),
             idle: Vec::new(),
         })))
     }

@@ -10,6 +10,7 @@ mod groups;
 mod identity;
 mod journal;
 mod mirrors;
+mod pipelines;
 mod queues;
 mod relay;
 mod remedies;
@@ -69,6 +70,7 @@ pub(crate) struct Plants {
     /// The brokers that have prepared a hand-over.
     once_sick: Arc<Mutex<BTreeSet<i32>>>,
     relayed: Arc<Mutex<relay::Relayed>>,
+    pipelined: Arc<Mutex<pipelines::Pipelined>>,
 }
 
 impl Plants {
@@ -84,6 +86,7 @@ impl Plants {
             first_answers: Arc::default(),
             once_sick: Arc::default(),
             relayed: Arc::default(),
+            pipelined: Arc::default(),
         }
     }
 
@@ -105,7 +108,7 @@ impl Plants {
 
     /// Whether the setting that asks for flushing is left out.
     pub(crate) fn ignores_flushing(&self) -> bool {
-        self.is(Plant::FlushIgnored)
+        self.is(Plant::FlushIgnored) || self.is(Plant::AckBeforeFlush)
     }
 
     pub(crate) fn is(&self, plant: Plant) -> bool {

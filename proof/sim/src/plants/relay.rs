@@ -94,19 +94,19 @@ impl Plants {
             .range((head.key, 0)..(head.key, head.leader_epoch))
             .next_back();
         match earlier.filter(|_| self.is(Plant::OldEpochRelayed)) {
-            Some((_, old)) => continuing(head, old),
+            Some((_, old)) => continuing(head.start_offset, head.leader_epoch, old),
             None => batches.to_vec(),
         }
     }
 }
 
-/// Returns the batches with the offsets and the epoch that a follower expects after this head.
-fn continuing(head: Head, batches: &[u8]) -> Vec<u8> {
-    let (mut moved, mut base_offset) = (Vec::new(), head.start_offset);
+/// Returns the batches with the offsets and the epoch that a follower expects next.
+pub(super) fn continuing(mut base_offset: i64, leader_epoch: i32, batches: &[u8]) -> Vec<u8> {
+    let mut moved = Vec::new();
     for batch in klamm_records::batches(batches).map_while(Result::ok) {
         let header = BatchHeader {
             base_offset,
-            partition_leader_epoch: head.leader_epoch,
+            partition_leader_epoch: leader_epoch,
             ..*batch.header()
         };
         moved.extend(header.write());

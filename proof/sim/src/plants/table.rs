@@ -62,6 +62,8 @@ plants! {
         "a look-up in the index finds the batch behind the one wanted";
     TornBatchServed, "torn-batch-served", Records, One, Mixed,
         "a batch is served half";
+    ColdReadOnWorker, "cold-read-on-worker", Records, Three, Failover,
+        "a worker reads a log without asking whether it is cached";
     TailKept, "tail-kept", Records, One, Unflushed,
         "a torn batch is not cut off before the next append";
     OffsetRegress, "offset-regress", Records, One, Failover,
@@ -210,6 +212,18 @@ plants! {
         "a follower appends the bytes of another object";
     OldEpochRelayed, "old-epoch-relayed", Relay, Three, Failover,
         "a follower appends what a leader of an earlier epoch has relayed";
+    AckBeforeAppend, "ack-before-append", Records, Three, Distant,
+        "a follower acknowledges records that are still under way to it";
+    AckBeforeFlush, "ack-before-flush", Records, Three, Distant,
+        "a follower acknowledges records before the flush that was asked for";
+    TruncationVoidsNothing, "truncation-voids-nothing", Records, Three, Distant,
+        "after a truncation, a follower gets the records from its former end on";
+    OldEpochInFlight, "old-epoch-in-flight", Records, Three, Distant,
+        "a follower appends an answer that was in flight when its epoch ended";
+    WindowIgnored, "window-ignored", Records, Three, Distant,
+        "a leader sends more than the follower's window";
+    ThrottleIgnored, "throttle-ignored", Records, Three, Throttled,
+        "a leader sends ahead of its replication throttle";
 }
 
 impl Plant {

@@ -32,6 +32,7 @@ impl Plants {
         self.on_mirror_request(key, version, body);
         self.on_queue_request(key, version, body);
         self.on_remedy_request(key, version, body);
+        self.on_pipeline_request(key, version, body);
         match is_from_node {
             true => self.on_request_of_node(key, version, body),
             false => self.on_request_of_client(key, version, body),
@@ -215,6 +216,7 @@ impl Plants {
         self.on_queue_response(call, body);
         self.on_remedy_response(call, body);
         self.on_relay_response(call, body);
+        self.on_pipeline_response(call, body);
         if !call.is_from_node {
             self.on_response_to_client(call, body);
         }

@@ -23,6 +23,7 @@ mod scheduled;
 mod schedulers;
 mod sharers;
 mod streams;
+mod throttle;
 mod tier;
 mod unclean;
 mod upkeep;

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Waker;
 
+use klamm_log::disk::without_waiting;
 use klamm_log::{ReadError, ReadHint, Slice};
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch,
+    AbortedTransaction, EpochEndOffset, KlammRun, LeaderIdAndEpoch,
 };
 use klamm_replica::{FollowerFetch, IsrProposal, PartitionAnswer, Wanted};
 use parking_lot::Mutex;
@@ -16,6 +17,7 @@ use tokio::sync::Notify;
 
 use super::replicated::UNTOLD;
 use super::{LogFile, Partition, Waiting};
+use crate::environment::{Help, Stopped};
 use crate::replicas::traffic::Traffic;
 
 /// Which records a consumer sees.
@@ -72,10 +74,16 @@ pub(crate) struct FetchedPartition {
     /// The replica that the consumer should read from instead (KIP-392).
     pub(crate) preferred_read_replica: Option<i32>,
     pub(crate) slice: Option<FileSlice>,
+    /// The offset behind a slice of the local log.
+    pub(crate) next_offset: i64,
+    /// For a follower with several fetches in flight, the position that was read from.
+    pub(crate) run: KlammRun,
     /// Whether there are more records than a limit of the request let through.
     pub(crate) has_more: bool,
     /// Whether the records have yet to come from tiered storage.
     pub(crate) is_remote: bool,
+    /// Whether the records were left out because this thread must not wait for the disk. A helper reads them.
+    pub(crate) is_cold: bool,
     /// Whether its bytes count against the leader's replication throttle.
     pub(crate) is_throttled: bool,
     /// The counters that the slice is added to when it is sent. `None` for a follower.
@@ -96,8 +104,11 @@ impl FetchedPartition {
             diverging_epoch: None,
             preferred_read_replica: None,
             slice: None,
+            next_offset: -1,
+            run: KlammRun::default(),
             has_more: false,
             is_remote: false,
+            is_cold: false,
             is_throttled: false,
             traffic: None,
         }
@@ -120,6 +131,7 @@ impl FetchedPartition {
             preferred_read_replica: Some(replica_id),
             slice: None,
             is_remote: false,
+            is_cold: false,
             traffic: None,
             ..self
         }
@@ -193,6 +205,7 @@ impl ReadHints {
 
 impl Partition {
     /// Serves a fetch: at most `bytes_max` bytes, but with `min_one_batch` a whole batch if there is one.
+    /// A worker calls it only within [`without_waiting`].
     pub(crate) fn fetch(
         &self,
         wanted: &Wanted,
@@ -201,6 +214,23 @@ impl Partition {
         reader: Reader,
     ) -> FetchedPartition {
         self.fetch_below(None, wanted, bytes_max, min_one_batch, reader)
+    }
+
+    /// Serves a fetch of at least one batch, on a helper thread if it has to wait for the disk.
+    pub(crate) async fn fetch_with_help(
+        self: &Arc<Self>,
+        wanted: Wanted,
+        reader: Reader,
+    ) -> Stopped<FetchedPartition> {
+        let bytes_max = wanted.max_bytes.max(0) as usize;
+        let fetched = without_waiting(|| self.fetch(&wanted, bytes_max, true, reader));
+        if !fetched.is_cold {
+            return Ok(fetched);
+        }
+
+        let partition = Arc::clone(self);
+        let fetch = move || partition.fetch(&wanted, bytes_max, true, reader);
+        self.environment.helped(Help::Read, fetch).await
     }
 
     /// Like [`Partition::fetch`], for a follower that gets the records from `offered_end` on
@@ -286,7 +316,7 @@ impl Partition {
         }
 
         let hint = self.hints.get(wanted.fetch_offset);
-        match log.read(
+        match log.read_to_send(
             wanted.fetch_offset,
             end_offset,
             bytes_max,
@@ -294,7 +324,7 @@ impl Partition {
             hint,
         ) {
             Ok(slice) => self.take_slice(slice, wanted.fetch_offset, reader, &mut fetched),
-            Err(error) => fetched.error_code = self.read_error(wanted.fetch_offset, &error),
+            Err(error) => self.take_error(&error, wanted.fetch_offset, &mut fetched),
         }
 
         // Asked last, because a segment that is evicted during the read takes its aborted transactions along.
@@ -308,6 +338,7 @@ impl Partition {
             return FetchedPartition {
                 error_code,
                 is_remote,
+                is_cold: false,
                 slice: None,
                 has_more: false,
                 traffic: None,
@@ -332,24 +363,6 @@ impl Partition {
         fetched.traffic = Some(self.traffic.clone());
     }
 
-    /// Returns the file range that a fetch from `offset` would touch, unless it is in the page
-    /// cache.
-    pub(crate) fn cold_part(&self, offset: i64, bytes_max: usize) -> Option<FileSlice> {
-        let log = self.log.load();
-        if offset >= log.log_end_offset() {
-            return None;
-        }
-        let looked_at = log.bytes_to_read(offset, bytes_max, self.hints.get(offset));
-        // The fetch itself meets the same error.
-        let part = looked_at.ok().flatten()?;
-        if part.file.is_cached(part.position, part.length) {
-            return None;
-        }
-
-        log.forget_checks(offset, &part);
-        Some(file_slice(part))
-    }
-
     fn take_slice(
         &self,
         slice: Slice,
@@ -369,18 +382,23 @@ impl Partition {
                     fetched.aborted_transactions =
                         Some(aborted.iter().map(aborted_transaction).collect())
                 }
-                Err(error) => {
-                    fetched.error_code = self.read_error(offset, &error.into());
-                    return;
-                }
+                Err(error) => return self.take_error(&error.into(), offset, fetched),
             }
         }
 
         self.hints.put(&slice);
         fetched.has_more = slice.has_more;
+        fetched.next_offset = slice.end_offset;
         fetched.slice = slice.data.map(file_slice);
         let counts = fetched.slice.is_some() && matches!(reader, Reader::Consumer { .. });
         fetched.traffic = counts.then(|| self.traffic.clone());
+    }
+
+    fn take_error(&self, error: &ReadError, offset: i64, fetched: &mut FetchedPartition) {
+        match error {
+            ReadError::Storage(error) if error.would_wait() => fetched.is_cold = true,
+            error => fetched.error_code = self.read_error(offset, error),
+        }
     }
 
     fn read_error(&self, offset: i64, error: &ReadError) -> ErrorCode {
@@ -446,6 +464,7 @@ impl Partition {
             fetch_offset: wanted.fetch_offset,
             log_start_offset: wanted.log_start_offset,
             offered_end_offset,
+            sent_end_offset: None,
         };
         match self.follower_fetched(wanted.current_leader_epoch, fetch) {
             Ok(proposal) => {
@@ -457,6 +476,41 @@ impl Partition {
                 None
             }
         }
+    }
+
+    /// Does what [`Partition::count_follower`] does, without a read. `sent_end_offset` is the end of the records that are
+    /// under way to the follower. The fetch that reads the partition next reports whatever keeps a position from counting.
+    pub(crate) fn count_position(
+        &self,
+        reader: Reader,
+        wanted: &Wanted,
+        sent_end_offset: Option<i64>,
+    ) -> Option<IsrProposal> {
+        let Reader::Follower {
+            replica_id,
+            broker_epoch,
+        } = reader
+        else {
+            return None;
+        };
+
+        // A fetch that ends where it begins checks the position, and touches no file.
+        let checked = self.fetch_below(Some(wanted.fetch_offset), wanted, 0, false, reader);
+        if checked.is_urgent() {
+            return None;
+        }
+
+        let fetch = FollowerFetch {
+            replica_id,
+            broker_epoch,
+            fetch_offset: wanted.fetch_offset,
+            log_start_offset: wanted.log_start_offset,
+            offered_end_offset: None,
+            sent_end_offset,
+        };
+        self.follower_fetched(wanted.current_leader_epoch, fetch)
+            .ok()
+            .flatten()
     }
 
     fn check_reader(&self, leader_epoch: i32, reader: Reader) -> Result<(), ErrorCode> {

@@ -60,27 +60,25 @@ impl Partition {
         })
     }
 
-    /// Appends the leader's response to a fetch at `asked`. Returns whether the log must be flushed
-    /// before the next fetch, which acknowledges all records below its offset.
+    /// Appends the leader's response to a fetch at `asked`. The next fetch acknowledges all records
+    /// below its offset, so it has to wait while the replica [owes a flush](Partition::owes_flush).
     pub(crate) fn take_fetched(
         self: &Arc<Self>,
         asked: Position,
         fetched: FetchedRecords<'_>,
-    ) -> Result<bool, FollowError> {
+    ) -> Result<(), FollowError> {
         let _leader = self.leader.lock();
         let leadership = self.check_following(asked)?;
         let log = self.log.load();
 
-        let mut must_flush = false;
         let mut refusal = None;
         if !fetched.records.is_empty() {
             match self.append_fetched(&log, fetched, leadership.leader_epoch) {
                 Ok(appended) => match appended.flush_due {
-                    FlushDue::BeforeAnswer(_) => must_flush = true,
                     // A full segment is flushed in the background. Otherwise a power loss could
                     // take its end and leave the later segments.
                     FlushDue::UpTo(_) => self.start_flush(),
-                    FlushDue::No => {}
+                    FlushDue::BeforeAnswer(_) | FlushDue::No => {}
                 },
                 // A batch that did not fit into the answer comes whole the next time.
                 Err(klamm_log::AppendError::Empty) => {}
@@ -100,7 +98,7 @@ impl Partition {
 
         match refusal {
             Some(error) => Err(error.into()),
-            None => Ok(must_flush),
+            None => Ok(()),
         }
     }
 

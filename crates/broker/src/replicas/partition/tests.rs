@@ -429,6 +429,7 @@ fn a_log_that_moved_takes_over_what_is_committed_and_deleted() {
         fetch_offset: 3,
         log_start_offset: 0,
         offered_end_offset: None,
+        sent_end_offset: None,
     };
     partition.follower_fetched(5, fetch).unwrap();
     assert_eq!(
@@ -473,6 +474,7 @@ fn a_deletion_of_records_does_not_wait_for_who_is_fenced_meanwhile() {
             fetch_offset: 3,
             log_start_offset: 0,
             offered_end_offset: None,
+            sent_end_offset: None,
         };
         partition.follower_fetched(5, fetch).unwrap();
         partition.log().advance_log_start(2);
@@ -518,7 +520,7 @@ fn a_follower_that_compaction_has_overtaken_copies_again_once() {
         } else {
             partition
                 .take_fetched(asked, fetched)
-                .map(|_| true)
+                .map(|()| true)
                 .unwrap()
         }
     };
@@ -556,6 +558,7 @@ fn a_hand_over_names_the_followers_that_lack_acknowledged_records_and_holds_new_
             fetch_offset,
             log_start_offset: 0,
             offered_end_offset: None,
+            sent_end_offset: None,
         };
         partition.follower_fetched(5, fetch).unwrap();
     };

@@ -11,11 +11,11 @@ use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_replica::relay::section;
-use klamm_replica::{EpochEnd, FetchKey, Fetcher, Position};
+use klamm_replica::{EpochEnd, FetchKey, Fetcher, Position, RunPosition};
 
 use super::fetcher::{back_off_ms, socket_timeout};
 use super::fetchers::key_of;
-use crate::limits::RELAY_APPEND_STEP_BYTES;
+use crate::limits::{FOLLOWER_APPEND_STEP_BYTES, REPLICA_RETRY_MS_MIN};
 use crate::peers::{PeerConnection, PeerError};
 use crate::replicas::partition::{FetchedRecords, FollowError, GapPolicy, Partition};
 use crate::replicas::traffic::Route;
@@ -33,6 +33,26 @@ pub(super) struct Followed {
     pub(super) is_caught_up: bool,
     /// Answers in a row that were errors.
     pub(super) failures: u32,
+}
+
+impl Followed {
+    /// Whether its bytes count against the follower's throttle.
+    fn is_throttled(&self, replicas: &Replicas) -> bool {
+        replicas.throttles().follower.is_set()
+            && self
+                .partition
+                .is_throttled_follower(replicas.node().node_id())
+    }
+
+    /// Whether it waits while the throttle is exceeded. A follower that has caught up does not.
+    pub(super) fn obeys_throttle(&self, replicas: &Replicas) -> bool {
+        !self.is_caught_up && self.is_throttled(replicas)
+    }
+
+    /// Whether the leader must not send ahead, because the records would exceed the throttle or be dropped.
+    pub(super) fn is_stepwise(&self, replicas: &Replicas) -> bool {
+        self.failures > 0 || self.obeys_throttle(replicas) || self.partition.has_gap()
+    }
 }
 
 /// Work for a partition that waits for the disk or the leader, and so is not done while the
@@ -61,12 +81,9 @@ pub(super) struct PartitionDuty {
 }
 
 impl PartitionDuty {
-    pub(super) fn flush(key: FetchKey, asked: Position) -> Self {
-        Self {
-            key,
-            asked,
-            duty: Duty::Flush,
-        }
+    /// Whether it needs the connection to the leader, with no fetch in flight.
+    pub(super) fn asks_leader(&self) -> bool {
+        self.duty == Duty::ComeIntoRange
     }
 }
 
@@ -92,9 +109,26 @@ pub(super) fn take(
     }
 
     for (key, data) in partitions(response) {
-        let (Some(asked), Some(known)) = (fetcher.position(key), followed.get_mut(&key)) else {
+        let Some(known) = followed.get_mut(&key) else {
             continue;
         };
+        // The bytes of a void answer have used the line too.
+        if known.is_throttled(replicas) {
+            let now_ms = replicas.node().environment().clock.monotonic_ms();
+            let throttle = &replicas.throttles().follower;
+            throttle.record(records_of(data).len(), now_ms);
+        }
+
+        let run = &data.klamm_run;
+        let read_from = RunPosition {
+            run: run.number,
+            fetch_offset: run.fetch_offset,
+            last_fetched_epoch: run.last_fetched_epoch,
+        };
+        let Some(asked) = fetcher.asked(key, read_from) else {
+            continue;
+        };
+
         if data.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
             && let Some(start_from_tier) = &replicas.start_from_tier
         {
@@ -111,7 +145,11 @@ pub(super) fn take(
             Ok(None) => {
                 known.failures = 0;
                 note_progress(replicas, known, data);
-                go_on(fetcher, key, &known.partition);
+                let next_offset = (run.number != 0).then_some(run.next_offset);
+                match known.partition.position() {
+                    Some(position) => fetcher.advance(key, position, next_offset),
+                    None => fetcher.leave(key),
+                }
             }
             Ok(Some(duty)) => {
                 note_progress(replicas, known, data);
@@ -133,8 +171,7 @@ pub(super) async fn take_section(
     fetcher: &mut Fetcher,
     followed: &mut BTreeMap<FetchKey, Followed>,
     section: &[u8],
-) -> Vec<PartitionDuty> {
-    let mut duties = BTreeMap::new();
+) {
     let mut step_bytes = 0;
     for (head, records) in section::entries(section).unwrap_or_default() {
         let (Some(asked), Some(known)) = (fetcher.position(head.key), followed.get(&head.key))
@@ -166,21 +203,64 @@ pub(super) async fn take_section(
         }
 
         go_on(fetcher, head.key, partition);
-        if partition.owes_flush() {
-            duties.insert(head.key, PartitionDuty::flush(head.key, asked));
-        }
 
         step_bytes += records.len();
-        if step_bytes >= RELAY_APPEND_STEP_BYTES {
+        if step_bytes >= FOLLOWER_APPEND_STEP_BYTES {
             step_bytes = 0;
             tokio::task::yield_now().await;
         }
     }
-    duties.into_values().collect()
 }
 
-pub(super) fn has_records(response: &FetchResponse<'_>) -> bool {
-    partitions(response).any(|(_, data)| !records_of(data).is_empty())
+/// Flushes the logs whose positions a request at `now_ms` would acknowledge too early. Returns whether there were any.
+///
+/// Every fetch is preceded by this, so it does not matter who has appended the records: an answer, a section, or the
+/// partition's former fetcher.
+pub(super) async fn flush_unacknowledged(
+    replicas: &Replicas,
+    fetcher: &mut Fetcher,
+    followed: &mut BTreeMap<FetchKey, Followed>,
+    now_ms: i64,
+) -> bool {
+    let positions = unflushed(fetcher, followed, now_ms);
+    if positions.is_empty() {
+        return false;
+    }
+
+    let duties = positions.into_iter().map(|(key, asked)| PartitionDuty {
+        key,
+        asked,
+        duty: Duty::Flush,
+    });
+    // Only a connection can fail.
+    let _ = carry_out(replicas, fetcher, followed, None, duties.collect()).await;
+
+    // A flush has no outcome if the broker stops, and covers less if the log was truncated meanwhile.
+    for (key, _) in unflushed(fetcher, followed, now_ms) {
+        fetcher.delay(key, now_ms + REPLICA_RETRY_MS_MIN as i64);
+    }
+    true
+}
+
+/// Returns the positions that the next request may name, and that wait for a flush.
+fn unflushed(
+    fetcher: &mut Fetcher,
+    followed: &BTreeMap<FetchKey, Followed>,
+    now_ms: i64,
+) -> Vec<(FetchKey, Position)> {
+    let owes_flush = |(key, position): &(FetchKey, Position)| {
+        followed.get(key).is_some_and(|known| {
+            known.partition.owes_flush()
+                && known.partition.log().durable_offset() < position.fetch_offset
+        })
+    };
+    fetcher.unsent(now_ms).filter(owes_flush).collect()
+}
+
+pub(super) fn record_bytes(response: &FetchResponse<'_>) -> usize {
+    partitions(response)
+        .map(|(_, data)| records_of(data).len())
+        .sum()
 }
 
 fn records_of<'r>(data: &'r PartitionData<'_>) -> &'r [u8] {
@@ -246,15 +326,14 @@ fn take_one(
     }
 
     match partition.take_fetched(asked, fetched) {
-        Ok(must_flush) => {
+        Ok(()) => {
             // A log that was short has all that there is now.
             if fetched.records.is_empty() && asked.fetch_offset >= data.high_watermark {
                 partition.log().forget_short();
             }
-            Ok(must_flush.then_some(Duty::Flush))
+            Ok(None)
         }
-        // The partition's former fetcher may have appended meanwhile, and not flushed yet.
-        Err(FollowError::Outdated) => Ok(partition.owes_flush().then_some(Duty::Flush)),
+        Err(FollowError::Outdated) => Ok(None),
         // The log is about to be replaced, or to close.
         Err(FollowError::Append(klamm_log::AppendError::Closed))
             if !partition.log().is_failed() =>
@@ -332,8 +411,7 @@ fn duty_below_purge(partition: &Partition, data: &PartitionData<'_>) -> Option<D
     })
 }
 
-/// Updates the follower's lag and charges its throttle. A follower that has caught up is not
-/// throttled.
+/// Updates the follower's lag, and counts the bytes.
 fn note_progress(replicas: &Replicas, followed: &mut Followed, data: &PartitionData<'_>) {
     let lag = data
         .high_watermark
@@ -346,18 +424,9 @@ fn note_progress(replicas: &Replicas, followed: &mut Followed, data: &PartitionD
         .counts()
         .replicated_in
         .fetch_add(bytes as u64, Relaxed);
-    if followed
-        .partition
-        .is_throttled_follower(replicas.node().node_id())
-    {
-        replicas
-            .throttles()
-            .follower
-            .record(bytes, replicas.node().environment().clock.monotonic_ms());
-    }
 }
 
-/// Fetches next from the replica's current position, or drops the partition if this broker now
+/// Begins a new run at the replica's current position, or drops the partition if this broker now
 /// leads it.
 fn go_on(fetcher: &mut Fetcher, key: FetchKey, partition: &Partition) {
     match partition.position() {
@@ -409,8 +478,7 @@ pub(super) async fn carry_out(
     let mut rows = BTreeMap::<usize, Vec<_>>::new();
     let mut journaled_keys = Vec::new();
     let mut journaled = Vec::new();
-    // A lost connection does not end the loop. The flushes must still run, because the next fetch
-    // acknowledges their records.
+    // A lost connection does not end the loop, since the other duties do not need it.
     let mut connected = Ok(());
     let flushes_max = replicas.node().environment().bounds().follower_flushes_max;
 
@@ -457,7 +525,7 @@ pub(super) async fn carry_out(
         };
         rows.entry(row)
             .or_default()
-            .push(move || (key, fulfil(&partition, asked, duty, range)));
+            .push(move || (key, duty, fulfil(&partition, asked, duty, range)));
     }
 
     let environment = replicas.node().environment();
@@ -468,15 +536,17 @@ pub(super) async fn carry_out(
     let mut results = Vec::from_iter(join_all(rows).await.into_iter().flatten().flatten());
     for (key, outcome) in journaled_keys.into_iter().zip(in_journal) {
         if let Ok(outcome) = outcome.await {
-            results.push((key, outcome.map_err(FollowError::from)));
+            results.push((key, Duty::Flush, outcome.map_err(FollowError::from)));
         }
     }
 
-    for (key, result) in results {
+    for (key, duty, result) in results {
         let Some(known) = followed.get_mut(&key) else {
             continue;
         };
         match result {
+            // The position stays, since the log may have grown during the flush.
+            Ok(()) if duty == Duty::Flush => {}
             Ok(()) | Err(FollowError::Outdated) => {
                 known.failures = 0;
                 go_on(fetcher, key, &known.partition);
@@ -485,7 +555,11 @@ pub(super) async fn carry_out(
                 if let Some(error) = error.storage() {
                     replicas.note_storage_error(error);
                 }
-                back_off(replicas, fetcher, key, known, error.error_code());
+                if known.partition.log().is_failed() {
+                    fetcher.leave(key);
+                } else {
+                    back_off(replicas, fetcher, key, known, error.error_code());
+                }
             }
         }
     }

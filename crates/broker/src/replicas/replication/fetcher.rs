@@ -1,5 +1,8 @@
 //! One fetcher: a task with one connection to one leader's broker.
 //!
+//! The first fetch of a session asks for a pipeline. If the leader offers one, `pipelining.rs` takes over. The rest of
+//! this head is about the other leaders, which get one fetch at a time.
+//!
 //! When a partition is added, a fetch that waits at the leader is cancelled by closing its
 //! connection. Otherwise the new partition would wait behind it. A large session is kept instead,
 //! because a new one would name every partition again; its leader ends the wait.
@@ -12,6 +15,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -21,13 +25,15 @@ use klamm_net::BufferPool;
 use klamm_net::peer::Link;
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{
-    FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
+    FetchPartition, FetchTopic, ForgottenTopic, KlammPipeline, ReplicaState,
 };
 use klamm_replica::relay::NO_BEAT;
 use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
+use tokio::time::Instant;
 
 use super::answers::{self, Followed, PartitionDuty};
-use super::fetchers::{Change, Slot, key_of};
+use super::fetchers::{Change, Lane, Slot, key_of};
+use super::pipelining::InFlight;
 use crate::environment::Place;
 use crate::limits::{FETCHER_BUFFER_BYTES_MAX, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN};
 use crate::peers::{PeerConnection, PeerError};
@@ -35,13 +41,15 @@ use crate::replicas::Replicas;
 use crate::replicas::relay::Inbox;
 
 /// A fetcher at work.
-struct Task {
-    replicas: Arc<Replicas>,
-    slot: Arc<Slot>,
-    fetcher: Fetcher,
+pub(super) struct Task {
+    pub(super) replicas: Arc<Replicas>,
+    pub(super) slot: Arc<Slot>,
+    pub(super) fetcher: Fetcher,
     checker: Checker,
-    followed: BTreeMap<FetchKey, Followed>,
-    connection: Option<PeerConnection>,
+    pub(super) followed: BTreeMap<FetchKey, Followed>,
+    pub(super) connection: Option<PeerConnection>,
+    /// The connection's pipeline, if the leader has offered one.
+    pub(super) in_flight: Option<InFlight>,
     /// The number of exchanges in a row that have failed.
     failures: u32,
     /// The latest answer has changed a log, which the next fetch has to tell at once.
@@ -49,7 +57,7 @@ struct Task {
 }
 
 /// How an exchange with the leader ended.
-enum Exchanged {
+pub(super) enum Exchanged {
     /// With an answer, which was taken.
     Answered,
     /// It was given up, because there is something else to follow.
@@ -58,7 +66,7 @@ enum Exchanged {
 
 /// Why the leader was not asked.
 #[derive(Debug, thiserror::Error)]
-enum FetcherError {
+pub(super) enum FetcherError {
     #[error("broker {0} has not registered the inter-broker listener")]
     NoEndpoint(i32),
     #[error(transparent)]
@@ -87,6 +95,7 @@ pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
             checker: Checker::default(),
             followed: BTreeMap::new(),
             connection: None,
+            in_flight: None,
             failures: 0,
             has_moved: false,
         },
@@ -102,6 +111,7 @@ fn move_to(place: Place, task: Task) {
         checker,
         followed,
         connection,
+        in_flight,
         failures,
         has_moved,
     } = task;
@@ -120,6 +130,7 @@ fn move_to(place: Place, task: Task) {
             checker,
             followed,
             connection,
+            in_flight,
             failures,
             has_moved,
         };
@@ -133,21 +144,27 @@ fn move_to(place: Place, task: Task) {
 /// Returns when another worker has taken over.
 async fn run(mut task: Task, place: Place) {
     let replicas = task.replicas.clone();
-    let leader_id = task.slot.leader_id;
-    let relay = replicas.relay().filter(|_| task.slot.is_relayed);
+    let slot = task.slot.clone();
+    let relay = replicas.relay().filter(|_| slot.lane == Lane::Relayed);
 
     loop {
-        task.round(NO_BEAT).await;
+        if let Some(in_flight) = task.in_flight.take() {
+            let exchanged = task.keep_in_flight(in_flight, place).await;
+            task.end_exchange(exchanged).await;
+        } else {
+            task.round(NO_BEAT).await;
+        }
+
         let better_place = task.slot.place(&replicas);
         if better_place != place {
             return move_to(better_place, task);
         }
 
         if let Some(relay) = relay.filter(|_| !task.fetcher.is_empty()) {
-            let inbox = Inbox::new(relay.clone(), leader_id);
+            let inbox = Inbox::new(relay.clone(), slot.leader_id);
             tokio::select! {
                 biased;
-                never = inbox.listen(async || dial(&replicas, leader_id).await) => match never {},
+                never = inbox.listen(async || dial(&replicas, &slot).await) => match never {},
                 () = task.follow_relay(&inbox) => {}
             }
         }
@@ -158,8 +175,7 @@ impl Task {
     /// Returns when no partition is left.
     async fn follow_relay(&mut self, inbox: &Inbox) {
         loop {
-            let duties = self.take_changes();
-            self.carry_out_alone(duties).await;
+            self.take_changes();
             if self.fetcher.is_empty() {
                 return self.hang_up();
             }
@@ -173,14 +189,14 @@ impl Task {
                 _ => self.wait_for_section(inbox, finished_beat).await,
             };
             if let Some(section) = section {
-                let duties = answers::take_section(
+                answers::take_section(
                     &self.replicas,
                     &mut self.fetcher,
                     &mut self.followed,
                     &section,
                 )
                 .await;
-                self.carry_out_alone(duties).await;
+                self.check_invariants();
             }
         }
     }
@@ -201,7 +217,7 @@ impl Task {
     }
 
     /// Runs duties that ask the leader nothing.
-    async fn carry_out_alone(&mut self, duties: Vec<PartitionDuty>) {
+    pub(super) async fn carry_out_alone(&mut self, duties: Vec<PartitionDuty>) {
         // Only a connection can fail.
         let _ = answers::carry_out(
             &self.replicas,
@@ -225,16 +241,20 @@ impl Task {
     /// Makes one fetch. With a beat, the leader withholds the records of later ones, and answers at once.
     async fn round(&mut self, finished_beat: i64) {
         self.has_moved = true;
-        let duties = self.take_changes();
-        self.carry_out_alone(duties).await;
+        self.take_changes();
 
         let now_ms = self.replicas.node().environment().clock.monotonic_ms();
-        self.hold_up_throttled(now_ms);
+        self.prepare_request(now_ms).await;
         let Some(request) = self.fetcher.next_request(now_ms) else {
             return self.rest(now_ms).await;
         };
 
         let exchanged = self.exchange(&request, finished_beat, now_ms).await;
+        self.end_exchange(exchanged).await;
+    }
+
+    /// Closes the connection unless the leader has answered, and backs off after an error.
+    async fn end_exchange(&mut self, exchanged: Result<Exchanged, FetcherError>) {
         self.check_invariants();
         match exchanged {
             Ok(Exchanged::Answered) => {
@@ -266,35 +286,50 @@ impl Task {
         }
     }
 
-    /// Returns the flushes that the new partitions owe. Their former fetcher may not have finished them.
-    fn take_changes(&mut self) -> Vec<PartitionDuty> {
-        let mut duties = Vec::new();
+    /// Follows and leaves partitions as the slot says. Returns whether one was added.
+    pub(super) fn take_changes(&mut self) -> bool {
+        let mut has_added = false;
         for change in self.slot.take() {
             match change {
                 Change::Follow(partition) => {
                     let key = key_of(&partition);
-                    if let Some(position) = partition.position() {
-                        self.fetcher.follow(key, position);
-                        if partition.owes_flush() {
-                            duties.push(PartitionDuty::flush(key, position));
-                        }
-                        self.followed.insert(
-                            key,
-                            Followed {
-                                partition,
-                                is_caught_up: false,
-                                failures: 0,
-                            },
-                        );
-                    }
+                    let Some(position) = partition.position() else {
+                        continue;
+                    };
+                    let followed = Followed {
+                        partition,
+                        // A replica that has just joined the ISR must not wait for the throttle.
+                        is_caught_up: matches!(self.slot.lane, Lane::InSync(_)),
+                        failures: 0,
+                    };
+                    self.fetcher.follow(key, position);
+                    self.followed.insert(key, followed);
+                    has_added = true;
                 }
                 Change::Leave(key) => {
                     self.fetcher.leave(key);
                     self.followed.remove(&key);
+                    // All partitions leave a leader in an outage, after which its connection may be silent.
+                    if self.fetcher.is_empty() {
+                        self.hang_up();
+                    }
                 }
             }
         }
-        duties
+        has_added
+    }
+
+    /// Makes sure that the requests at `now_ms` keep to the throttle, and acknowledge nothing before its flush. Returns
+    /// whether it has flushed.
+    pub(super) async fn prepare_request(&mut self, now_ms: i64) -> bool {
+        self.hold_up_throttled(now_ms);
+        answers::flush_unacknowledged(
+            &self.replicas,
+            &mut self.fetcher,
+            &mut self.followed,
+            now_ms,
+        )
+        .await
     }
 
     /// Leaves throttled partitions that lag out of the fetches while the throttle is exceeded.
@@ -304,18 +339,14 @@ impl Task {
             return;
         };
         for (key, followed) in &self.followed {
-            if !followed.is_caught_up
-                && followed
-                    .partition
-                    .is_throttled_follower(replicas.node().node_id())
-            {
+            if followed.obeys_throttle(replicas) {
                 self.fetcher.delay(*key, due_ms);
             }
         }
     }
 
     /// Waits while no partition is due. A fetcher without partitions closes its connection.
-    async fn rest(&mut self, now_ms: i64) {
+    pub(super) async fn rest(&mut self, now_ms: i64) {
         if self.fetcher.is_empty() {
             self.hang_up();
         }
@@ -333,6 +364,7 @@ impl Task {
 
     fn hang_up(&mut self) {
         self.connection = None;
+        self.in_flight = None;
         // The leader may or may not have seen the last request, so the fetch session's state is
         // unknown.
         self.fetcher.unanswered();
@@ -350,12 +382,17 @@ impl Task {
             Some(connection) => connection,
             None => tokio::select! {
                 biased;
-                connection = dial(&self.replicas, self.slot.leader_id) => connection?,
+                connection = dial(&self.replicas, &self.slot) => connection?,
                 () = self.slot.something_to_follow() => return Ok(Exchanged::Interrupted),
             },
         };
 
-        let mut request = fetch_request(&self.replicas, request);
+        let asks_for_pipeline = request.session_epoch == 0 && self.slot.lane != Lane::Relayed;
+        let pipeline = asks_for_pipeline.then(|| KlammPipeline {
+            fetches: 1,
+            ..KlammPipeline::default()
+        });
+        let mut request = self.fetch_request(request, pipeline);
         // A partition that is backing off must not wait until the long poll for the others ends.
         if let Some(due_ms) = self.fetcher.next_due_ms(now_ms) {
             request.max_wait_ms = (due_ms - now_ms).min(request.max_wait_ms.into()) as i32;
@@ -365,21 +402,19 @@ impl Task {
             request.max_wait_ms = 0;
         }
 
-        let session_len = self.fetcher.session_len();
-        let is_small = session_len
-            < self
-                .replicas
-                .node()
-                .environment()
-                .bounds()
-                .large_session_partitions;
-        let left_min = if is_small { 0 } else { session_len };
+        let left_min = if self.is_session_small() {
+            0
+        } else {
+            self.fetcher.session_len()
+        };
+        let sent_at = Instant::now();
         let answer = tokio::select! {
             biased;
             answer = connection.call_frame(&request, timeout) => answer?,
             () = self.slot.something_to_follow_after(left_min) => return Ok(Exchanged::Interrupted),
         };
 
+        let round_trip = sent_at.elapsed();
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();
         let duties = answers::take(
@@ -388,8 +423,17 @@ impl Task {
             &mut self.followed,
             &response,
         );
-        self.has_moved =
-            !duties.is_empty() || response.error_code.is_error() || answers::has_records(&response);
+        self.has_moved = !duties.is_empty()
+            || response.error_code.is_error()
+            || answers::record_bytes(&response) > 0;
+        if asks_for_pipeline {
+            let offer = &response.klamm_offer;
+            let is_offered = offer.fetches_max > 1 && self.fetcher.begin_pipeline();
+            self.slot.is_plain.store(!is_offered, Relaxed);
+            self.in_flight = is_offered
+                .then(|| InFlight::new(&self.replicas, self.slot.lane, offer, round_trip));
+        }
+
         answers::carry_out(
             &self.replicas,
             &mut self.fetcher,
@@ -406,16 +450,79 @@ impl Task {
         };
         Ok(Exchanged::Answered)
     }
+
+    /// Whether a new session would cost little.
+    pub(super) fn is_session_small(&self) -> bool {
+        let bounds = self.replicas.node().environment().bounds();
+        self.fetcher.session_len() < bounds.large_session_partitions
+    }
+
+    /// Returns the request as it goes on the wire. Without `pipeline` it is one of Kafka's.
+    pub(super) fn fetch_request(
+        &self,
+        request: &FetcherRequest,
+        pipeline: Option<KlammPipeline>,
+    ) -> FetchRequest<'static> {
+        let node = self.replicas.node();
+        let config = node.config();
+        let mut topics: Vec<FetchTopic<'static>> = Vec::new();
+        for (key, position) in &request.partitions {
+            let mut wanted =
+                fetch_partition(key.partition, position, config.replica_fetch_max_bytes);
+            if let Some(followed) = self.followed.get(key).filter(|_| pipeline.is_some()) {
+                wanted.klamm_run = self.fetcher.run(*key).unwrap_or_default();
+                wanted.klamm_is_stepwise = followed.is_stepwise(&self.replicas);
+            }
+
+            match topics
+                .last_mut()
+                .filter(|topic| topic.topic_id == key.topic_id)
+            {
+                Some(topic) => topic.partitions.push(wanted),
+                None => topics.push(FetchTopic {
+                    topic_id: key.topic_id,
+                    partitions: vec![wanted],
+                    ..FetchTopic::default()
+                }),
+            }
+        }
+
+        let forgotten = request.forgotten.iter().map(|key| ForgottenTopic {
+            topic_id: key.topic_id,
+            partitions: vec![key.partition],
+            ..ForgottenTopic::default()
+        });
+        FetchRequest {
+            replica_state: ReplicaState {
+                replica_id: node.node_id(),
+                replica_epoch: node.epoch(),
+            },
+            max_wait_ms: config.replica_fetch_wait_max_ms,
+            min_bytes: config.replica_fetch_min_bytes,
+            max_bytes: config.replica_fetch_response_max_bytes,
+            session_id: request.session_id,
+            session_epoch: request.session_epoch,
+            topics,
+            forgotten_topics_data: forgotten.collect(),
+            klamm_pipeline: pipeline.unwrap_or_default(),
+            ..FetchRequest::default()
+        }
+    }
 }
 
-async fn dial(replicas: &Replicas, leader_id: i32) -> Result<PeerConnection, FetcherError> {
+async fn dial(replicas: &Replicas, slot: &Slot) -> Result<PeerConnection, FetcherError> {
+    let leader_id = slot.leader_id;
     let image = replicas.node().image().clone();
     let leader = image.cluster.broker(leader_id);
     let endpoint =
         leader.and_then(|leader| leader.endpoint(replicas.node().inter_broker_listener()));
     let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
 
-    let client_id = format!("broker-{}-fetcher", replicas.node().node_id());
+    let node_id = replicas.node().node_id();
+    let client_id = match slot.lane {
+        Lane::CatchingUp(_) => format!("broker-{node_id}-catch-up-fetcher"),
+        Lane::InSync(_) | Lane::Relayed => format!("broker-{node_id}-fetcher"),
+    };
     let environment = replicas.node().environment();
     let dialer = replicas.peers().dialer();
     Ok(dialer
@@ -450,45 +557,6 @@ pub(super) fn back_off_ms(replicas: &Replicas, failures: u32) -> u64 {
     REPLICA_RETRY_MS_MIN
         .saturating_mul(1 << failures.min(16))
         .min(max)
-}
-
-fn fetch_request(replicas: &Replicas, request: &FetcherRequest) -> FetchRequest<'static> {
-    let config = replicas.node().config();
-    let mut topics: Vec<FetchTopic<'static>> = Vec::new();
-    for (key, position) in &request.partitions {
-        let wanted = fetch_partition(key.partition, position, config.replica_fetch_max_bytes);
-        match topics
-            .last_mut()
-            .filter(|topic| topic.topic_id == key.topic_id)
-        {
-            Some(topic) => topic.partitions.push(wanted),
-            None => topics.push(FetchTopic {
-                topic_id: key.topic_id,
-                partitions: vec![wanted],
-                ..FetchTopic::default()
-            }),
-        }
-    }
-
-    let forgotten = request.forgotten.iter().map(|key| ForgottenTopic {
-        topic_id: key.topic_id,
-        partitions: vec![key.partition],
-        ..ForgottenTopic::default()
-    });
-    FetchRequest {
-        replica_state: ReplicaState {
-            replica_id: replicas.node().node_id(),
-            replica_epoch: replicas.node().epoch(),
-        },
-        max_wait_ms: config.replica_fetch_wait_max_ms,
-        min_bytes: config.replica_fetch_min_bytes,
-        max_bytes: config.replica_fetch_response_max_bytes,
-        session_id: request.session_id,
-        session_epoch: request.session_epoch,
-        topics,
-        forgotten_topics_data: forgotten.collect(),
-        ..FetchRequest::default()
-    }
 }
 
 fn fetch_partition(

@@ -1,9 +1,13 @@
 //! Which fetcher fetches which partition: `num.replica.fetchers` for each broker that leads something that is
 //! followed here, and one more for its relayed partitions.
+//!
+//! Replicas outside the ISR have as many fetchers again. So their large answers, and the leader's disk, hold up no
+//! acknowledgement that a producer waits for.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use klamm_metadata::MetadataImage;
 use klamm_replica::FetchKey;
@@ -11,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::budget::Budget;
 use super::fetcher;
 use super::lost_leaders::LostLeaders;
 use crate::environment::Place;
@@ -18,17 +23,24 @@ use crate::node::Distance;
 use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 
-/// A fetcher: the leader's broker id, and a number among those for it.
-type SlotId = (i32, usize);
+/// A fetcher: the leader's broker id, and which of its partitions.
+type SlotId = (i32, Lane);
 
-/// The number of the fetcher for relayed partitions. Its rounds wait for the store, which others must not.
-const RELAYED: usize = usize::MAX;
+/// The partitions that share a fetcher. The numbers are below `num.replica.fetchers`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    InSync(usize),
+    CatchingUp(usize),
+    /// Its rounds wait for the store, which others must not.
+    Relayed,
+}
 
 /// All fetchers.
 #[derive(Default)]
 pub(crate) struct Fetchers {
     state: Mutex<Assignments>,
     lost_leaders: LostLeaders,
+    budget: Budget,
 }
 
 #[derive(Default)]
@@ -40,7 +52,9 @@ struct Assignments {
 /// What a fetcher's task is told.
 pub(super) struct Slot {
     pub(super) leader_id: i32,
-    pub(super) is_relayed: bool,
+    pub(super) lane: Lane,
+    /// Whether the leader has offered no pipeline, as Kafka does. A new partition then waits behind its long poll.
+    pub(super) is_plain: AtomicBool,
     /// Spreads the fetchers over the workers.
     number: usize,
     changes: Mutex<Vec<Change>>,
@@ -56,7 +70,7 @@ pub(super) enum Change {
 impl Slot {
     /// Returns the worker that should run the fetcher now. That of relayed partitions never moves.
     pub(super) fn place(&self, replicas: &Replicas) -> Place {
-        if self.is_relayed {
+        if self.lane == Lane::Relayed {
             Place::Worker(self.number)
         } else {
             replicas
@@ -112,6 +126,10 @@ impl Fetchers {
         &self.lost_leaders
     }
 
+    pub(super) fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
     /// Follows a partition from where it stands, from a leader that is new, or in a new epoch.
     pub(crate) fn follow(
         &self,
@@ -135,7 +153,7 @@ impl Fetchers {
         state.tell(id, Change::Follow(partition));
     }
 
-    /// Moves these partitions to the fetchers that the settings now give them.
+    /// Moves these partitions to the fetchers that the settings and their ISRs now give them.
     pub(crate) fn spread_again<'p>(
         &self,
         replicas: &Arc<Replicas>,
@@ -149,6 +167,25 @@ impl Fetchers {
             {
                 self.follow(replicas, image, partition.clone(), leader_id);
             }
+        }
+    }
+
+    /// Moves a partition that has joined or left the ISR. Under a leader without pipelines it stays, because the move
+    /// would delay its acknowledgements.
+    pub(crate) fn follow_isr(
+        &self,
+        replicas: &Arc<Replicas>,
+        image: &MetadataImage,
+        partition: &Arc<Partition>,
+    ) {
+        let state = self.state.lock();
+        let assigned = state.assigned.get(&key_of(partition));
+        let slot = assigned.and_then(|id| state.slots.get(id));
+        let may_move = slot.is_some_and(|slot| !slot.is_plain.load(Relaxed));
+        drop(state);
+
+        if may_move {
+            self.spread_again(replicas, image, std::iter::once(partition));
         }
     }
 
@@ -170,10 +207,16 @@ impl Assignments {
 }
 
 impl Slot {
-    fn new((leader_id, number): SlotId) -> Arc<Self> {
+    fn new((leader_id, lane): SlotId) -> Arc<Self> {
+        let number = match lane {
+            Lane::InSync(number) => number,
+            Lane::CatchingUp(number) => number + 1,
+            Lane::Relayed => usize::MAX,
+        };
         Arc::new(Self {
             leader_id,
-            is_relayed: number == RELAYED,
+            lane,
+            is_plain: AtomicBool::new(false),
             number: number.wrapping_add(leader_id.unsigned_abs() as usize),
             changes: Mutex::default(),
             woken: Notify::new(),
@@ -192,14 +235,18 @@ fn slot_id(
         && replicas.relay().is_some()
         && node.distance_to_broker(image, leader_id) == Distance::OtherRack;
     let count = node.config().num_replica_fetchers.max(1) as usize;
-    (
-        leader_id,
-        if is_relayed {
-            RELAYED
-        } else {
-            spread(key_of(partition)) % count
-        },
-    )
+    let key = key_of(partition);
+    let state = image.topics.partition(key);
+    let is_in_sync = state.is_some_and(|state| state.isr.contains(&node.node_id()));
+
+    let lane = if is_relayed {
+        Lane::Relayed
+    } else if is_in_sync {
+        Lane::InSync(spread(key) % count)
+    } else {
+        Lane::CatchingUp(spread(key) % count)
+    };
+    (leader_id, lane)
 }
 
 /// A partition as fetchers name it.

@@ -5,13 +5,16 @@
 //! - A partition is fetched by one fetcher at most, and only while another broker leads it.
 //! - What a leader answered counts only in the leader epoch, and at the place in the log, for which it was
 //!   asked.
+//! - A fetch names only positions that are appended, and flushed where `flush.messages` demands it.
 
 mod answers;
+mod budget;
 mod fetcher;
 mod fetchers;
 mod isr_changes;
 mod lost_leaders;
 mod nearby;
+mod pipelining;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -169,7 +169,7 @@ mod tests {
         let cases = [
             (
                 ResourceType::Broker,
-                "log.cleaner.threads",
+                "log.preallocate",
                 Some(Note::NotImplemented),
             ),
             (ResourceType::Broker, "num.io.threads", Some(Note::Moot)),

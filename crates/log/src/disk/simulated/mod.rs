@@ -9,12 +9,14 @@
 //!   files";
 //! - the volume has a size, beyond which writes come out short and then fail with "no space left";
 //! - operations fail on request ([`Fault`]), and files can be changed, removed or made unreadable behind the
-//!   program's back.
+//!   program's back;
+//! - the page cache is [dropped](SimulatedDisk::drop_caches) on request.
 //!
 //! Time is only counted ([`SimulatedDisk::take_elapsed_us`]), never spent: the simulation adds it to its
 //! clock. The same seed and the same calls give the same bytes. Nothing blocks, so one thread can run a whole
 //! broker on it.
 
+mod cache;
 mod damage;
 mod faults;
 mod nodes;
@@ -27,6 +29,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::{Access, Disk, Entry, File, Lock, Metadata, Space};
+use cache::Cache;
+pub use cache::pages_of;
 pub use faults::{Fault, Operation};
 use faults::{Faults, Verdict};
 use nodes::{NodeId, Nodes};
@@ -82,6 +86,7 @@ struct Machine {
     options: Options,
     nodes: Nodes,
     faults: Faults,
+    cache: Cache,
     locks: Vec<PathBuf>,
     /// Files that are open, without the locks.
     open_files: u64,
@@ -99,6 +104,7 @@ impl SimulatedDisk {
             options,
             nodes: Nodes::new(options.block_bytes),
             faults: Faults::new(options.seed),
+            cache: Cache::default(),
             locks: Vec::new(),
             open_files: 0,
             incarnation: 0,
@@ -213,6 +219,12 @@ impl SimulatedDisk {
 }
 
 impl Machine {
+    /// Whether the page cache has those bytes of a range that the file has.
+    fn has_cached(&self, file: NodeId, position: u64, length: usize) -> bool {
+        let end = self.nodes.size(file).min(position + length as u64);
+        self.cache.has(file, position..end)
+    }
+
     /// Fails if there is no descriptor for another file.
     fn check_descriptors(&self) -> io::Result<()> {
         if self.open_files + self.locks.len() as u64 >= self.options.open_files_max {
@@ -395,6 +407,21 @@ struct SimulatedFile {
 }
 
 impl SimulatedFile {
+    /// Takes the time that a test has set for a read from the device. Other files can be used meanwhile.
+    fn wait_if_cold(&self, position: u64, length: usize) {
+        let machine = self.disk.0.lock();
+        let Some(wait) = machine.cache.wait.clone() else {
+            return;
+        };
+        let is_cold = machine.incarnation == self.incarnation
+            && !machine.has_cached(self.id, position, length);
+        drop(machine);
+
+        if is_cold {
+            wait();
+        }
+    }
+
     fn run<T>(
         &self,
         operation: Operation,
@@ -431,6 +458,7 @@ impl Drop for SimulatedFile {
 
 impl File for SimulatedFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.wait_if_cold(position, buffer.len());
         self.run(Operation::Read, |machine, _| {
             machine
                 .faults
@@ -440,6 +468,7 @@ impl File for SimulatedFile {
             let start = content.len().min(position as usize);
             let read = buffer.len().min(content.len() - start);
             buffer[..read].copy_from_slice(&content[start..start + read]);
+            machine.cache.add(self.id, position..position + read as u64);
             Ok(read)
         })
     }
@@ -467,9 +496,9 @@ impl File for SimulatedFile {
             }
 
             machine.nodes.write(self.id, position, &bytes);
-            machine
-                .faults
-                .note_written(self.id, position..position + bytes.len() as u64);
+            let written = position..position + bytes.len() as u64;
+            machine.faults.note_written(self.id, written.clone());
+            machine.cache.add(self.id, written);
             Ok(bytes.len())
         })
     }
@@ -501,9 +530,15 @@ impl File for SimulatedFile {
 
     fn is_cached(&self, position: u64, length: usize) -> bool {
         let machine = self.disk.0.lock();
-        !machine
+        // A read through a dead handle fails at once.
+        if machine.incarnation != self.incarnation {
+            return true;
+        }
+
+        let is_damaged = machine
             .faults
-            .is_on_device(self.id, position, length as u64)
+            .is_on_device(self.id, position, length as u64);
+        !is_damaged && machine.has_cached(self.id, position, length)
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

@@ -10,6 +10,7 @@ use klamm_records::{
 
 use super::offset_map::OffsetMap;
 use crate::producers::ProducerState;
+use crate::unpacking::unpack;
 
 /// What decides whether a record stays.
 pub(super) struct Retention<'a> {
@@ -42,8 +43,8 @@ pub(super) enum Filtered {
 /// What a look at the records shows.
 #[derive(Default)]
 struct Survey {
-    kept: usize,
-    has_dropped: bool,
+    /// Whether each record stays, in their order.
+    stays: Vec<bool>,
     has_tombstones: bool,
     first_kept: Option<i64>,
 }
@@ -56,13 +57,18 @@ impl Retention<'_> {
         batch: &AnyBatch<'_>,
         is_obsolete: bool,
     ) -> Result<Filtered, RecordError> {
-        match batch {
-            AnyBatch::V2(batch) => self.filter_batch(batch, is_obsolete),
-            AnyBatch::Legacy(batch) => self.filter_legacy(batch),
-        }
+        unpack(|limits| match batch {
+            AnyBatch::V2(batch) => self.filter_batch(batch, is_obsolete, limits),
+            AnyBatch::Legacy(batch) => self.filter_legacy(batch, limits),
+        })
     }
 
-    fn filter_batch(&self, batch: &Batch<'_>, is_obsolete: bool) -> Result<Filtered, RecordError> {
+    fn filter_batch(
+        &self,
+        batch: &Batch<'_>,
+        is_obsolete: bool,
+        limits: DecompressLimits,
+    ) -> Result<Filtered, RecordError> {
         let header = batch.header();
         let is_control = header.attributes.is_control();
         let horizon_ms = header.delete_horizon_ms();
@@ -77,7 +83,13 @@ impl Retention<'_> {
                 .set(self.purged_offset.get().max(header.next_offset()));
         }
 
-        let drops_all = is_obsolete && (!is_control || is_past);
+        // A batch of which nothing can stay is not decompressed.
+        let offsets = header.base_offset..header.next_offset();
+        let drops_all = if is_control {
+            is_obsolete && is_past
+        } else {
+            is_obsolete || self.map.are_all_replaced(offsets)
+        };
         let stays_empty =
             self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
         if drops_all {
@@ -89,17 +101,17 @@ impl Retention<'_> {
         }
 
         let stays = |record: &Record<'_>| is_control || self.stays(record, is_past);
-        let survey = survey(AnyBatch::V2(*batch), stays)?;
+        let survey = survey(AnyBatch::V2(*batch), stays, limits)?;
         let starts_waiting =
             horizon_ms.is_none() && (survey.has_tombstones || is_obsolete && is_control);
-        if survey.kept == 0 {
+        if survey.first_kept.is_none() {
             return Ok(if stays_empty {
                 rewritten(BatchBuilder::rewriting(header))
             } else {
                 Filtered::Nothing
             });
         }
-        if !survey.has_dropped && !starts_waiting {
+        if !survey.stays.contains(&false) && !starts_waiting {
             return Ok(Filtered::Original);
         }
 
@@ -108,14 +120,18 @@ impl Retention<'_> {
         if let Some(horizon_ms) = horizon_ms.or(starting) {
             builder = builder.delete_horizon_ms(horizon_ms);
         }
-        retain(AnyBatch::V2(*batch), stays, &mut builder)?;
+        retain(AnyBatch::V2(*batch), &survey, &mut builder, limits)?;
         Ok(rewritten(builder))
     }
 
     /// Converts what stays of a legacy message set into a batch of the current format.
-    fn filter_legacy(&self, batch: &LegacyBatch<'_>) -> Result<Filtered, RecordError> {
+    fn filter_legacy(
+        &self,
+        batch: &LegacyBatch<'_>,
+        limits: DecompressLimits,
+    ) -> Result<Filtered, RecordError> {
         let stays = |record: &Record<'_>| self.stays(record, false);
-        let survey = survey(AnyBatch::Legacy(*batch), stays)?;
+        let survey = survey(AnyBatch::Legacy(*batch), stays, limits)?;
         let Some(first_kept) = survey.first_kept else {
             return Ok(Filtered::Nothing);
         };
@@ -130,7 +146,7 @@ impl Retention<'_> {
                 builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
         }
 
-        retain(AnyBatch::Legacy(*batch), stays, &mut builder)?;
+        retain(AnyBatch::Legacy(*batch), &survey, &mut builder, limits)?;
         Ok(rewritten(builder))
     }
 
@@ -142,11 +158,7 @@ impl Retention<'_> {
         }
 
         let Some(key) = record.key else { return false };
-        let is_newest = self
-            .map
-            .get(key)
-            .is_none_or(|newest| record.offset >= newest);
-        is_newest && (record.value.is_some() || !is_past)
+        !self.map.is_replaced(key, record.offset) && (record.value.is_some() || !is_past)
     }
 
     /// Whether the batch holds the last that a producer wrote: its sequence number, or after a marker only
@@ -176,16 +188,19 @@ fn rewritten(builder: BatchBuilder) -> Filtered {
     }
 }
 
-fn survey(batch: AnyBatch<'_>, stays: impl Fn(&Record<'_>) -> bool) -> Result<Survey, RecordError> {
+fn survey(
+    batch: AnyBatch<'_>,
+    stays: impl Fn(&Record<'_>) -> bool,
+    limits: DecompressLimits,
+) -> Result<Survey, RecordError> {
     let mut survey = Survey::default();
-    let mut records = batch.records(DecompressLimits::default())?;
+    let mut records = batch.records(limits)?;
     while let Some(record) = records.next_record()? {
-        if stays(&record) {
-            survey.kept += 1;
+        let is_kept = stays(&record);
+        survey.stays.push(is_kept);
+        if is_kept {
             survey.has_tombstones |= record.value.is_none();
             survey.first_kept.get_or_insert(record.offset);
-        } else {
-            survey.has_dropped = true;
         }
     }
     Ok(survey)
@@ -193,12 +208,14 @@ fn survey(batch: AnyBatch<'_>, stays: impl Fn(&Record<'_>) -> bool) -> Result<Su
 
 fn retain(
     batch: AnyBatch<'_>,
-    stays: impl Fn(&Record<'_>) -> bool,
+    survey: &Survey,
     builder: &mut BatchBuilder,
+    limits: DecompressLimits,
 ) -> Result<(), RecordError> {
-    let mut records = batch.records(DecompressLimits::default())?;
+    let mut records = batch.records(limits)?;
+    let mut stays = survey.stays.iter();
     while let Some(record) = records.next_record()? {
-        if stays(&record) {
+        if stays.next() == Some(&true) {
             builder.retain(&record);
         }
     }

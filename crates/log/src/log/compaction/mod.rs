@@ -22,24 +22,28 @@ mod filter;
 mod offset_map;
 mod replace;
 mod rewrite;
+mod round;
 mod transactions;
 
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use klamm_records::{AnyBatch, BatchError, DecompressLimits, RecordError};
+use klamm_records::{AnyBatch, DecompressLimits, RecordError};
 use thiserror::Error;
 
 pub use cleanable::Cleanable;
+pub use round::{CleanerLimits, Pace};
 
 use super::{Log, floor};
-use crate::bounds::UNCLEANABLE_RETRY_MS;
+use crate::bounds::{COMPACTION_KEYS_AT_A_TIME, UNCLEANABLE_RETRY_MS};
 use crate::error::StorageError;
-use crate::scan::{Batches, ScanError};
 use crate::segment::Segment;
+use crate::unpacking::unpack;
 use filter::Retention;
 use offset_map::OffsetMap;
+use round::Round;
 use transactions::Transactions;
 
 /// What a round of compaction did.
@@ -62,17 +66,9 @@ pub enum CompactionError {
     /// The segments changed meanwhile, or the log is closed: a later round goes on.
     #[error("the log changed meanwhile")]
     Interrupted,
-    /// The disk refused.
+    /// The disk refused, or a batch is damaged.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A batch cannot be read.
-    #[error("segment {base_offset}: {source}")]
-    Scan {
-        /// The segment.
-        base_offset: i64,
-        /// Where, and what is wrong.
-        source: ScanError,
-    },
     /// A record cannot be read.
     #[error("the batch that ends at offset {offset}: {source}")]
     Record {
@@ -133,19 +129,29 @@ impl Log {
         self.cuts.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Compacts what `cleanable` says, with at most `map_bytes` of memory for keys; what does not fit is left
-    /// to the next round. One round at a time.
-    ///
-    /// # Errors
-    /// [`CompactionError`]; after a damaged batch or record the log [is uncleanable](Self::is_uncleanable).
+    /// Does what [`compact_within`](Self::compact_within) does, with `map_bytes` for keys and no throttle.
     pub fn compact(
         &self,
         cleanable: &Cleanable,
         map_bytes: u64,
         now_ms: i64,
     ) -> Result<Compacted, CompactionError> {
+        self.compact_within(cleanable, CleanerLimits::unthrottled(map_bytes), now_ms)
+    }
+
+    /// Compacts what `cleanable` says. A log has one round at a time.
+    ///
+    /// # Errors
+    /// [`CompactionError`]; after a damaged batch or record the log [is uncleanable](Self::is_uncleanable).
+    pub fn compact_within(
+        &self,
+        cleanable: &Cleanable,
+        limits: CleanerLimits<'_>,
+        now_ms: i64,
+    ) -> Result<Compacted, CompactionError> {
         let _rewriting = self.rewriting.lock();
-        let result = self.compact_round(cleanable, map_bytes, now_ms);
+        let round = Round::new(self, limits, cleanable.cuts);
+        let result = self.compact_round(cleanable, &round, now_ms);
         if result.is_err() && !self.is_uncut(&self.lock(), cleanable.cuts) {
             // It may have read what was being cut, or written to a folder that was being renamed.
             return Err(CompactionError::Interrupted);
@@ -153,7 +159,6 @@ impl Log {
 
         let damaged_offset = match &result {
             Ok(_) => None,
-            Err(CompactionError::Scan { base_offset, .. }) => Some(*base_offset),
             Err(CompactionError::Record { offset, .. }) => Some(*offset),
             Err(CompactionError::Storage(error)) if error.is_damage() => {
                 error.unreadable_file().map(|(base_offset, _)| base_offset)
@@ -171,10 +176,10 @@ impl Log {
     fn compact_round(
         &self,
         cleanable: &Cleanable,
-        map_bytes: u64,
+        round: &Round<'_>,
         now_ms: i64,
     ) -> Result<Compacted, CompactionError> {
-        let map = self.newest_offsets(cleanable, map_bytes)?;
+        let map = self.newest_offsets(cleanable, round)?;
         let end_offset = map.end_offset().max(cleanable.first_dirty_offset);
         let segments = self.segments.load_full();
         let last = segments.partition_point(|segment| segment.base_offset() < end_offset);
@@ -205,11 +210,14 @@ impl Log {
             }
 
             let bytes_before: u64 = group.iter().map(|segment| segment.size()).sum();
-            let bytes_after = self.compact_group(group, &retention, &mut transactions)?;
+            let bytes_after = self.compact_group(group, round, &retention, &mut transactions)?;
             compacted.segments += group.len();
             compacted.bytes_before += bytes_before;
             compacted.bytes_after += bytes_after;
         }
+
+        // The last bytes count too, or many small logs would escape the throttle.
+        round.pace()?;
 
         let _state = self.lock();
         if self.cuts.load(Ordering::Acquire) != cleanable.cuts {
@@ -220,25 +228,16 @@ impl Log {
         Ok(compacted)
     }
 
-    /// A deletion waits for the round, so the round ends at once.
-    fn check_not_left(&self) -> Result<(), CompactionError> {
-        if self.has_left() {
-            Err(CompactionError::Interrupted)
-        } else {
-            Ok(())
-        }
-    }
-
     /// The newest offset of each key between the first dirty offset and the first one that may not be
     /// compacted.
     fn newest_offsets(
         &self,
         cleanable: &Cleanable,
-        map_bytes: u64,
+        round: &Round<'_>,
     ) -> Result<OffsetMap, CompactionError> {
         let start = cleanable.first_dirty_offset;
         let end = cleanable.first_uncleanable_offset;
-        let mut map = OffsetMap::new(map_bytes, end.saturating_sub(start).max(0) as u64);
+        let mut map = OffsetMap::new(round.limits.map_bytes, round.limits.load_factor, start..end);
         let mut transactions = Transactions::default();
         transactions.add_aborted(self.aborted_transactions(start, end)?);
 
@@ -247,18 +246,19 @@ impl Log {
             .iter()
             .filter(|segment| segment.base_offset() < end);
         for segment in dirty {
-            self.check_not_left()?;
-            segment.check_once(0..segment.size(), || self.latest_epoch())?;
-            let is_full = for_each_batch(segment, start, |batch| {
-                self.check_not_left()?;
-                note_keys(&batch, start, &mut map, &mut transactions).map_err(|source| {
+            // No search finds the first dirty batch, since it would pass over one whose offset is damaged.
+            let walked = round.walk(segment, 0..segment.size(), |entry, batch| {
+                if entry.last_offset < start {
+                    return Ok(ControlFlow::Continue(()));
+                }
+                note_batch(&batch, start, &mut map, &mut transactions).map_err(|source| {
                     CompactionError::Record {
-                        offset: batch.last_offset(),
+                        offset: entry.last_offset,
                         source,
                     }
                 })
             })?;
-            if is_full {
+            if walked.is_break() {
                 break;
             }
         }
@@ -304,52 +304,13 @@ impl Log {
     }
 }
 
-/// Calls `visit` with each batch from the one that holds `offset` on, until it returns true.
-/// Returns whether it did.
-fn for_each_batch(
-    segment: &Segment,
-    offset: i64,
-    mut visit: impl FnMut(AnyBatch<'_>) -> Result<bool, CompactionError>,
-) -> Result<bool, CompactionError> {
-    let size = segment.size();
-    let begin = if offset > segment.base_offset() {
-        segment
-            .locate(offset, size)?
-            .map_or(size, |batch| batch.position)
-    } else {
-        0
-    };
-    if begin >= size {
-        return Ok(false);
-    }
-
-    let file = segment.handle()?;
-    let mut batches = Batches::new(&*file, begin, size);
-    let base_offset = segment.base_offset();
-    let scan = |source| CompactionError::Scan {
-        base_offset,
-        source,
-    };
-    while let Some((entry, bytes)) = batches.next_batch().map_err(scan)? {
-        let malformed = |error: BatchError| {
-            let position = entry.position;
-            let what = error.to_string();
-            scan(ScanError::Malformed { position, what })
-        };
-        if visit(AnyBatch::parse(bytes).map_err(malformed)?)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Notes the keys of a batch; true when no more fit.
-fn note_keys(
+/// Notes the keys of a batch. Breaks when no more fit.
+fn note_batch(
     batch: &AnyBatch<'_>,
     start: i64,
     map: &mut OffsetMap,
     transactions: &mut Transactions,
-) -> Result<bool, RecordError> {
+) -> Result<ControlFlow<()>, RecordError> {
     let holds_data = match batch {
         AnyBatch::V2(batch) if batch.header().attributes.is_control() => {
             transactions.meet_control_batch(batch)?;
@@ -359,16 +320,33 @@ fn note_keys(
         AnyBatch::Legacy(_) => true,
     };
 
-    if holds_data {
-        let mut records = batch.records(DecompressLimits::default())?;
-        while let Some(record) = records.next_record()? {
-            if let Some(key) = record.key.filter(|_| record.offset >= start)
-                && !map.put(key, record.offset)
-            {
-                return Ok(true);
-            }
-        }
+    if holds_data && !unpack(|limits| note_keys(batch, start, map, limits))? {
+        return Ok(ControlFlow::Break(()));
     }
     map.note_end(batch.last_offset() + 1);
-    Ok(false)
+    Ok(ControlFlow::Continue(()))
+}
+
+/// Notes the keys of the records from `start` on. Returns whether all have fitted.
+fn note_keys(
+    batch: &AnyBatch<'_>,
+    start: i64,
+    map: &mut OffsetMap,
+    limits: DecompressLimits,
+) -> Result<bool, RecordError> {
+    let mut waiting = Vec::with_capacity(COMPACTION_KEYS_AT_A_TIME);
+    let mut records = batch.records(limits)?;
+    while let Some(record) = records.next_record()? {
+        if let Some(key) = record.key.filter(|_| record.offset >= start) {
+            waiting.push(map.keyed(key, record.offset));
+        }
+
+        if waiting.len() == COMPACTION_KEYS_AT_A_TIME {
+            if !map.put_all(&waiting) {
+                return Ok(false);
+            }
+            waiting.clear();
+        }
+    }
+    Ok(map.put_all(&waiting))
 }

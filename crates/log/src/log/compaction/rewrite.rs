@@ -1,13 +1,14 @@
 //! Writing what is left of some segments into one.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use klamm_records::AnyBatch;
 
+use super::CompactionError;
 use super::filter::{Filtered, Retention};
+use super::round::Round;
 use super::transactions::Transactions;
-use super::{CompactionError, for_each_batch};
-use crate::error::StorageError;
 use crate::files::Stage;
 use crate::index::AbortedTransaction;
 use crate::log::Log;
@@ -18,6 +19,7 @@ impl Log {
     pub(super) fn compact_group(
         &self,
         group: &[Arc<Segment>],
+        round: &Round<'_>,
         retention: &Retention<'_>,
         transactions: &mut Transactions,
     ) -> Result<u64, CompactionError> {
@@ -33,61 +35,84 @@ impl Log {
         // An interrupted round may have left files with these names.
         cleaned.remove_files()?;
 
-        let written = self.rewrite(group, retention, transactions, &cleaned);
-        let result = written.and_then(|is_changed| {
-            if is_changed || group.len() > 1 {
-                self.replace(group, &cleaned, retention)
-            } else {
-                Ok(cleaned.remove_files()?)
+        let written = self.rewrite(group, round, retention, transactions, &cleaned);
+        let result = written.and_then(|is_written| {
+            if !is_written {
+                return Ok(first.size());
             }
+            self.replace(group, &cleaned, retention)?;
+            Ok(cleaned.size())
         });
 
         if result.is_err() {
             // Should that fail as well, the next round or start removes them.
             let _ = cleaned.remove_files();
         }
-        result.map(|()| cleaned.size())
+        result
     }
 
-    /// Writes what is left of `group` into `cleaned`. Returns whether anything was left out or
-    /// changed.
+    /// Writes what is left of `group` into `cleaned`. Returns false, and writes nothing, for a single segment of
+    /// which everything stays.
     fn rewrite(
         &self,
         group: &[Arc<Segment>],
+        round: &Round<'_>,
         retention: &Retention<'_>,
         transactions: &mut Transactions,
         cleaned: &Segment,
     ) -> Result<bool, CompactionError> {
-        let mut writer = SegmentWriter::new(cleaned, self.config(), retention.now_ms)?;
+        let begin_writing = || {
+            SegmentWriter::new(cleaned, self.config(), retention.now_ms)
+                .map(|writer| writer.writing_at_a_time(round.limits.buffer_bytes))
+        };
+        let mut writer = (group.len() > 1).then(begin_writing).transpose()?;
         // The aborted transactions that still have batches.
         let mut aborted = Vec::new();
-        let mut is_changed = false;
 
         for segment in group {
-            let base_offset = segment.base_offset();
-            let end_offset = segment.end().next_offset;
-            // The rewrite would make a wrong base offset look right, and it checks only CRCs.
-            segment.check_once(0..segment.size(), || self.latest_epoch())?;
-            transactions.add_aborted(self.aborted_transactions(base_offset, end_offset)?);
+            let end = segment.end();
+            transactions
+                .add_aborted(self.aborted_transactions(segment.base_offset(), end.next_offset)?);
 
-            for_each_batch(segment, base_offset, |batch| {
-                self.check_not_left()?;
+            let _ = round.walk(segment, 0..end.size, |entry, batch| {
                 let filtered =
                     filter(&batch, retention, transactions, &mut aborted).map_err(|source| {
                         CompactionError::Record {
-                            offset: batch.last_offset(),
+                            offset: entry.last_offset,
                             source,
                         }
                     })?;
-                is_changed |= !matches!(filtered, Filtered::Original);
-                write(&mut writer, &batch, &filtered)?;
-                Ok(false)
+
+                if writer.is_none() && !matches!(filtered, Filtered::Original) {
+                    let writer = writer.insert(begin_writing()?);
+                    copy_before(entry.position, segment, writer, round)?;
+                }
+                if let Some(writer) = &mut writer {
+                    write(writer, &batch, &filtered, round)?;
+                }
+                Ok(ControlFlow::Continue(()))
             })?;
         }
 
+        let Some(writer) = writer else {
+            return Ok(false);
+        };
         writer.finish(&aborted)?;
-        Ok(is_changed)
+        Ok(true)
     }
+}
+
+/// Writes the batches before `position`, all of which stay as they are.
+fn copy_before(
+    position: u64,
+    segment: &Segment,
+    writer: &mut SegmentWriter<'_>,
+    round: &Round<'_>,
+) -> Result<(), CompactionError> {
+    let copied = round.walk(segment, 0..position, |_, batch| {
+        write(writer, &batch, &Filtered::Original, round).map(ControlFlow::Continue)
+    });
+    copied.map(drop)
 }
 
 fn filter(
@@ -113,15 +138,16 @@ fn write(
     writer: &mut SegmentWriter<'_>,
     batch: &AnyBatch<'_>,
     filtered: &Filtered,
-) -> Result<(), StorageError> {
-    match filtered {
-        Filtered::Nothing => Ok(()),
-        Filtered::Original => {
-            writer.push(batch.bytes(), batch.last_offset(), batch.max_timestamp())
-        }
+    round: &Round<'_>,
+) -> Result<(), CompactionError> {
+    let (bytes, max_timestamp) = match filtered {
+        Filtered::Nothing => return Ok(()),
+        Filtered::Original => (batch.bytes(), batch.max_timestamp()),
         Filtered::Rewritten {
             bytes,
             max_timestamp,
-        } => writer.push(bytes, batch.last_offset(), *max_timestamp),
-    }
+        } => (bytes.as_slice(), *max_timestamp),
+    };
+    writer.push(bytes, batch.last_offset(), max_timestamp)?;
+    round.count(bytes.len() as u64)
 }

@@ -1,0 +1,89 @@
+//! `log.cleaner.io.max.bytes.per.second`: one limit for all rounds of compaction, which take turns.
+
+use crate::limits::CLEANER_BURST_MS;
+
+/// Counts the bytes that rounds have used, and those that the time has allowed.
+pub(super) struct Throttle {
+    spent: u64,
+    allowed: f64,
+    at_ms: i64,
+}
+
+impl Throttle {
+    pub(super) fn new(now_ms: i64) -> Self {
+        Self {
+            spent: 0,
+            allowed: 0.0,
+            at_ms: now_ms,
+        }
+    }
+
+    /// Counts bytes, and returns a ticket for them. Tickets are allowed in their order, so a busy round cannot
+    /// starve another.
+    pub(super) fn spend(&mut self, bytes: u64) -> u64 {
+        self.spent += bytes;
+        self.spent
+    }
+
+    /// Whether the round with this ticket may go on. Kafka's default is no limit, and neither is one of 0 or less.
+    pub(super) fn allows(&mut self, ticket: u64, bytes_per_second: f64, now_ms: i64) -> bool {
+        // A round that waits asks often. So a longer time is one in which nothing was compacted, and is not saved up.
+        let elapsed_ms = (now_ms - self.at_ms).clamp(0, CLEANER_BURST_MS as i64);
+        self.at_ms = now_ms;
+
+        let is_limited = bytes_per_second > 0.0 && bytes_per_second < f64::MAX;
+        self.allowed = if is_limited {
+            let bytes_per_ms = bytes_per_second / 1000.0;
+            let allowed_max = self.spent as f64 + bytes_per_ms * CLEANER_BURST_MS as f64;
+            allowed_max.min(self.allowed + bytes_per_ms * elapsed_ms as f64)
+        } else {
+            self.spent as f64
+        };
+        self.allowed >= ticket as f64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Asks every 10 ms from `from_ms` on, and returns when the ticket is allowed.
+    fn allowed_at(throttle: &mut Throttle, ticket: u64, from_ms: i64) -> i64 {
+        let mut times = (from_ms..).step_by(10);
+        times
+            .find(|now_ms| throttle.allows(ticket, 1000.0, *now_ms))
+            .unwrap()
+    }
+
+    #[test]
+    fn rounds_share_the_limit_in_their_order() {
+        let mut throttle = Throttle::new(0);
+        let first = throttle.spend(2000);
+        let second = throttle.spend(500);
+        assert_eq!(allowed_at(&mut throttle, first, 0), 2000);
+
+        let third = throttle.spend(2000);
+        assert_eq!(allowed_at(&mut throttle, second, 2000), 2500);
+        assert_eq!(allowed_at(&mut throttle, third, 2500), 4500);
+    }
+
+    #[test]
+    fn an_idle_time_is_not_saved_up() {
+        let mut throttle = Throttle::new(0);
+        let ticket = throttle.spend(1000);
+        assert_eq!(allowed_at(&mut throttle, ticket, 60_000), 60_900);
+    }
+
+    #[test]
+    fn a_lifted_limit_frees_a_waiting_round_and_leaves_no_debt() {
+        for no_limit in [f64::MAX, 0.0, -1.0] {
+            let mut throttle = Throttle::new(0);
+            let ticket = throttle.spend(1 << 30);
+            assert!(!throttle.allows(ticket, 1.0, 0));
+            assert!(throttle.allows(ticket, no_limit, 0));
+
+            let ticket = throttle.spend(1000);
+            assert_eq!(allowed_at(&mut throttle, ticket, 0), 1000);
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! Clients are served while others wait for the disk, and the offsets topic is compacted while other topics are.
+//!
+//! The nodes have one worker, and their device holds cold reads until the test lets them go on.
+
+use std::sync::{Arc, Condvar, Mutex};
+
+use klamm_harness::in_process::{Node, Resource, requests};
+use klamm_harness::waiting::until;
+use klamm_log::disk::simulated::SimulatedDisk;
+use klamm_protocol::messages::fetch_request::FetchRequest;
+use klamm_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use klamm_protocol::messages::offset_commit_request::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use klamm_protocol::messages::produce_request::ProduceRequest;
+use klamm_protocol::messages::{FetchResponse, FindCoordinatorRequest};
+use klamm_protocol::{ErrorCode, Records};
+use klamm_records::{BatchBuilder, BatchHeader, Compression, NewRecord, batches};
+
+/// The batches of the topic `old`. Each has its offset as its timestamp.
+const OLD_BATCHES: i64 = 200;
+
+/// A device whose cache is dropped, and that holds cold reads until this is dropped.
+struct SlowDevice(Arc<(Mutex<HeldReads>, Condvar)>);
+
+#[derive(Default)]
+struct HeldReads {
+    /// The names of the threads that wait.
+    threads: Vec<String>,
+    is_over: bool,
+}
+
+impl SlowDevice {
+    fn of(node: &Node) -> Self {
+        let device = Arc::new((Mutex::new(HeldReads::default()), Condvar::new()));
+        let holding = device.clone();
+        node.disk().before_cold_reads(move || {
+            let thread = std::thread::current().name().unwrap_or_default().to_owned();
+            // The node's upkeep and its metadata are not what these tests are about.
+            if ["klamm-disk", "klamm-control", "klamm-watch"].contains(&thread.as_str()) {
+                return;
+            }
+
+            let (held, ended) = &*holding;
+            let mut held = held.lock().unwrap();
+            held.threads.push(thread);
+            drop(ended.wait_while(held, |held| !held.is_over).unwrap());
+        });
+        node.disk().drop_caches();
+        Self(device)
+    }
+
+    /// Waits until at least so many threads are held, and returns the names of all.
+    fn holds(&self, count: usize) -> Vec<String> {
+        until("threads wait for the device", || {
+            let threads = self.0.0.lock().unwrap().threads.clone();
+            (threads.len() >= count).then_some(threads)
+        })
+    }
+}
+
+impl Drop for SlowDevice {
+    fn drop(&mut self) {
+        self.0.0.lock().unwrap().is_over = true;
+        self.0.1.notify_all();
+    }
+}
+
+fn start(settings: &[&str]) -> Node {
+    let mut node = Node::on_disk(
+        &SimulatedDisk::seeded(1),
+        &["log.dirs=/a", "log.retention.ms=-1"],
+    );
+    node.set(settings);
+    node.started()
+}
+
+/// Returns a node with the topics `old` and `live`.
+fn with_old_records() -> Node {
+    let node = start(&[]);
+    node.create_topic("live", &[]);
+    node.create_topic("old", &[]);
+    let mut client = node.client();
+    for timestamp in 0..OLD_BATCHES {
+        let batch = requests::batch(timestamp, &[[7; 3000]]);
+        assert_eq!(client.produce("old", 0, &batch), Ok(timestamp));
+    }
+    node
+}
+
+fn headers(response: &FetchResponse<'_>) -> Vec<BatchHeader> {
+    let records = response.responses[0].partitions[0].records.as_ref();
+    let bytes = records.and_then(Records::as_bytes).unwrap_or_default();
+    batches(bytes)
+        .map(|batch| *batch.unwrap().header())
+        .collect()
+}
+
+#[test]
+fn a_cold_search_by_time_holds_no_producer() {
+    let node = with_old_records();
+    let device = SlowDevice::of(&node);
+    let partition = ListOffsetsPartition {
+        timestamp: 20,
+        ..Default::default()
+    };
+    let search = ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![ListOffsetsTopic {
+            name: "old".into(),
+            partitions: vec![partition],
+        }],
+        ..Default::default()
+    };
+    let mut consumer = node.client();
+    consumer.send(&search, 7);
+
+    assert_eq!(device.holds(1), ["klamm-read"]);
+    assert_eq!(node.produce("live", "a"), Ok(0));
+    assert_eq!(node.produce("old", "a"), Ok(OLD_BATCHES));
+
+    drop(device);
+    let response = consumer.receive::<ListOffsetsRequest<'_>>(7);
+    assert_eq!(response.topics[0].partitions[0].offset, 20);
+}
+
+#[test]
+fn a_cold_fetch_holds_no_producer() {
+    let node = with_old_records();
+    let device = SlowDevice::of(&node);
+    let mut consumer = node.client();
+    consumer.send(&requests::fetch("old", 20), 12);
+
+    assert_eq!(device.holds(1), ["klamm-read"]);
+    assert_eq!(node.produce("live", "a"), Ok(0));
+    assert_eq!(node.produce("old", "a"), Ok(OLD_BATCHES));
+
+    drop(device);
+    let response = consumer.receive::<FetchRequest<'_>>(12);
+    assert_eq!(headers(&response)[0].base_offset, 20);
+}
+
+#[test]
+fn the_first_append_after_a_start_holds_only_its_own_connection() {
+    let mut node = with_old_records();
+    node.stop();
+    node.start();
+    until("the node leads", || node.produce("live", "a"));
+
+    let device = SlowDevice::of(&node);
+    let batch = requests::batch(0, &["a"]);
+    let mut producer = node.client();
+    producer.send(&requests::produce("old", 0, &batch), 9);
+    producer.send(&requests::produce("live", 0, &batch), 9);
+    assert_eq!(device.holds(1), ["klamm-read"]);
+    assert_eq!(node.produce("live", "b"), Ok(1));
+
+    drop(device);
+    for offset in [OLD_BATCHES, 2] {
+        let response = producer.receive::<ProduceRequest<'_>>(9);
+        assert_eq!(
+            response.responses[0].partition_responses[0].base_offset,
+            offset
+        );
+    }
+}
+
+/// These sizes are compressed on a helper thread, on the worker, and on the thread for heavy requests.
+#[test]
+fn batches_keep_their_order_wherever_they_are_compressed() {
+    let node = start(&[]);
+    node.create_topic("packed", &[("compression.type", "lz4")]);
+    let sizes = [100_000, 10, 40 << 20, 10, 100_000];
+
+    let mut producer = node.client();
+    for (timestamp, size) in (0..).zip(sizes) {
+        let mut builder = BatchBuilder::new(0).codec(Compression::Zstd);
+        builder.append(&NewRecord {
+            timestamp,
+            value: Some(&vec![0; size]),
+            ..NewRecord::default()
+        });
+        producer.send(&requests::produce("packed", 0, &builder.build()), 9);
+    }
+    for offset in 0..5 {
+        let response = producer.receive::<ProduceRequest<'_>>(9);
+        assert_eq!(
+            response.responses[0].partition_responses[0].base_offset,
+            offset
+        );
+    }
+
+    let stored = headers(&node.ask(&requests::fetch("packed", 0), 12));
+    assert_eq!(stored.len(), sizes.len());
+    for header in stored {
+        assert_eq!(header.max_timestamp, header.base_offset);
+        assert_eq!(header.attributes.compression(), Some(Compression::Lz4));
+    }
+}
+
+/// Whether the topic's first record is gone.
+fn is_compacted(node: &Node, topic: &str) -> bool {
+    let stored = headers(&node.ask(&requests::fetch(topic, 0), 12));
+    stored.first().is_some_and(|header| header.base_offset > 0)
+}
+
+/// Fills more than a segment of the offsets topic with commits of one partition.
+fn commit_often(node: &Node, topic: &str) {
+    let partition = OffsetCommitRequestPartition {
+        committed_metadata: Some("x".repeat(4000).into()),
+        ..Default::default()
+    };
+    let commit = OffsetCommitRequest {
+        group_id: "group".into(),
+        topics: vec![OffsetCommitRequestTopic {
+            name: topic.into(),
+            partitions: vec![partition],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let find = FindCoordinatorRequest {
+        key: "group".into(),
+        ..Default::default()
+    };
+
+    let mut client = node.client();
+    until("the group has a coordinator", || {
+        client.ask(&find, 3).error_code.check()
+    });
+    for _ in 0..300 {
+        until("the offset is committed", || {
+            client.ask(&commit, 8).topics[0].partitions[0]
+                .error_code
+                .check()
+        });
+    }
+}
+
+#[test]
+fn the_offsets_topic_is_compacted_while_all_cleaner_threads_are_busy() {
+    let node = start(&[
+        "log.cleaner.threads=2",
+        "log.cleaner.backoff.ms=20",
+        "offsets.topic.num.partitions=1",
+        "offsets.topic.replication.factor=1",
+        "offsets.topic.segment.bytes=1048576",
+    ]);
+    let changelogs = ["a", "b", "c"];
+    let mut builder = BatchBuilder::new(0);
+    builder.append(&NewRecord {
+        key: Some(b"key"),
+        value: Some(&vec![0; 400_000]),
+        ..NewRecord::default()
+    });
+    let batch = builder.build();
+    for topic in changelogs {
+        node.create_topic(topic, &[("segment.bytes", "1048576")]);
+        for offset in 0..3 {
+            assert_eq!(node.client().produce(topic, 0, &batch), Ok(offset));
+        }
+    }
+
+    let device = SlowDevice::of(&node);
+    for topic in changelogs {
+        let change = requests::change(Resource::Topic(topic), "cleanup.policy", Some("compact"));
+        assert_eq!(
+            node.ask(&change, 1).responses[0].error_code,
+            ErrorCode::NONE
+        );
+    }
+    device.holds(2);
+
+    commit_often(&node, "a");
+    until("the offsets are compacted", || {
+        is_compacted(&node, "__consumer_offsets")
+    });
+    assert_eq!(
+        device.holds(2),
+        ["klamm-cleaner"; 2],
+        "the third round waits"
+    );
+
+    drop(device);
+    for topic in changelogs {
+        until("the changelog is compacted", || is_compacted(&node, topic));
+    }
+}

@@ -1,0 +1,83 @@
+//! Reads whose slice is sent by a thread that must not wait for the disk, and so has to be in the page cache.
+
+use super::{FileSlice, Log, ReadError, ReadHint, Slice, floor};
+use crate::bounds::PREFETCH_STEP_BYTES;
+use crate::disk::waiting;
+use crate::error::StorageError;
+
+impl Log {
+    /// Does what [`read`](Self::read) does, and leaves the slice in the page cache. Bytes that come from the device
+    /// are checked on their way.
+    ///
+    /// # Errors
+    /// As [`read`](Self::read). [Without waiting](crate::disk::without_waiting), also if the slice is not cached.
+    pub fn read_to_send(
+        &self,
+        offset: i64,
+        end_offset: i64,
+        bytes_max: usize,
+        min_one_batch: bool,
+        hint: Option<ReadHint>,
+    ) -> Result<Slice, ReadError> {
+        let read = || self.read(offset, end_offset, bytes_max, min_one_batch, hint);
+        if offset >= end_offset {
+            return read();
+        }
+
+        // The cache is asked before the read, which would bring in the pages of the headers.
+        let expected = match self.bytes_to_read(offset, bytes_max, hint) {
+            Err(ReadError::Storage(error)) if error.would_wait() => return Err(error.into()),
+            // The read meets any other error too, and knows what it means.
+            found => found.ok().flatten(),
+        };
+        if let Some(part) = &expected {
+            self.begin_to_load(offset, part)?;
+        }
+        let slice = read()?;
+        let Some(data) = &slice.data else {
+            return Ok(slice);
+        };
+
+        // A first batch may be larger than `bytes_max`, and a read from a gap goes on in the next segment.
+        let is_expected = expected.is_some_and(|part| covers(&part, data));
+        if !is_expected && self.begin_to_load(slice.end_offset - 1, data)? {
+            return read();
+        }
+
+        // The device reads the next slice of a backlog while this one is sent.
+        if slice.has_more && waiting::may_wait() {
+            prefetch(data, data.position + data.length as u64);
+        }
+        Ok(slice)
+    }
+
+    /// Returns whether a part of the segment with `offset` is not cached. The next read then checks it, which loads it.
+    fn begin_to_load(&self, offset: i64, part: &FileSlice) -> Result<bool, StorageError> {
+        if part.file.is_cached(part.position, part.length) {
+            return Ok(false);
+        }
+
+        // The device reads ahead, so the bytes behind this part will seem never to have left the cache.
+        let segments = self.segments.load();
+        let segment = &segments[floor(&segments, offset)];
+        segment.forget_checks(part.position..segment.size());
+
+        waiting::allow_wait().map_err(|e| segment.file().error("read", e))?;
+        prefetch(part, part.position);
+        Ok(true)
+    }
+}
+
+fn covers(outer: &FileSlice, inner: &FileSlice) -> bool {
+    outer.file.is_same(&inner.file)
+        && outer.position <= inner.position
+        && inner.position + inner.length as u64 <= outer.position + outer.length as u64
+}
+
+/// Has the device read as many bytes of the slice's file as the slice has, from `position` on.
+fn prefetch(slice: &FileSlice, position: u64) {
+    for done in (0..slice.length).step_by(PREFETCH_STEP_BYTES) {
+        let length = PREFETCH_STEP_BYTES.min(slice.length - done);
+        slice.file.prefetch(position + done as u64, length);
+    }
+}
