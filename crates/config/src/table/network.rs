@@ -34,7 +34,7 @@ settings! { pub(super) NETWORK:
     string "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", any, read_only, done:
         "Security protocol of each listener name, as `NAME:PROTOCOL,…`.";
     int "socket.send.buffer.bytes" = "102400", any, read_only, done:
-        "Send buffer of a socket. If it is -1 or not set, the system sizes the buffer.";
+        "Send buffer of a socket, except a follower's. If it is -1 or not set, the system sizes the buffer.";
     int "socket.receive.buffer.bytes" = "102400", any, read_only, done:
         "Receive buffer of a socket. If it is -1 or not set, the system sizes the buffer.";
     int "socket.request.max.bytes" = "104857600", at_least(1), read_only, done:

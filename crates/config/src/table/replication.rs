@@ -22,7 +22,7 @@ settings! { pub(super) REPLICATION:
     int "replica.fetch.response.max.bytes" = "10485760", at_least(0), read_only, done:
         "Most bytes in one fetch answer to a follower; one batch is sent even when it is larger.";
     int "num.replica.fetchers" = "1", at_least(1), cluster_wide, done:
-        "Connections over which a follower fetches from one leader.";
+        "Connections over which a follower fetches from one leader. Replicas outside the ISR get as many again.";
     long "replica.high.watermark.checkpoint.interval.ms" = "5000", any, read_only, done:
         "How often high watermarks are written.";
     int "fetch.purgatory.purge.interval.requests" = "1000", any, read_only, moot:
