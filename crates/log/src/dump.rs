@@ -11,7 +11,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 pub use crate::index::{read_offset_index, read_time_index, read_transaction_index};
 pub use crate::producers::read_snapshot;
-pub use crate::scan::{BatchEntry, Batches, Headers, ScanError};
+pub use crate::scan::{BatchDamage, BatchEntry, Batches, Headers, ScanError};
 use klamm_layout::epochs::EpochStart;
 pub use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
 

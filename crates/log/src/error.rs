@@ -52,12 +52,16 @@ impl StorageError {
         }
     }
 
-    /// A file whose content cannot be what the log wrote there.
-    pub(crate) fn damaged(operation: &'static str, path: &Path, what: impl Into<String>) -> Self {
+    /// A file whose content cannot be what the log wrote there. `what` is a text, or an error that says why.
+    pub(crate) fn damaged(
+        operation: &'static str,
+        path: &Path,
+        what: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Self {
         Self::new(
             operation,
             path,
-            io::Error::new(io::ErrorKind::InvalidData, what.into()),
+            io::Error::new(io::ErrorKind::InvalidData, what),
         )
     }
 

@@ -62,7 +62,8 @@ pub use log::{
     Truncation,
 };
 pub use log::{
-    ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart, flush_together,
+    ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart, TierStartError,
+    flush_together,
 };
 pub use producers::{
     AppendOrigin, BatchMetadata, ProducerError, ProducerState, VerificationGuard, read_snapshot,

@@ -3,7 +3,7 @@
 //! Files of old clusters may hold message sets of magic 0 and 1. They are walked as batches of one entry
 //! whose first offset is not known: their offset field is that of the last message.
 
-use klamm_records::{AnyBatch, BatchHeader};
+use klamm_records::{AnyBatch, BatchError, BatchHeader};
 use thiserror::Error;
 
 use crate::bounds::{BATCH_BYTES_MAX, RECOVERY_READ_BYTES, SCAN_BYTES};
@@ -45,12 +45,12 @@ impl BatchEntry {
             .filter(|epoch| *epoch >= 0)
     }
 
-    pub(crate) fn parse(position: u64, bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(position: u64, bytes: &[u8]) -> Result<Self, BatchDamage> {
         let magic = *bytes
             .get(BatchHeader::MAGIC_AT)
-            .ok_or("the file ends within a batch")? as i8;
+            .ok_or(BatchDamage::CutBatch)? as i8;
         if magic == BatchHeader::MAGIC {
-            let header = BatchHeader::parse(bytes).map_err(|e| e.to_string())?;
+            let header = BatchHeader::parse(bytes)?;
             Self::from_header(position, header)
         } else {
             Self::parse_old(position, magic, bytes)
@@ -58,13 +58,14 @@ impl BatchEntry {
     }
 
     /// The entry of a batch at `position`; an error when its offsets or size are impossible.
-    pub(crate) fn from_header(position: u64, header: BatchHeader) -> Result<Self, String> {
+    pub(crate) fn from_header(position: u64, header: BatchHeader) -> Result<Self, BatchDamage> {
         let base_offset = header.base_offset;
         let last_offset = header.last_offset();
         if base_offset < 0 || last_offset < base_offset {
-            return Err(format!(
-                "a batch from offset {base_offset} to {last_offset} is impossible"
-            ));
+            return Err(BatchDamage::Offsets {
+                base_offset,
+                last_offset,
+            });
         }
         Ok(Self {
             position,
@@ -76,13 +77,13 @@ impl BatchEntry {
         })
     }
 
-    fn parse_old(position: u64, magic: i8, bytes: &[u8]) -> Result<Self, String> {
+    fn parse_old(position: u64, magic: i8, bytes: &[u8]) -> Result<Self, BatchDamage> {
         // The shortest length of a message: its checksum, magic, attributes, and the lengths of its
         // key and value. Magic 1 adds a timestamp.
         let smallest = match magic {
             0 => 14,
             1 => 22,
-            other => return Err(format!("magic {other} is no known format")),
+            other => return Err(BatchDamage::Magic(other)),
         };
 
         // A message begins with its offset (8 bytes), its length (4), its checksum (4), its magic
@@ -93,7 +94,7 @@ impl BatchEntry {
                 .and_then(|field| field.try_into().ok())
                 .map(i64::from_be_bytes)
         };
-        let offset = number(0).ok_or("the file ends within a message")?;
+        let offset = number(0).ok_or(BatchDamage::CutMessage)?;
         let length = bytes
             .get(8..12)
             .and_then(|field| field.try_into().ok())
@@ -101,13 +102,11 @@ impl BatchEntry {
         let max_timestamp = if magic == 0 {
             -1
         } else {
-            number(18).ok_or("the file ends within a message")?
+            number(18).ok_or(BatchDamage::CutMessage)?
         };
 
         if offset < 0 || length < smallest {
-            return Err(format!(
-                "a message at offset {offset} of length {length} is impossible"
-            ));
+            return Err(BatchDamage::Message { offset, length });
         }
         Ok(Self {
             position,
@@ -137,7 +136,49 @@ pub enum ScanError {
         /// Where the batch begins.
         position: u64,
         /// What is wrong with it.
-        what: String,
+        #[source]
+        what: BatchDamage,
+    },
+}
+
+/// What is wrong with the bytes at which a batch should begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum BatchDamage {
+    /// Too few bytes are left to tell the format.
+    #[error("the file ends within a batch")]
+    CutBatch,
+    /// Too few bytes are left for the head of a message of magic 0 or 1.
+    #[error("the file ends within a message")]
+    CutMessage,
+    /// No format has this magic byte.
+    #[error("magic {0} is no known format")]
+    Magic(i8),
+    /// The header cannot be read, or the CRC is wrong.
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    /// The offsets are negative, or descend.
+    #[error("a batch from offset {base_offset} to {last_offset} is impossible")]
+    Offsets {
+        /// The offset of its first record.
+        base_offset: i64,
+        /// The offset of its last record.
+        last_offset: i64,
+    },
+    /// A message of magic 0 or 1 has a negative offset, or is too short.
+    #[error("a message at offset {offset} of length {length} is impossible")]
+    Message {
+        /// Its offset.
+        offset: i64,
+        /// Its length field.
+        length: i32,
+    },
+    /// The batch claims more bytes than it can have.
+    #[error("the batch has {size} bytes, but only {left} are there")]
+    Size {
+        /// The bytes that it claims.
+        size: u64,
+        /// The bytes from its beginning to the end of the walk.
+        left: u64,
     },
 }
 
@@ -180,10 +221,10 @@ impl<'a> Headers<'a> {
             .map_err(|what| ScanError::Malformed { position, what })?;
 
         if entry.size > left {
-            let what = format!(
-                "the batch has {} bytes, but only {left} are there",
-                entry.size
-            );
+            let what = BatchDamage::Size {
+                size: entry.size,
+                left,
+            };
             return Err(ScanError::Malformed { position, what });
         }
         self.position = entry.end();
@@ -257,11 +298,10 @@ impl<'a> Batches<'a> {
         self.fill(head).map_err(read)?;
         let entry = BatchEntry::parse(position, self.bytes(head)).map_err(malformed)?;
         if entry.size > left || entry.size > BATCH_BYTES_MAX {
-            let what = format!(
-                "the batch has {} bytes, but only {left} are there",
-                entry.size
-            );
-            return Err(malformed(what));
+            return Err(malformed(BatchDamage::Size {
+                size: entry.size,
+                left,
+            }));
         }
 
         self.fill(entry.size).map_err(read)?;
@@ -270,7 +310,7 @@ impl<'a> Batches<'a> {
         let bytes = &self.buffer[at..at + entry.size as usize];
         AnyBatch::parse(bytes)
             .and_then(|batch| batch.check_crc())
-            .map_err(|e| malformed(e.to_string()))?;
+            .map_err(|e| malformed(e.into()))?;
         Ok(Some((entry, bytes)))
     }
 

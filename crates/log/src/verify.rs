@@ -272,8 +272,8 @@ impl Verifier<'_> {
         let Some(bytes) = self.content(name, bytes)? else {
             return Ok(());
         };
-        if let Err(what) = read_snapshot(&bytes) {
-            self.find(name, what);
+        if let Err(error) = read_snapshot(&bytes) {
+            self.find(name, error.to_string());
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ pub(crate) fn read<L: CheckpointLine>(
     };
     parse(&text)
         .map(Some)
-        .map_err(|error| StorageError::damaged("read", path, error.to_string()))
+        .map_err(|error| StorageError::damaged("read", path, error))
 }
 
 /// Replaces a checkpoint. With `sync` it is durable on return.

@@ -71,7 +71,7 @@ impl OffsetTable {
             }
             Some(())
         });
-        parsed.map_err(|error| StorageError::damaged("read", path, error.to_string()))?;
+        parsed.map_err(|error| StorageError::damaged("read", path, error))?;
 
         if checksum.is_some_and(|checksum| checksum != checksum_of(&table.lines())) {
             return Err(StorageError::damaged("read", path, "its checksum is wrong"));

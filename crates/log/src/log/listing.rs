@@ -226,7 +226,7 @@ fn next_offset_of(home: &Home, name: &str, base_offset: i64) -> Result<i64, Stor
         match headers.next_batch() {
             Ok(Some(batch)) => next_offset = batch.next_offset(),
             Ok(None) => return Ok(next_offset),
-            Err(e) => return Err(StorageError::damaged("read", &path, e.to_string())),
+            Err(e) => return Err(StorageError::damaged("read", &path, e)),
         }
     }
 }

@@ -59,7 +59,7 @@ pub use read::{FileSlice, ReadError, ReadHint, Slice};
 pub use repair::{Filled, Hole, Offer};
 pub use retention::DeletedSegments;
 pub use scrub::{ScrubPosition, Scrubbed};
-pub use tier::{ClosedSegment, LocalSegments, SegmentSummary, TierStart};
+pub use tier::{ClosedSegment, LocalSegments, SegmentSummary, TierStart, TierStartError};
 pub use truncate::PreparedTruncation;
 
 use crate::config::LogConfig;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use thiserror::Error;
 
 use super::recover::ProducerLoader;
 use super::snapshots::{self, Snapshots};
@@ -16,9 +17,10 @@ use crate::disk;
 use crate::error::{START_FROM_TIER, StorageError};
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
 use crate::segment::{Appender, Segment};
-use klamm_layout::checkpoint;
+use klamm_layout::checkpoint::{self, CheckpointError};
 use klamm_layout::epochs::EpochStart;
 use klamm_layout::names::RemoteFile;
+use klamm_layout::snapshot::SnapshotError;
 
 /// A local segment as retention sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,14 +60,28 @@ pub struct TierStart {
     pub producers: Vec<ProducerState>,
 }
 
+/// Which file of a remote segment is damaged, so that no replica can start behind it.
+#[derive(Debug, Error)]
+pub enum TierStartError {
+    /// The leader epochs.
+    #[error(transparent)]
+    Epochs(#[from] CheckpointError),
+    /// The producer snapshot.
+    #[error(transparent)]
+    Producers(#[from] SnapshotError),
+}
+
 impl TierStart {
-    /// Reads the two files of the remote segment that ends at `offsets.end`. The error describes damage.
-    pub fn parse(offsets: Range<i64>, epochs: &[u8], producers: &[u8]) -> Result<Self, String> {
+    /// Reads the two files of the remote segment that ends at `offsets.end`.
+    pub fn parse(
+        offsets: Range<i64>,
+        epochs: &[u8],
+        producers: &[u8],
+    ) -> Result<Self, TierStartError> {
         Ok(Self {
             offset: offsets.end,
             log_start_offset: offsets.start,
-            epochs: checkpoint::parse(&String::from_utf8_lossy(epochs))
-                .map_err(|error| error.to_string())?,
+            epochs: checkpoint::parse(&String::from_utf8_lossy(epochs))?,
             producers: read_snapshot(producers)?,
         })
     }

@@ -4,7 +4,7 @@
 //! earlier batch, which is then appended twice. Klamm writes an entry for each remembered batch, the oldest first.
 //! Kafka and older releases keep the last entry of a producer, so they read the same state as from their own file.
 
-use klamm_layout::snapshot;
+use klamm_layout::snapshot::{self, SnapshotError};
 use klamm_protocol::messages::producer_snapshot::ProducerEntry;
 
 use super::{BatchMetadata, ProducerState, ProducerStates};
@@ -14,9 +14,9 @@ pub(crate) fn write(states: &ProducerStates) -> Vec<u8> {
     snapshot::encode(states.iter().flat_map(to_entries).collect())
 }
 
-/// The producers in a snapshot file, by id. The error says what is wrong with the bytes.
-pub fn read_snapshot(bytes: &[u8]) -> Result<Vec<ProducerState>, String> {
-    let entries = snapshot::decode(bytes).map_err(|error| error.to_string())?;
+/// The producers in a snapshot file, by id.
+pub fn read_snapshot(bytes: &[u8]) -> Result<Vec<ProducerState>, SnapshotError> {
+    let entries = snapshot::decode(bytes)?;
 
     let mut states: Vec<ProducerState> = Vec::new();
     for entry in &entries {

@@ -251,9 +251,9 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             &epochs,
             &producers,
         )
-        .map_err(|what| StoreError::Damaged {
+        .map_err(|error| StoreError::Damaged {
             key: self.objects.folder.clone(),
-            what,
+            what: error.to_string(),
         })
     }
 

@@ -253,8 +253,7 @@ impl Segment {
             .map_err(|e| self.log.error("read", e))?;
 
         let checked = AnyBatch::parse(&bytes).and_then(|batch| batch.check_crc());
-        checked
-            .map_err(|error| StorageError::damaged("read", &self.log.path(), error.to_string()))?;
+        checked.map_err(|error| StorageError::damaged("read", &self.log.path(), error))?;
         Ok(bytes)
     }
 
@@ -262,7 +261,7 @@ impl Segment {
         let path = self.log.path();
         match error {
             ScanError::Read { source, .. } => StorageError::new("read", &path, source),
-            malformed => StorageError::damaged("read", &path, malformed.to_string()),
+            malformed => StorageError::damaged("read", &path, malformed),
         }
     }
 

@@ -115,7 +115,7 @@ impl Segment {
                     let what = if unreadable {
                         "the disk cannot read it"
                     } else {
-                        &what
+                        &what.to_string()
                     };
                     walk.meet_damage(format!("{name} is damaged at byte {position}: {what}"));
 

@@ -19,7 +19,7 @@ pub(crate) fn dump(report: &mut Report, path: &Path) -> Result<(), Failure> {
     let bytes = read_file(&RealDisk, path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
     let producers = match read_snapshot(&bytes) {
         Ok(producers) => producers,
-        Err(problem) => return report.problem(problem),
+        Err(problem) => return report.problem(problem.to_string()),
     };
 
     for producer in &producers {

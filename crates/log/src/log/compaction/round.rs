@@ -89,9 +89,8 @@ impl<'a> Round<'a> {
 
         while let Some((entry, batch)) = batches.next_batch().map_err(|e| segment.scan_error(e))? {
             segment.check_order(previous.as_ref(), &entry, end, epoch_max)?;
-            let batch = AnyBatch::parse(batch).map_err(|error| {
-                StorageError::damaged("read", &segment.file().path(), error.to_string())
-            })?;
+            let batch = AnyBatch::parse(batch)
+                .map_err(|error| StorageError::damaged("read", &segment.file().path(), error))?;
             self.count(entry.size)?;
 
             if visit(&entry, batch)?.is_break() {
